@@ -67,7 +67,7 @@ impl Bench {
     fn record(&self, number: u8) -> Option<ReleaseAudit> {
         let (services, uuid) = (&self.hub.node.services, ObjectUuid::parse_hyphenated(&uuid(number)).unwrap());
         let object = services.catalog.current(&uuid).unwrap().live()?.object;
-        let part = services.log.store.logs.audit_part(&object.log, object.index).unwrap()?;
+        let part = services.store.logs.audit_part(&object.log, object.index).unwrap()?;
         Some(ReleaseAudit::from_bytes(&part.audit).unwrap())
     }
 

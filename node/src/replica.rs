@@ -82,7 +82,7 @@ impl ReplicaView {
     /// The folder with the HTTPS certificate and its key.
     pub(crate) fn national(&self, config: &Config) -> Folder {
         let services = &self.node.services;
-        services.backend.national(&config.hub).with_store(services.log.store.clone())
+        services.backend.national(&config.hub).with_store(services.store.clone())
     }
 
     /// The age of the oldest commit that the view may lack; `None` if that is unknown.

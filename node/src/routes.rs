@@ -29,8 +29,7 @@ use crate::startup::Node;
 pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
     let Node { control, services, .. } = node;
     let (context, block_lists) = (&gateways.context, &gateways.feeds.block_lists);
-    let mut data = gateways.data();
-    data.push(node.pending.clone());
+    let data = gateways.data(node);
     Router::new()
         .route("/v1/brake", post(orders::brake))
         .route("/v1/orders", get(orders::orders))
@@ -40,6 +39,8 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .route("/v1/tiles", post(log::tiles))
         .route("/v1/proof", get(log::proof))
         .route("/v1/roster/consent", post(consent::consent))
+        .route("/v1/gate", post(recovery::gate))
+        .route("/v1/impact", get(impact::impact))
         .with_state(control.logs.clone())
         .route("/v1/objects/{uuid}", get(objects::object))
         .with_state(control.objects.clone())
@@ -49,9 +50,7 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .with_state(control.list.clone())
         .route("/v1/export", post(export::export))
         .with_state(control.export.clone())
-        .route("/v1/gate", post(recovery::gate))
         .route("/v1/crl", post(renewal::revocation_list))
-        .route("/v1/impact", get(impact::impact))
         .with_state(services.log.clone())
         .route("/v1/generation", post(recovery::generation))
         .route("/v1/renewal", post(renewal::renewal))

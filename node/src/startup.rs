@@ -55,7 +55,7 @@ impl Node {
         let services = Services::start(&config.hub, setup(config, backend, keys, clock, drafts.clone())?).await?;
         let node = Self::around(config, services, &drafts);
         // A hub must start on a full disk. Until this succeeds, changes to those events wait for an operator.
-        if let Err(error) = node.contributions.register_owners(&Storage::new(node.services.log.store.clone())) {
+        if let Err(error) = node.contributions.register_owners(&Storage::of(&node.services)) {
             tracing::error!(%error, "cannot register the owners of earlier MISP events; the next start tries again");
         }
         Ok(node)
@@ -69,7 +69,7 @@ impl Node {
     }
 
     fn around(config: &Config, services: Services, drafts: &DraftLookup) -> Self {
-        let queue = Storage::new(services.log.store.clone()).contributions();
+        let queue = Storage::of(&services).contributions();
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
         drafts.attach(&contributions);

@@ -24,7 +24,7 @@ impl Alerts {
 
     /// Fails unless the author has sent this alert, or has the alert role for its owner.
     pub(crate) fn check_changes(&self, by: &Author, id: &ObjectUuid) -> Result<(), AlertError> {
-        let owner = self.publisher.catalog.owner(id).map_err(ServiceError::from)?;
+        let owner = self.publisher.owner(id).map_err(ServiceError::from)?;
         let sender = self.senders.get(&id.hyphenated()).map_err(ServiceError::from)?;
         let is_sender = sender.is_some_and(|sender| sender == by.principal().account.as_bytes());
         if is_sender || owner.is_some_and(|owner| by.may_change(owner)) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{Access, AuthorisedView, ObjectHandle, Query, Reader};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::Sightings;
@@ -57,8 +58,8 @@ impl Alerts {
             publisher: context.publisher.clone(),
             sightings: context.sightings.clone(),
             withdrawals: context.withdrawals.clone(),
-            deliveries: context.storage.key_values("alerts/delivery/").encrypted(),
-            senders: context.storage.key_values("alerts/sender/"),
+            deliveries: context.storage.key_values(Dataset::AlertDeliveries).encrypted(),
+            senders: context.storage.key_values(Dataset::AlertSenders),
             channels: Mutex::default(),
             writing: Mutex::default(),
             logging: Mutex::default(),

@@ -117,4 +117,7 @@ pub struct BackupAnswer {
     /// What the backup lacks, or what the restore did not bring back.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// After a restore: the data that is as old as the backup, each with what follows from that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rolled_back: Vec<String>,
 }

@@ -7,18 +7,20 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use cresset_gateway::storage::Storage;
+use cresset_hub::catalog::manifests::{Standing, standing};
+use cresset_hub::datasets::Dataset;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 
 use crate::directory::{Kind, files};
 use crate::file;
-use crate::standing::{Standing, standing};
 
 /// The folder in a backup directory.
 const FOLDER: &str = "attachments";
 /// Prefix of the cursors that name the backup directories.
-const DIRECTORIES: &str = "attachments/backups/";
+const DIRECTORIES: &str = Dataset::AttachmentBackups.declaration().key;
 /// Backups use the same temporary names. A copy onto the link that another one has just made would empty the original.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
@@ -71,8 +73,8 @@ pub fn restore(backups: &Path, directory: &Path) -> Result<(), StoreError> {
 }
 
 /// Deletes destroyed content from the directories that this hub was backed up into. The next backup does it for one that is away.
-pub(crate) fn erase(store: &Store, id: &ObjectUuid) -> Result<(), StoreError> {
-    for directory in store.cursors.cursor_names(DIRECTORIES)? {
+pub(crate) fn erase(storage: &Storage, id: &ObjectUuid) -> Result<(), StoreError> {
+    for directory in storage.key_values(Dataset::AttachmentBackups).names("")? {
         if let Err(error) = delete(&Path::new(&directory).join(FOLDER), id) {
             tracing::warn!(directory, %error, "a destroyed attachment stays in a backup until the next one into that directory");
         }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use cresset_gateway::HubInfo;
-use cresset_hub::catalog::Catalog;
+use cresset_gateway::storage::Storage;
+use cresset_hub::catalog::manifests::Manifests;
+pub(crate) use cresset_hub::catalog::manifests::Stored;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::Publisher;
 use cresset_hub::startup::Services;
 use cresset_hub::withdrawal::Withdrawals;
-use cresset_interop::attachment::{ContentKey, Manifest};
 use cresset_network::NetworkHandle;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
@@ -20,12 +21,12 @@ use cresset_provenance::postgres::PostgresError;
 use crate::chunks::Layout;
 use crate::config::AttachmentsConfig;
 use crate::directory::{Directory, Item, Kind};
-use crate::standing;
 
 pub(crate) struct Context {
     pub(crate) config: AttachmentsConfig,
     pub(crate) log: Arc<LocalLog>,
-    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) manifests: Manifests,
+    pub(crate) storage: Storage,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) withdrawals: Arc<Withdrawals>,
     pub(crate) network: NetworkHandle,
@@ -36,19 +37,13 @@ pub(crate) struct Context {
     pub(crate) bad_chunks: AtomicU64,
 }
 
-/// A stored manifest, whoever may read it. It is for the hub's own work, and never served.
-pub(crate) struct Stored {
-    pub(crate) manifest: Manifest,
-    pub(crate) origin: HubId,
-    pub(crate) has_key: bool,
-}
-
 impl Context {
     pub(crate) fn new(hub: &Services, config: &AttachmentsConfig, data_dir: &Path) -> Self {
         Self {
             config: config.clone(),
             log: hub.log.clone(),
-            catalog: hub.catalog.clone(),
+            manifests: hub.publisher.manifests(),
+            storage: Storage::of(hub),
             publisher: hub.publisher.clone(),
             withdrawals: hub.withdrawals.clone(),
             network: hub.sync.network.clone(),
@@ -61,16 +56,12 @@ impl Context {
 
     /// Fails in a gateway process, which passes the request on to the writer.
     pub(crate) fn require_writer(&self) -> Result<(), ServiceError> {
-        if self.log.store.is_read_only() { Err(StoreError::from(PostgresError::ReadOnly).into()) } else { Ok(()) }
+        if self.storage.is_read_only() { Err(StoreError::from(PostgresError::ReadOnly).into()) } else { Ok(()) }
     }
 
     /// The manifest of an attachment that is served.
     pub(crate) fn stored(&self, id: &ObjectUuid) -> Result<Option<Stored>, StoreError> {
-        let Some(record) = standing::live(&self.log.store, id)? else { return Ok(None) };
-        Ok(self.catalog.open_if_readable(&record.object)?.and_then(|view| {
-            let has_key = ContentKey::from_view(&view).is_some();
-            Some(Stored { manifest: Manifest::from_view(&view)?, origin: record.origin, has_key })
-        }))
+        self.manifests.open(id)
     }
 
     pub(crate) fn is_held(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {

@@ -13,7 +13,6 @@ use crate::chunks::{self, CHUNK_BYTES, Cipher, Place};
 use crate::context::{Context, layout};
 use crate::directory::{Item, Kind};
 use crate::file::{ContentFile, is_damage};
-use crate::standing;
 
 /// Chunks in memory for one download.
 const READ_AHEAD: usize = 3;
@@ -64,7 +63,7 @@ impl Content {
     }
 
     fn chunk(&self, number: u32) -> Result<Bytes, ServiceError> {
-        if standing::live(&self.context.log.store, &self.manifest.id)?.is_none() {
+        if self.context.manifests.live(&self.manifest.id)?.is_none() {
             return Err(ServiceError::not_found_text("the attachment was withdrawn"));
         }
         let mut chunk = match self.file.chunk(number) {

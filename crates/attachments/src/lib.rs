@@ -22,7 +22,6 @@ mod file;
 mod https;
 mod serve;
 mod service;
-mod standing;
 mod status;
 #[cfg(test)]
 mod tests;

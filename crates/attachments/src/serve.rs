@@ -20,7 +20,6 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::directory::Kind;
 use crate::file::ContentFile;
-use crate::standing;
 
 /// Names the Fetch records among those that are logged once.
 const FETCH_TOPIC: &str = "attachment-fetch";
@@ -51,7 +50,7 @@ impl Server {
         if !log.writer.status().gate_open {
             return Err(Refusal::Busy);
         }
-        let (membership, record) = (log.membership.snapshot(), standing::live(&log.store, &id).map_err(failed)?);
+        let (membership, record) = (log.membership.snapshot(), self.context.manifests.live(&id).map_err(failed)?);
         let is_served =
             record.is_some_and(|it| it.origin == log.me && it.retain_until.is_none_or(|end| end > log.now()));
         let is_logged = self.logged.lock().contains(&(id, hub));

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cresset_hub::catalog::{Follower, Query, Removal};
+use cresset_hub::catalog::Removal;
+use cresset_hub::catalog::manifests::Standing;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, Manifest};
 use cresset_protocol::ids::ObjectUuid;
@@ -17,7 +19,6 @@ use crate::context::{Context, Stored};
 use crate::directory::Kind;
 use crate::fetch::Fetches;
 use crate::file::ContentFile;
-use crate::standing::{Standing, standing};
 use crate::status::Damage;
 use crate::upload::Uploads;
 use crate::{backup, chunks};
@@ -28,8 +29,6 @@ const PERIOD: Duration = Duration::from_secs(60);
 const PERIODS_PER_SWEEP: usize = 10;
 /// How long own content is kept without a manifest. After a restore, other hubs may still bring that back.
 const ORPHAN_KEPT_S: u64 = 7 * 86_400;
-/// Prefix of the cursors that say since when own content has no manifest.
-const ORPHANS: &str = "attachments/orphans/";
 /// Older manifests are not prefetched, so that turning it on does not fetch a year's files.
 const PREFETCH_AGE_MAX_S: u64 = 7 * 86_400;
 
@@ -46,13 +45,13 @@ impl Upkeep {
     pub(crate) async fn follow_removals(self: Arc<Self>) {
         let settle =
             |removals: &[Removal]| removals.iter().try_for_each(|removal| self.settle(&removal.uuid).map(drop));
-        Follower::new(self.context.catalog.clone(), "attachments").removals(settle).await;
+        self.context.manifests.follower("attachments").removals(settle).await;
     }
 
     /// Runs until it is dropped, if any kind is prefetched.
     pub(crate) async fn follow_arrivals(self: Arc<Self>) {
         if !self.context.config.prefetch.is_empty() {
-            let follower = Follower::new(self.context.catalog.clone(), "attachments-prefetch");
+            let follower = self.context.manifests.follower("attachments-prefetch");
             follower.arrivals(ATTACHMENT_MEDIA_TYPE, |record| self.prefetch(record)).await;
         }
     }
@@ -77,14 +76,10 @@ impl Upkeep {
 
     /// The own attachments whose file is missing, and if `reads` also those whose file does not match its manifest.
     pub(crate) fn check(&self, reads: bool) -> Result<Vec<(ObjectUuid, Damage)>, ServiceError> {
-        let Context { catalog, directory, log, .. } = &*self.context;
-        let query = Query { format: Some(ATTACHMENT_MEDIA_TYPE.to_owned()), ..Query::default() };
-        let (mut own, mut found) = (Vec::new(), Vec::new());
-        for record in catalog.scan(&query) {
-            let record = record?;
-            own.extend((record.origin == log.me).then_some(record.object.uuid));
-        }
-        for id in own {
+        let Context { manifests, directory, log, .. } = &*self.context;
+        let own = manifests.all()?.into_iter().filter(|record| record.origin == log.me);
+        let mut found = Vec::new();
+        for id in own.map(|record| record.object.uuid) {
             let file = ContentFile::open(&Kind::Own.path(&directory.path, &id), false);
             let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
             // The manifest may have been destroyed since the scan.
@@ -115,7 +110,7 @@ impl Upkeep {
 
     /// Does what the standing of a manifest demands.
     fn settle(&self, id: &ObjectUuid) -> Result<Standing, ServiceError> {
-        let standing = standing(&self.context.log.store, id)?;
+        let standing = self.context.manifests.standing(id)?;
         match standing {
             Standing::Live | Standing::Unknown => {}
             // Complete content stays as long as its manifest does.
@@ -127,7 +122,7 @@ impl Upkeep {
             Standing::Destroyed => {
                 // A crash may have left the key in the entry of the upload. It goes first: the directory may be away.
                 self.uploads.discard(id)?;
-                backup::erase(&self.context.log.store, id)?;
+                backup::erase(&self.context.storage, id)?;
                 if self.fetches.discard(id)? {
                     tracing::info!(object = %id.hyphenated(), "the content of a destroyed attachment was deleted");
                 }
@@ -138,7 +133,8 @@ impl Upkeep {
 
     /// Settles every file, because a restore can bring back any, and deletes those without a manifest.
     fn sweep(&self) -> Result<(), ServiceError> {
-        let Context { directory, log, publisher, .. } = &*self.context;
+        let Context { directory, log, publisher, storage, .. } = &*self.context;
+        let orphaned_since = storage.key_values(Dataset::AttachmentOrphans);
         let holds = publisher.held()?.into_iter().flat_map(|(_, held)| held.objects);
         let on_hold = BTreeSet::from_iter(holds.map(|(id, _)| id));
         let mut orphans = BTreeSet::new();
@@ -150,21 +146,23 @@ impl Upkeep {
                 Kind::Upload => {}
                 Kind::Partial | Kind::Copy => drop(self.fetches.discard(&item.id)?),
                 Kind::Own => {
-                    let (name, now) = (format!("{ORPHANS}{}", item.id), log.now().0);
-                    match log.store.cursors.number(&name)? {
+                    let name = item.id.to_string();
+                    let now = log.now().0;
+                    match orphaned_since.get(&name)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes) {
                         Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= now => {
-                            backup::erase(&log.store, &item.id)?;
+                            backup::erase(storage, &item.id)?;
                             directory.remove(&item.id)?;
                         }
                         Some(_) => {}
-                        None => log.store.cursors.set_cursor(&name, &now.to_be_bytes())?,
+                        None => orphaned_since.set(&name, &now.to_be_bytes())?,
                     }
-                    orphans.insert(item.id.to_string());
+                    orphans.insert(name);
                 }
             }
         }
-        let mut former = log.store.cursors.cursor_names(ORPHANS)?.into_iter().filter(|name| !orphans.contains(name));
-        Ok(former.try_for_each(|name| log.store.cursors.remove_cursor(&format!("{ORPHANS}{name}")))?)
+        let former = orphaned_since.names("")?.into_iter().filter(|name| !orphans.contains(name));
+        let removals: Vec<_> = former.map(|name| (name, None)).collect();
+        if removals.is_empty() { Ok(()) } else { Ok(orphaned_since.apply(removals)?) }
     }
 
     fn prefetch(&self, record: &ObjectRecord) -> Result<(), ServiceError> {

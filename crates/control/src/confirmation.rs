@@ -23,7 +23,7 @@ pub struct Votes<'l> {
 impl<'l> Votes<'l> {
     /// As this hub knows them now.
     pub fn of(local: &'l LocalLog, log: &LogId) -> Result<Self, StoreError> {
-        let confirmations = Confirmations::of(&local.store, &local.membership.snapshot(), log)?;
+        let confirmations = local.logs().confirmations(&local.membership.snapshot(), log)?;
         Ok(Self { local, log: *log, confirmations })
     }
 
@@ -33,7 +33,7 @@ impl<'l> Votes<'l> {
         let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);
         // The last confirmed leaf gives the time if no other follows it.
         let (start, end) = (confirmed_size.saturating_sub(1), size.min(confirmed_size + LEAVES_MAX));
-        let entries = self.local.store.logs.entries(&self.log, start..end)?;
+        let entries = self.local.logs().entries(&self.log, start..end)?;
         let last_time = entries.last().map(|entry| entry.leaf.time);
         let leaves = (start..).zip(entries.iter().map(|entry| &entry.leaf));
         let later: Vec<(u64, &Leaf)> =
@@ -63,7 +63,7 @@ impl<'l> Votes<'l> {
         if leaf.kind != LeafKind::Private {
             return Ok(false);
         }
-        let opening = self.local.store.logs.opening(&self.log, LeafIndex(index))?;
+        let opening = self.local.logs().opening(&self.log, LeafIndex(index))?;
         Ok(opening.is_none_or(|opening| RecordKind::of_share(&opening.share) == Some(RecordKind::Slot)))
     }
 

@@ -43,7 +43,7 @@ pub async fn consent(
     let order = format!("agree to roster version {version} without the old quorum");
     let record = serde_json::to_vec(&OrderRecord { order, by });
     let record = record.map_err(ServiceError::internal)?;
-    log.store.policies.put_access(&record)?;
+    logs.store.policies.put_access(&record)?;
     if answer.until.is_some() {
         return Ok(Json(answer));
     }

@@ -15,6 +15,7 @@ use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use cresset_protocol::membership::associate::Matter;
 use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, DirectoryCopy};
 use cresset_protocol::suite::Suite;
+use cresset_provenance::Store;
 use cresset_provenance::contacts::StoredContacts;
 use data_encoding::HEXLOWER;
 
@@ -23,6 +24,7 @@ use crate::http::{Answer, Asked, asked, read};
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Contacts {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) sync: Arc<Replicator>,
 }
@@ -67,7 +69,7 @@ pub async fn copy(State(control): State<Contacts>, query: Asked<CopyQuery>) -> A
         let role = associate.role.word();
         return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")).into());
     }
-    let held = control.log.store.contacts()?;
+    let held = control.store.contacts()?;
     let cards = held.iter().map(|held| Ok((held.hub, parse_card(held)?))).collect::<Result<_, ServiceError>>()?;
     let directory = ContactDirectory { cards };
     let (consortium, from) = (control.log.consortium, control.log.me);
@@ -86,7 +88,7 @@ impl Contacts {
     pub fn contacts(&self) -> Result<ContactsAnswer, ServiceError> {
         let roster = self.log.membership.snapshot().roster.clone();
         let mut hubs = Vec::new();
-        for held in self.log.store.contacts()? {
+        for held in self.store.contacts()? {
             let Some(hub) = roster.hub(&held.hub) else { continue };
             let card = parse_card(&held)?;
             if !card.contacts.is_empty() {
@@ -113,7 +115,7 @@ impl Contacts {
     }
 
     fn own_card(&self) -> Result<Option<ContactCard>, ServiceError> {
-        let held = self.log.store.contacts()?;
+        let held = self.store.contacts()?;
         held.iter().find(|held| held.hub == self.log.me).map(parse_card).transpose()
     }
 }

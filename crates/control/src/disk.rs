@@ -3,6 +3,7 @@
 pub mod backup;
 pub mod inspection;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use axum::Json;
@@ -13,8 +14,8 @@ use cresset_api::status::DiskState;
 use cresset_attachments::Attachments;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::log::LocalLog;
-use cresset_provenance::DiskTrouble;
 use cresset_provenance::unreadable::Unreadable;
+use cresset_provenance::{DiskTrouble, Store};
 use parking_lot::Mutex;
 
 use self::inspection::{Scope, answer, attachment_finding};
@@ -23,6 +24,7 @@ use crate::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Disk {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) attachments: Arc<Attachments>,
     /// The look that is under way, or the last one.
@@ -43,7 +45,7 @@ pub async fn begin(State(control): State<Disk>) -> Json<FsckState> {
         tokio::task::spawn_blocking(move || {
             let directory = control.log.membership.snapshot().directory.clone();
             let scope = Scope { directory: &directory, own: control.log.id };
-            let report = scope.look(&control.log.store, &|progress| {
+            let report = scope.look(&control.store, &|progress| {
                 let mut state = inspection.lock();
                 progress.part.clone_into(&mut state.part);
                 (state.done, state.total) = (progress.done, progress.total);
@@ -51,7 +53,7 @@ pub async fn begin(State(control): State<Disk>) -> Json<FsckState> {
             let report = report.map_err(|error| error.to_string()).and_then(|report| {
                 *inspection.lock() =
                     FsckState { running: true, part: "attachments".to_owned(), ..FsckState::default() };
-                let mut answer = answer(&control.log.store, &report);
+                let mut answer = answer(&control.store, &report);
                 // A damaged store must still be reported.
                 match control.attachments.verify() {
                     Ok(damaged) => answer.findings.extend(damaged.into_iter().map(attachment_finding)),
@@ -72,11 +74,11 @@ pub async fn begin(State(control): State<Disk>) -> Json<FsckState> {
 }
 
 /// Writes a backup into a directory on this machine.
-pub async fn backup(State(Disk { log, attachments, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
+pub async fn backup(State(Disk { store, log, attachments, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
     let made = blocking(move || {
-        Ok(backup::back_up(&log.store, log.data_dir.software_keys(), attachments.directory(), &directory, log.now())?)
+        Ok(backup::back_up(&store, log.data_dir.software_keys(), attachments.directory(), &directory, log.now())?)
     });
     Ok(Json(made.await?))
 }
@@ -92,10 +94,20 @@ pub const DISK_WARN_BYTES: u64 = 10 << 30;
 pub const DISK_FAIL_BYTES: u64 = 1 << 30;
 
 impl Disk {
+    /// The directory of the embedded database; `None` on PostgreSQL.
+    pub fn database_dir(&self) -> Option<&Path> {
+        (!self.store.is_postgres()).then(|| self.store.path())
+    }
+
+    /// When the last backup was made, in POSIX seconds.
+    pub fn last_backup(&self) -> Option<u64> {
+        backup::last_time(&self.store)
+    }
+
     /// The disk in words, with what to do.
     pub fn disk(&self) -> DiskState {
-        let gaps = self.log.store.logs.gaps().map_or(0, |gaps| gaps.len());
-        DiskState::Faulty(match self.log.store.trouble() {
+        let gaps = self.store.logs.gaps().map_or(0, |gaps| gaps.len());
+        DiskState::Faulty(match self.store.trouble() {
             Some(DiskTrouble::Full) => {
                 "full: nothing is logged until there is room again; what is stored is served".to_owned()
             }
@@ -115,7 +127,7 @@ impl Disk {
 
     /// What is stored and cannot be read.
     pub fn unreadable(&self) -> Unreadable {
-        self.log.store.unreadable()
+        self.store.unreadable()
     }
 
     /// The same in words, with what to do.
@@ -125,7 +137,7 @@ impl Disk {
 
     /// Trouble with the disk, for metrics.
     pub(super) fn disk_trouble(&self) -> Option<&'static str> {
-        self.log.store.trouble().map(|trouble| match trouble {
+        self.store.trouble().map(|trouble| match trouble {
             DiskTrouble::Full => "full",
             DiskTrouble::Damaged { .. } => "damaged",
             DiskTrouble::Refused { .. } => "refused",

@@ -12,12 +12,14 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::policy::Policy;
 use cresset_hub::publish::Publisher;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_provenance::Store;
 
 use crate::http::{Answer, Asked, Refusal, Uploads, asked, read};
 
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Explainer {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
     pub(super) publisher: Arc<Publisher>,

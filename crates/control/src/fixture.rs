@@ -30,7 +30,7 @@ impl TestNode {
 
     fn around(hub: TestHub) -> Self {
         let services = &hub.services;
-        let queue = Storage::new(services.log.store.clone()).contributions();
+        let queue = Storage::of(services).contributions();
         let contributions = Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue);
         let attachments = Arc::new(Attachments::new(services, &AttachmentsConfig::default(), &hub.config.data_dir));
         let queue = Arc::new(SubmissionQueue::new(services));

@@ -1,13 +1,11 @@
 //! What a hub has received from this one.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
 use cresset_api::impact::{ImpactAnswer, ImpactClass, ImpactQuery, ImpactRelease};
 use cresset_hub::error::ServiceError;
-use cresset_hub::log::LocalLog;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
 use cresset_protocol::log::kinds::RecordKind;
@@ -17,10 +15,11 @@ use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_provenance::{Store, StoreError};
 
 use crate::http::{Answer, Asked, asked, blocking};
+use crate::log::Logs;
 use crate::status::COUNTED_MAX;
 
 /// Everything that a hub was given since a moment.
-pub async fn impact(State(local): State<Arc<LocalLog>>, query: Asked<ImpactQuery>) -> Answer<ImpactAnswer> {
+pub async fn impact(State(Logs { log: local, store }): State<Logs>, query: Asked<ImpactQuery>) -> Answer<ImpactAnswer> {
     let query = asked(query)?;
     let snapshot = local.membership.snapshot();
     let hub =
@@ -29,8 +28,8 @@ pub async fn impact(State(local): State<Arc<LocalLog>>, query: Asked<ImpactQuery
     let (since, id) = (UnixSeconds(query.since), hub.id);
     let read = move || {
         let mut impact = Impact::default();
-        logs.iter().try_for_each(|log| impact.read(&local.store, log, &id, since))?;
-        Ok((impact, local.store.queues.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
+        logs.iter().try_for_each(|log| impact.read(&store, log, &id, since))?;
+        Ok((impact, store.queues.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
     };
     let (impact, waiting) = blocking(read).await?;
     let classes = impact.classes.into_iter().rev().map(|((tlp, role), (units, releases))| ImpactClass {

@@ -17,6 +17,7 @@ use cresset_hub::state::orders::{LeavingOrder, LegalHold, Order};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::membership::departure::Departure;
+use cresset_provenance::Store;
 use data_encoding::HEXLOWER;
 
 use crate::http::{Answer, blocking, read_json};
@@ -31,6 +32,7 @@ const ORDER_BYTES_MAX: usize = 16 << 20;
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Leave {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) orders: Orders,
@@ -87,7 +89,7 @@ impl Leave {
         let checked = holds.into_iter().map(|hold| {
             let object = ObjectUuid::parse_hyphenated(&hold.object)
                 .map_err(|_| ServiceError::usage(format!("`{}` is not a UUID", hold.object)))?;
-            let versions = self.log.store.objects.object_versions(&object)?;
+            let versions = self.store.objects.object_versions(&object)?;
             if !versions.iter().any(|record| record.origin != self.log.me && record.data_key.is_some()) {
                 return Err(ServiceError::not_found(&format!("an object `{}` of another hub", hold.object)));
             }
@@ -100,7 +102,7 @@ impl Leave {
     pub async fn leaving(&self) -> Result<LeavingAnswer, ServiceError> {
         let control = self.clone();
         let held =
-            blocking(move || Ok(control.log.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
+            blocking(move || Ok(control.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
                 .await?;
         let roster = self.log.membership.snapshot().roster.clone();
         let name = |hub| roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
@@ -114,10 +116,10 @@ impl Leave {
             holds: holds.map(|hold| Hold { object: hold.object.hyphenated(), ground: hold.ground.clone() }).collect(),
             envelopes: held.envelopes,
             backups: held.backups,
-            contacts: self.log.store.contacts()?.iter().filter(|held| held.hub != self.log.me).count() as u64,
+            contacts: self.store.contacts()?.iter().filter(|held| held.hub != self.log.me).count() as u64,
             audience_keys: held.audience_keys,
             encryption_keys: self.log.membership.encryption_keys().len() as u64,
-            deliveries: self.log.store.queues.deliveries(COUNTED_MAX)?.len() as u64,
+            deliveries: self.store.queues.deliveries(COUNTED_MAX)?.len() as u64,
             trouble: self.log.leaving.trouble(),
             closed: closed.map(|index| self.closed(index)).transpose()?,
         })

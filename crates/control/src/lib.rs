@@ -123,17 +123,20 @@ impl Control {
         let (log, lifecycle) = (|| services.log.clone(), || services.lifecycle.clone());
         let (catalog, publisher) = (|| services.catalog.clone(), || services.publisher.clone());
         let (policy, withdrawals) = (|| services.policy.clone(), || services.withdrawals.clone());
+        let store = || services.store.clone();
         let uploads = Uploads::new();
-        let orders = Orders { log: log() };
-        let logs = Logs { log: log() };
-        let objects = Objects { log: log(), catalog: catalog(), logs: logs.clone() };
-        let policies = Policies { log: log(), policy: policy(), orders: orders.clone(), history: Arc::default() };
-        let contacts = Contacts { log: log(), sync: services.sync.clone() };
-        let disk = Disk { log: log(), attachments: attachments.clone(), inspection: Arc::default() };
+        let orders = Orders { store: store(), log: log() };
+        let logs = Logs { store: store(), log: log() };
+        let objects = Objects { store: store(), log: log(), catalog: catalog(), logs: logs.clone() };
+        let policies =
+            Policies { store: store(), log: log(), policy: policy(), orders: orders.clone(), history: Arc::default() };
+        let contacts = Contacts { store: store(), log: log(), sync: services.sync.clone() };
+        let disk = Disk { store: store(), log: log(), attachments: attachments.clone(), inspection: Arc::default() };
         let holds = Holds { publisher: publisher(), orders: orders.clone() };
         let recalls =
             Recalls { log: log(), withdrawals: withdrawals(), sync: services.sync.clone(), orders: orders.clone() };
         let reviews = Reviews {
+            store: store(),
             log: log(),
             catalog: catalog(),
             review: services.review.clone(),
@@ -143,6 +146,7 @@ impl Control {
         };
         Self {
             status: Status {
+                store: store(),
                 lease: services.backend.lease().cloned(),
                 log: log(),
                 policy: policy(),
@@ -167,7 +171,7 @@ impl Control {
                 recalls: recalls.clone(),
             },
             list: ObjectList { catalog: catalog(), membership: services.log.membership.clone() },
-            export: Export { lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
+            export: Export { store: store(), lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
             rosters: Rosters { log: log(), uploads: uploads.clone(), policies: policies.clone() },
             publishing: Publishing {
                 publisher: publisher(),
@@ -175,7 +179,13 @@ impl Control {
                 withdrawals: recalls.withdrawals.clone(),
                 orders: orders.clone(),
             },
-            explainer: Explainer { log: log(), policy: policy(), publisher: publisher(), uploads: uploads.clone() },
+            explainer: Explainer {
+                store: store(),
+                log: log(),
+                policy: policy(),
+                publisher: publisher(),
+                uploads: uploads.clone(),
+            },
             submissions: Submissions {
                 log: log(),
                 publisher: publisher(),
@@ -183,8 +193,15 @@ impl Control {
                 submissions: queue.clone(),
                 orders: orders.clone(),
             },
-            leave: Leave { log: log(), lifecycle: lifecycle(), orders: orders.clone(), logs: logs.clone() },
+            leave: Leave {
+                store: store(),
+                log: log(),
+                lifecycle: lifecycle(),
+                orders: orders.clone(),
+                logs: logs.clone(),
+            },
             plans: Plans {
+                store: store(),
                 log: log(),
                 policy: policy(),
                 publisher: publisher(),

@@ -22,6 +22,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::log::record::Opening;
+use cresset_provenance::Store;
 use data_encoding::BASE64;
 
 use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, absolute, asked, blocking, read_json};
@@ -34,6 +35,7 @@ const LOG_LEAVES: u64 = 20;
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Logs {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
 }
 
@@ -46,7 +48,7 @@ pub async fn log(State(control): State<Logs>, query: Asked<LogQuery>) -> Answer<
 pub async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
     let directory = control.log.membership.snapshot().directory.clone();
     let mut evidence = Vec::new();
-    for (log, _, bytes) in control.log.store.logs.all_evidence()? {
+    for (log, _, bytes) in control.store.logs.all_evidence()? {
         let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
         let size = |note: &str| SignedCheckpoint::claims(note).map_or(0, |(checkpoint, _)| checkpoint.size.0);
         evidence.push(EvidenceItem {
@@ -65,11 +67,11 @@ pub async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswe
     let request: TilesRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
     let log = control.log_or_own(request.origin.as_deref())?;
-    let local = control.log.clone();
-    let export = blocking(move || Ok(local.store.write_tiles(&log, &directory)?)).await?;
+    let store = control.store.clone();
+    let export = blocking(move || Ok(store.write_tiles(&log, &directory)?)).await?;
     Ok(Json(TilesAnswer {
         directory: request.directory,
-        origin: control.log.store.logs.log(&log)?.origin,
+        origin: control.store.logs.log(&log)?.origin,
         size: export.size.0,
         written: export.written,
         kept: export.kept,
@@ -83,14 +85,14 @@ pub async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Ans
 impl Logs {
     /// Up to `limit` leaves of a log from an index, or its last ones.
     pub fn stretch(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogAnswer, ServiceError> {
-        let record = self.log.store.logs.log(log)?;
-        let frontier = self.log.store.logs.frontier(log)?;
+        let record = self.store.logs.log(log)?;
+        let frontier = self.store.logs.frontier(log)?;
         let size = frontier.size().0;
         let limit = limit.min(LOG_LEAVES_MAX);
         let from = from.unwrap_or_else(|| size.saturating_sub(limit)).min(size);
         let to = from.saturating_add(limit).min(size);
         let mut leaves = Vec::new();
-        for (index, entry) in (from..).zip(self.log.store.logs.entries(log, from..to)?) {
+        for (index, entry) in (from..).zip(self.store.logs.entries(log, from..to)?) {
             leaves.push(LeafAnswer {
                 index,
                 kind: entry.leaf.kind.name().to_owned(),
@@ -100,7 +102,7 @@ impl Logs {
                 summary: self.leaf_summary(log, LeafIndex(index), entry.leaf.kind),
             });
         }
-        let note = self.log.store.logs.head(log)?.map(|head| head.note);
+        let note = self.store.logs.head(log)?.map(|head| head.note);
         Ok(LogAnswer {
             origin: record.origin,
             log_id: log.to_string(),
@@ -112,36 +114,36 @@ impl Logs {
     }
 
     pub(super) fn position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
-        let head = self.log.store.logs.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
+        let head = self.store.logs.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
         LeafPosition {
             state: if head.is_some() { LeafState::Signed } else { LeafState::Pending },
-            origin: self.log.store.logs.log(log).map(|log| log.origin).unwrap_or_default(),
+            origin: self.store.logs.log(log).map(|log| log.origin).unwrap_or_default(),
             index: Some(index.0),
             size: head.map(|head| head.head.size.0),
-            leaf_hash: self.log.store.logs.entry(log, index).ok().map(|entry| entry.leaf.hash().to_string()),
+            leaf_hash: self.store.logs.entry(log, index).ok().map(|entry| entry.leaf.hash().to_string()),
         }
     }
 
     /// Other Member States whose HEADS leaves name a head of this log that includes the leaf.
     pub(super) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
-        let log = Confirmations::of(&self.log.store, &self.log.membership.snapshot(), log)?;
+        let log = Confirmations::of(&self.store, &self.log.membership.snapshot(), log)?;
 
         let confirmed_by = log.states(index).map(|country| country.to_string()).collect();
         Ok(Anchoring { level: log.client_level(index), confirmed_by, of: log.others })
     }
 
     pub(super) fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {
-        let Some(head) = self.log.store.logs.head(log)?.filter(|head| head.head.size.0 > index.0) else {
+        let Some(head) = self.store.logs.head(log)?.filter(|head| head.head.size.0 > index.0) else {
             return Ok(false);
         };
-        let leaf = self.log.store.logs.entry(log, index)?.leaf.hash();
-        let tree = self.log.store.logs.tree(log)?;
+        let leaf = self.store.logs.entry(log, index)?.leaf.hash();
+        let tree = self.store.logs.tree(log)?;
         let proof = prove_inclusion(&tree, index, head.head.size);
         Ok(proof.is_ok_and(|proof| verify_inclusion(&leaf, index, head.head.size, &proof, &head.head.root).is_ok()))
     }
 
     fn leaf_summary(&self, log: &LogId, index: LeafIndex, kind: LeafKind) -> Option<String> {
-        let opening = self.log.store.logs.opening(log, index).ok().flatten()?;
+        let opening = self.store.logs.opening(log, index).ok().flatten()?;
         let record = cresset_protocol::log::kinds::RecordKind::of_share(&opening.share)?;
         Some(match kind {
             LeafKind::Private => format!("{record:?}"),
@@ -162,7 +164,7 @@ impl Logs {
     /// Proves that a leaf is under the newest signed head that covers it.
     pub fn proof(&self, query: ProofQuery) -> Result<ProofAnswer, ServiceError> {
         let log = self.log_or_own(query.origin.as_deref())?;
-        let (store, index) = (&self.log.store, LeafIndex(query.index));
+        let (store, index) = (&self.store, LeafIndex(query.index));
         let tree = store.logs.tree(&log)?;
         let head = store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
         let head = head.ok_or_else(|| {
@@ -178,7 +180,7 @@ impl Logs {
     /// The opening of an own leaf, and its proof file.
     pub(super) fn proven(&self, index: LeafIndex) -> Result<(Opening, String), ServiceError> {
         let proof = self.proof(ProofQuery { index: index.0, origin: None })?.proof;
-        let opening = self.log.store.logs.entry(&self.log.id, index)?.opening;
+        let opening = self.store.logs.entry(&self.log.id, index)?.opening;
         Ok((opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?, proof))
     }
 }

@@ -14,6 +14,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::Marking;
+use cresset_provenance::Store;
 use cresset_provenance::objects::ObjectRecord;
 
 use crate::http::{Answer, Asked, asked};
@@ -25,6 +26,7 @@ const WAIT_S_MAX: u64 = 300;
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Objects {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) logs: Logs,
@@ -90,7 +92,7 @@ impl Objects {
         ObjectSummary {
             uuid: record.object.uuid.hyphenated(),
             version: record.object.version.0,
-            origin: self.log.store.logs.log(&record.object.log).map(|log| log.origin).unwrap_or_default(),
+            origin: self.store.logs.log(&record.object.log).map(|log| log.origin).unwrap_or_default(),
             country: owner.map(|hub| hub.country.to_string()).unwrap_or_default(),
             units: usize::try_from(record.units).unwrap_or(usize::MAX),
             tlp: marking.map(|marking| marking.tlp.to_string()).unwrap_or_default(),

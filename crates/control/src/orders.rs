@@ -12,9 +12,12 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{Block, Snapshot};
 use cresset_hub::state::orders::{Order, Restrictions};
+use cresset_hub::subject::Needle;
+use cresset_hub::text::time;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
+use cresset_provenance::Store;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::socket::Caller;
@@ -22,6 +25,7 @@ use crate::socket::Caller;
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Orders {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
 }
 
@@ -79,16 +83,38 @@ impl Orders {
 
     /// What people ordered here, oldest first.
     pub fn orders(&self) -> Result<OrdersAnswer, ServiceError> {
-        let (mut orders, mut next) = (VecDeque::new(), 0);
-        loop {
-            let entries = self.log.store.policies.accesses(next, ORDERS_MAX)?;
-            let Some((last, _)) = entries.last() else { break };
-            next = last + 1;
-            orders.extend(entries.iter().filter_map(|(_, entry)| order(entry)));
+        let mut orders = VecDeque::new();
+        self.for_each(|order| {
+            orders.push_back(order);
             // The newest count: nobody hides an order behind many others, nor behind what else is logged here.
             orders.drain(..orders.len().saturating_sub(ORDERS_MAX));
-        }
+        })?;
         Ok(OrdersAnswer { orders: orders.into() })
+    }
+
+    /// Names the recorded orders that have a data subject's value, without repeating it.
+    pub(super) fn with_value(&self, needle: &Needle) -> Result<Vec<String>, ServiceError> {
+        let mut found = Vec::new();
+        self.for_each(|OrderRecord { order, by }| {
+            if needle.is_in(&order) || needle.is_in(&by.reason) {
+                found.push(format!(
+                    "the order of user {} at {} in `cresset orders`: auditors rely on that record",
+                    by.uid,
+                    time(by.at)
+                ));
+            }
+        })?;
+        Ok(found)
+    }
+
+    fn for_each(&self, mut visit: impl FnMut(OrderRecord)) -> Result<(), ServiceError> {
+        let mut next = 0;
+        loop {
+            let entries = self.store.policies.accesses(next, ORDERS_MAX)?;
+            let Some((last, _)) = entries.last() else { return Ok(()) };
+            next = last + 1;
+            entries.iter().filter_map(|(_, entry)| order(entry)).for_each(&mut visit);
+        }
     }
 
     /// Records what a user has just ordered.
@@ -102,7 +128,7 @@ impl Orders {
     pub(super) fn record(&self, record: OrderRecord) {
         tracing::warn!(order = record.order, uid = record.by.uid, reason = record.by.reason, "an operator's order");
         let entry = serde_json::to_vec(&record).unwrap_or_default();
-        if let Err(error) = self.log.store.policies.put_access(&entry) {
+        if let Err(error) = self.store.policies.put_access(&entry) {
             tracing::error!(%error, "the order is in force, and the access log does not have it");
         }
     }

@@ -21,6 +21,7 @@ use cresset_policy::plan::file::{PLAN_FILE_BYTES_MAX, PlanFile};
 use cresset_protocol::codec;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_provenance::Store;
 
 use crate::http::{Answer, Asked, Uploads, asked, read};
 use crate::orders::{Orders, reason_of};
@@ -29,6 +30,7 @@ use crate::socket::Caller;
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Plans {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
     pub(super) publisher: Arc<Publisher>,
@@ -139,7 +141,7 @@ impl Plans {
         fits(&approved)?;
         if let Some(approval) = approvals.iter().find(|approval| is_new && approval.by.user == user) {
             let is_over = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
-            self.log.store.policies.put_approval(&digest, user, &codec::encode(approval), is_over)?;
+            self.store.policies.put_approval(&digest, user, &codec::encode(approval), is_over)?;
             let by = GateWord { uid: user, reason, at: at.0 };
             self.orders.record(OrderRecord { order: format!("approve plan {digest}"), by });
         }

@@ -20,6 +20,7 @@ use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_policy::{Engine, PolicyBundle};
 use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
+use cresset_provenance::Store;
 use parking_lot::Mutex;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
@@ -32,6 +33,7 @@ type History = (Arc<Engine>, Vec<Change>);
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Policies {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
     pub(super) orders: Orders,
@@ -83,7 +85,7 @@ impl Policies {
                 && changes.last().is_some_and(|last| last.index.is_some() && last.bundles == engine.bundles())
         };
         if !known.as_ref().is_some_and(is_current) {
-            *known = Some((engine, policy::history::changes(&self.log.store, &self.log.id)?));
+            *known = Some((engine, policy::history::changes(&self.store, &self.log.id)?));
         }
         let changes = known.iter().flat_map(|(_, changes)| changes).map(|change| {
             let names = change.bundles.iter().map(|digest| Ok(describe(self, digest)?.bundle));
@@ -156,7 +158,7 @@ fn said(by: &GateWord) -> OperatorApproval {
 
 /// Name and text of a bundle; only the digest if it is not here.
 fn describe(control: &Policies, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
-    let bundle = policy::stored(&control.log.store, digest)?;
+    let bundle = policy::stored(&control.store, digest)?;
     let title = bundle.as_ref().map(|bundle| BundleTitle {
         layer: bundle.layer,
         name: bundle.name.clone(),

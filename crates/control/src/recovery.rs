@@ -9,18 +9,18 @@ use cresset_api::orders::{GateAnswer, GateWord};
 use cresset_api::recovery::{GateRequest, GenerationAnswer, GenerationReason, GenerationRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{Lifecycle, succession};
-use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, LogStatus};
 use cresset_hub::log::two_person::{Consent, OperatorApproval};
 use cresset_protocol::log::manifest::{EndReason, LogManifest};
 use data_encoding::HEXLOWER;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use crate::log::Logs;
 use crate::orders::reason_of;
 use crate::socket::Caller;
 
 /// One operator's word that the log may be signed although its gate cannot open by itself.
-pub async fn gate(State(log): State<Arc<LocalLog>>, caller: Caller, body: Body) -> Answer<GateAnswer> {
+pub async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Body) -> Answer<GateAnswer> {
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let can_open = matches!(log.state.standing(), LogStatus::Writer | LogStatus::Unaccounted { .. });
@@ -41,7 +41,7 @@ pub async fn gate(State(log): State<Arc<LocalLog>>, caller: Caller, body: Body) 
         Consent::Both { first } => GateAnswer { open: true, words: vec![wire(&first), second], until: None },
     };
     let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
-    log.store.policies.put_access(&record)?;
+    store.policies.put_access(&record)?;
     if answer.open {
         tracing::warn!(words = ?answer.words, "two operators open the gate: the log is signed from here on");
         log.writer.override_gate();
@@ -65,7 +65,7 @@ pub async fn generation(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> 
         log_id: LogManifest::log_id(&next.manifest).to_string(),
         continues: next.before.origin.to_string(),
         size: next.before.size.0,
-        dropped: lifecycle.log.store.logs.log_size(&lifecycle.log.id)?.0.saturating_sub(next.before.size.0),
+        dropped: lifecycle.log.logs().log_size(&lifecycle.log.id)?.0.saturating_sub(next.before.size.0),
         request: HEXLOWER.encode(&next.request),
     }))
 }

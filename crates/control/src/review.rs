@@ -14,6 +14,7 @@ use cresset_hub::ingest::Ingest;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
+use cresset_provenance::Store;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::orders::Orders;
@@ -22,6 +23,7 @@ use crate::socket::Caller;
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Reviews {
+    pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) review: Arc<ReviewQueue>,

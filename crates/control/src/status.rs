@@ -27,6 +27,7 @@ use cresset_misp::contributions::Contributions;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::CustodyDemand;
+use cresset_provenance::Store;
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::queues::Queue;
 use tokio::sync::watch;
@@ -47,6 +48,7 @@ pub(super) const COUNTED_MAX: usize = 10_000;
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Status {
+    pub(super) store: Arc<Store>,
     pub lease: Option<Lease>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
@@ -93,8 +95,8 @@ impl Status {
                 None => Session::Away,
             };
             let log = hub.current_log().map(|log| log.id);
-            let mirrored = log.and_then(|log| self.log.store.logs.log_size(&log).ok()).map_or(0, |size| size.0);
-            let head = log.and_then(|log| self.log.store.logs.head(&log).ok().flatten());
+            let mirrored = log.and_then(|log| self.store.logs.log_size(&log).ok()).map_or(0, |size| size.0);
+            let head = log.and_then(|log| self.store.logs.head(&log).ok().flatten());
             let head_time = head.as_ref().map(|head| head.timestamp);
             let standing = log.map(|log| evidence::standing(&self.log, &log, head_time));
             peers.push(PeerAnswer {
@@ -123,9 +125,9 @@ impl Status {
         let now = self.log.now();
         let peers = self.sync.network.peers().iter().filter(|peer| !peer.limited).count();
         let waiting = cresset_hub::review::waiting(&self.review)?;
-        let objects = self.log.store.objects.object_count(COUNTED_MAX)?;
-        let outbox = self.log.store.queues.deliveries(COUNTED_MAX)?.len() as u64;
-        let holds = self.log.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
+        let objects = self.store.objects.object_count(COUNTED_MAX)?;
+        let outbox = self.store.queues.deliveries(COUNTED_MAX)?.len() as u64;
+        let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
         let deferred = self.deferred();
         let counts =
             [(Count::Objects, objects), (Count::Outbox, outbox), (Count::Holds, holds), (Count::Deferred, deferred)];
@@ -138,7 +140,7 @@ impl Status {
             wire_version: self.wire_versions(),
             deferred,
             origin: self.log.origin.to_string(),
-            size: self.log.store.logs.log_size(&self.log.id)?.0,
+            size: self.store.logs.log_size(&self.log.id)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
             gate: cresset_hub::log::status::signing(&self.log),
             backed_up: opening_backup::backed_up(&self.log)?.0,
@@ -232,7 +234,7 @@ impl Status {
         warnings.extend(certificate::expiry_warning(&self.lifecycle, now).filter(|_| is_complete));
         warnings.extend(certificate::revocation_warnings(&self.lifecycle, now));
         warnings.extend(self.contacts.contacts_warning(now));
-        match self.log.store.closed_publishes() {
+        match self.store.closed_publishes() {
             Ok(left) if left.is_empty() => {}
             Ok(left) => warnings.push(format!(
                 "{} publishes of the generation before wait to be made again; the node's log says why",

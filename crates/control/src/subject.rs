@@ -11,7 +11,7 @@ use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{
-    AllowRequest, EraseRequest, Erasure, FindRequest, Findings, GatewayData, Recipient, Subjects,
+    AllowRequest, EraseRequest, Erasure, FindRequest, Findings, GatewayData, Needle, Recipient, Subjects,
 };
 
 use crate::http::{Answer, blocking, read_json};
@@ -59,6 +59,9 @@ impl SubjectRequests {
         };
         for object in &mut findings.objects {
             object.accounts = std::mem::take(&mut object.accounts).into_iter().map(named).collect();
+        }
+        if findings.next.is_none() {
+            findings.kept.extend(self.orders.with_value(&Needle::new(&request.value)?)?);
         }
         Ok(findings)
     }

@@ -93,7 +93,7 @@ impl GatewayContext {
             sightings: hub.sightings.clone(),
             accounts,
             submissions: Arc::new(SubmissionQueue::new(hub)),
-            storage: Storage::new(hub.log.store.clone()),
+            storage: Storage::of(hub),
         }
     }
 }

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use cresset_hub::datasets::Dataset;
+use cresset_hub::startup::Services;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::{NewEntry, Queue, QueueNumber};
 use cresset_provenance::{Prefetch, Store, StoreError};
 use zeroize::Zeroizing;
 
-/// Makes the handles.
+/// Makes the handles, each for a declared [`Dataset`].
 #[derive(Clone)]
 pub struct Storage(Arc<Store>);
 
@@ -38,18 +40,31 @@ impl Storage {
         Self(store)
     }
 
-    /// The values whose names begin with `prefix`.
-    pub fn key_values(&self, prefix: impl Into<String>) -> KeyValues {
+    /// In the database of a running hub.
+    pub fn of(hub: &Services) -> Self {
+        Self(hub.store.clone())
+    }
+
+    /// Whether writes are refused, as in a gateway process.
+    pub fn is_read_only(&self) -> bool {
+        self.0.is_read_only()
+    }
+
+    /// The rows of a dataset. It panics for one that declares no prefix, which would reach the rows of others.
+    pub fn key_values(&self, dataset: Dataset) -> KeyValues {
+        let prefix = dataset.declaration().key;
+        assert!(prefix.ends_with('/'), "{dataset:?} declares no prefix");
         KeyValues { store: self.0.clone(), prefix: prefix.into() }
     }
 
-    /// The queue of what accounts draft and submit.
+    /// The queue of what accounts draft and submit: [`Dataset::MispContributions`].
     pub fn contributions(&self) -> DocumentQueue {
         DocumentQueue { store: self.0.clone(), queue: Queue::Contribution, prefix: Vec::new() }
     }
 
-    /// A queue of a gateway's own. No two entries have the same number, whichever queue they are in.
-    pub fn queue(&self, name: &str) -> DocumentQueue {
+    /// The queue of a dataset. No two entries have the same number, whichever queue they are in.
+    pub fn queue(&self, dataset: Dataset) -> DocumentQueue {
+        let name = dataset.declaration().key;
         DocumentQueue { prefix: [&[NAMED], name.as_bytes(), &[NAMED]].concat(), ..self.contributions() }
     }
 
@@ -58,13 +73,18 @@ impl Storage {
         self.0.keys.purge_deleted_rows()
     }
 
-    /// The hub's numeric ids.
+    /// The hub's numeric ids: [`Dataset::MispIds`].
     pub fn ids(&self) -> IdRegistry {
         IdRegistry(self.0.clone())
     }
 }
 
 impl KeyValues {
+    /// The values whose names begin with `prefix`.
+    pub fn below(&self, prefix: &str) -> Self {
+        Self { store: self.store.clone(), prefix: format!("{}{prefix}", self.prefix) }
+    }
+
     /// A separate set of values that is encrypted on disk. They read as absent if the data keys are lost.
     pub fn encrypted(&self) -> Self {
         Self { store: self.store.clone(), prefix: format!("private/{}", self.prefix) }

@@ -7,6 +7,7 @@ use std::ops::Not;
 use std::sync::Arc;
 
 use cresset_hub::access::{AccountId, Follower, Removal};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
@@ -102,11 +103,11 @@ pub struct SubmissionQueue {
 impl SubmissionQueue {
     /// The queue of a running hub.
     pub fn new(hub: &Services) -> Self {
-        let storage = Storage::new(hub.log.store.clone());
+        let storage = Storage::of(hub);
         Self {
             hub: HubInfo::new(&hub.log),
             publisher: hub.publisher.clone(),
-            stored: storage.queue("submissions"),
+            stored: storage.queue(Dataset::Submissions),
             storage,
             index: parking_lot::Mutex::default(),
             deciding: tokio::sync::Mutex::default(),
@@ -286,6 +287,10 @@ impl SubmissionQueue {
 }
 
 impl GatewayData for SubmissionQueue {
+    fn datasets(&self) -> &'static [Dataset] {
+        &[Dataset::Submissions]
+    }
+
     fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         for (number, one) in self.waiting()? {
             let document = self.stored.document(number)?.filter(|document| needle.is_in_document(document));

@@ -5,6 +5,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | [`text`], [`duration`], [`http`], [`error`], [`inputs`], [`order`], `parallel`, `counted_lock` | Small shared types and helpers |
+//! | [`datasets`] | What features keep, and how it is erased and restored |
 //! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
 //! | [`state`] | The data directory and the clock |
@@ -38,6 +39,7 @@ pub mod catalog;
 mod cleanup;
 pub mod config;
 mod counted_lock;
+pub mod datasets;
 pub mod detection;
 pub mod duration;
 pub mod error;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use cresset_gateway::HttpError;
 use cresset_gateway::storage::{KeyValues, Storage};
 use cresset_hub::access::AccountId;
+use cresset_hub::datasets::Dataset;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +38,10 @@ impl Consumer {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
             return Err(HttpError::bad_request("`consumer` takes up to 64 letters, digits, `-`, `_` and `.`."));
         }
-        Ok(Self { stored: storage.key_values(format!("intelmq/consumer/{account}/")), name: name.to_owned() })
+        Ok(Self {
+            stored: storage.key_values(Dataset::IntelMqConsumers).below(&format!("{account}/")),
+            name: name.to_owned(),
+        })
     }
 
     /// `None` for a new one.

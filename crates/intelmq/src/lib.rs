@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::{Gateway, GatewayContext};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, Needle, Visit};
 use futures::future::BoxFuture;
@@ -47,7 +48,7 @@ pub struct IntelMqGateway {
 impl IntelMqGateway {
     /// The spool is read when it is first used.
     pub fn new(context: &GatewayContext) -> Self {
-        let spool = Arc::new(Spool::new(context.storage.queue("intelmq")));
+        let spool = Arc::new(Spool::new(context.storage.queue(Dataset::IntelMqSpool)));
         Self {
             intake: Arc::new(Intake::new(context, spool.clone())),
             context: context.clone(),
@@ -70,6 +71,10 @@ fn collector_routes() -> OpenApiRouter<GatewayContext> {
 }
 
 impl GatewayData for IntelMqGateway {
+    fn datasets(&self) -> &'static [Dataset] {
+        &[Dataset::IntelMqSpool]
+    }
+
     fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         self.releaser.search(needle, visit)
     }

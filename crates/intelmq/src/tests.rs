@@ -5,6 +5,7 @@ use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
 use cresset_gateway::{GatewayContext, router};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::subject::{EraseRequest, FindRequest, Rest};
 use cresset_hub::withdrawal::{Class, Order};
@@ -129,7 +130,7 @@ async fn acknowledged_events_outlast_a_restart_encrypted_and_are_published_once(
     assert_eq!(hub.test.files_containing("spool-canary"), [] as [std::path::PathBuf; 0]);
     let hub = hub.restart().await;
     // The hub stops after publishing the batch and before removing it.
-    let spool = Spool::new(hub.test.context.storage.queue("intelmq"));
+    let spool = Spool::new(hub.test.context.storage.queue(Dataset::IntelMqSpool));
     let (_, seal) = spool.seal(hub.test.context.hub.now(), |waiting| Some(waiting[0].group.clone())).unwrap().unwrap();
     hub.gateway.releaser.deliver(&seal).await.unwrap();
     drop(spool);
@@ -138,8 +139,8 @@ async fn acknowledged_events_outlast_a_restart_encrypted_and_are_published_once(
     assert_eq!(ports(&hub.get("").await), [1, 2, 3]);
     let storage = &hub.test.context.storage;
     assert!(
-        storage.queue("intelmq").entries().unwrap().is_empty()
-            && storage.queue("submissions").entries().unwrap().is_empty()
+        storage.queue(Dataset::IntelMqSpool).entries().unwrap().is_empty()
+            && storage.queue(Dataset::Submissions).entries().unwrap().is_empty()
     );
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Direction, GatewayContext, TargetStatus};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::log::LocalLog;
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::Cursor;
@@ -89,7 +90,7 @@ impl Job {
             others: others.to_vec(),
             context: context.clone(),
             log: log.clone(),
-            positions: context.storage.key_values("lake/"),
+            positions: context.storage.key_values(Dataset::LakePositions),
             handle: Handle::new(&context.hub, "lake", &config.name, Direction::Push, schedule),
             summary: Mutex::default(),
             cache: Mutex::default(),
@@ -118,7 +119,7 @@ impl Job {
     }
 
     fn update_log(&self, stop: &CancellationToken) -> Result<Summary, LakeError> {
-        let signed = self.log.store.logs.head(&self.log.id)?.map_or(0, |head| head.head.size.0);
+        let signed = self.log.logs().head(&self.log.id)?.map_or(0, |head| head.head.size.0);
         self.handle.set_backlog(signed.saturating_sub(self.position()?.parse().unwrap_or(0)));
         self.config.check(&self.others)?;
         let summary = static_log::update(&self.log, &*self.config.open(stop)?, stop)?;
@@ -132,7 +133,7 @@ impl Job {
         self.config.check(&self.others)?;
         let exporter = Exporter {
             context: &self.context,
-            store: &self.log.store,
+            logs: self.log.logs(),
             target: &*self.config.open(stop)?,
             account: self.config.account.as_deref().unwrap_or_default(),
             content: self.config.content,

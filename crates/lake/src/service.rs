@@ -72,7 +72,7 @@ impl Lakes {
         let _exporting = self.exporting.try_lock().ok_or_else(busy)?;
         let exporter = Exporter {
             context: &self.context,
-            store: &self.log.store,
+            logs: self.log.logs(),
             target: &Directory(directory),
             account: &request.account,
             content: if request.training { Content::Training } else { Content::Tables },

@@ -21,8 +21,9 @@ pub(crate) const LEAVES: &str = "leaves";
 
 /// Writes what the newest signed checkpoint adds. It blocks.
 pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationToken) -> Result<Summary, LakeError> {
-    let (store, folder) = (&log.store, log.origin.as_str());
-    let Some(head) = store.logs.head(&log.id)? else { return Ok(Summary::default()) };
+    let logs = log.logs();
+    let folder = log.origin.as_str();
+    let Some(head) = logs.head(&log.id)? else { return Ok(Summary::default()) };
     let (size, checkpoint) = (head.head.size, format!("{folder}/checkpoint"));
     let earlier = target.get(&checkpoint)?.map(|note| earlier_size(log, &note, size)).transpose()?;
     let mut summary = Summary { rows: [(LEAVES.to_owned(), size.0)].into(), files_written: 0 };
@@ -47,8 +48,7 @@ pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationTok
     for (number, width) in leaf_bundles(size).skip_while(|(number, _)| (number + 1) * TILE_WIDTH <= earlier.0) {
         let start = number * TILE_WIDTH;
         add(format!("tile/entries/{}", number_path(number, width)), earlier.0.saturating_sub(start), width, &|| {
-            let leaves: Vec<_> =
-                store.logs.entries(&log.id, start..start + width)?.iter().map(|entry| entry.leaf).collect();
+            let leaves: Vec<_> = logs.entries(&log.id, start..start + width)?.iter().map(|entry| entry.leaf).collect();
             (leaves.len() as u64 == width)
                 .then(|| encode_leaves(&leaves))
                 .ok_or(StoreError::Inconsistent { what: "log" })
@@ -56,7 +56,7 @@ pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationTok
     }
     for (tile, width) in tiles_of(size).filter(|(tile, width)| tile.width_in(earlier) < *width) {
         add(tile.path(width), tile.width_in(earlier), width, &|| {
-            let hashes = store.logs.tree(&log.id)?.tile(tile.level, tile.index)?.unwrap_or_default();
+            let hashes = logs.tree(&log.id)?.tile(tile.level, tile.index)?.unwrap_or_default();
             let hashes = hashes.get(..width as usize).ok_or(StoreError::Inconsistent { what: "tile" })?;
             Ok(hashes.iter().flat_map(|hash| hash.0).collect())
         })?;
@@ -74,7 +74,7 @@ pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationTok
 fn earlier_size(log: &LocalLog, note: &[u8], size: TreeSize) -> Result<TreeSize, LakeError> {
     let earlier = str::from_utf8(note).ok().and_then(|note| SignedCheckpoint::claims(note).ok());
     match earlier.map(|(checkpoint, _)| checkpoint).filter(|it| it.origin == log.origin && it.size <= size) {
-        Some(earlier) if log.store.logs.tree(&log.id)?.frontier_at(earlier.size)?.root() == earlier.root => {
+        Some(earlier) if log.logs().tree(&log.id)?.frontier_at(earlier.size)?.root() == earlier.root => {
             Ok(earlier.size)
         }
         _ => Err(LakeError::Foreign("a checkpoint that this hub's log does not continue")),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_gateway::connector::{self, Connector, Failure, Progress, Trigger};
 use cresset_gateway::{Gateway, TargetStatus};
 use cresset_hub::access::Query;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
 use cresset_interop::matching::MATCH_MEDIA_TYPE;
@@ -75,6 +76,10 @@ impl Gateway for Matching {
 }
 
 impl GatewayData for Matching {
+    fn datasets(&self) -> &'static [Dataset] {
+        &[Dataset::MatchingSecrets]
+    }
+
     fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         for asked in self.records.all::<Asked>("")? {
             let Some(question) = self.question(&asked)? else { continue };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -182,7 +183,7 @@ pub(crate) struct Records(KeyValues);
 
 impl Records {
     pub(crate) fn new(storage: &Storage) -> Self {
-        Self(storage.key_values("matching/").encrypted())
+        Self(storage.key_values(Dataset::MatchingRecords).encrypted())
     }
 
     pub(crate) fn get<R: Record>(&self, name: &str) -> Result<Option<R>, ServiceError> {

@@ -2,6 +2,7 @@
 
 use cresset_crypto::random_secret;
 use cresset_gateway::storage::{DocumentQueue, Storage};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_provenance::queues::QueueNumber;
 use zeroize::Zeroizing;
@@ -18,7 +19,7 @@ pub(crate) fn new_seed() -> Result<Seed, ServiceError> {
 
 impl Secrets {
     pub(crate) fn new(storage: &Storage) -> Self {
-        Self(storage.queue("matching"))
+        Self(storage.queue(Dataset::MatchingSecrets))
     }
 
     /// Stores a secret with the time at which it is destroyed, whether or not a record names it by then.

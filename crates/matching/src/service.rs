@@ -10,6 +10,7 @@ use cresset_gateway::connector::{Handle, Schedule};
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Direction, GatewayContext, HubInfo};
 use cresset_hub::access::{Access, ObjectHandle, Principal, Reader};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_interop::matching::{MATCH_MEDIA_TYPE, MatchMessage};
@@ -86,7 +87,7 @@ impl Matching {
             config,
             records: Records::new(storage),
             secrets: Secrets::new(storage),
-            pins: storage.key_values("matching/account/"),
+            pins: storage.key_values(Dataset::MatchingAccounts),
             offering: Mutex::default(),
             tended: AtomicU64::new(0),
             answering: Mutex::default(),

@@ -9,6 +9,7 @@ use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::storage::Storage;
 use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
 use cresset_hub::access::Follower;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
@@ -111,6 +112,10 @@ impl MispGateway {
 }
 
 impl GatewayData for MispGateway {
+    fn datasets(&self) -> &'static [Dataset] {
+        &[Dataset::MispConnectors, Dataset::MispContributions, Dataset::MispLocalTags]
+    }
+
     fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         erasure::search(self.events(), needle, visit)?;
         self.connectors.all().try_for_each(|connector| connector.search(needle, visit))

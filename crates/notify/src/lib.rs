@@ -16,6 +16,7 @@ mod collect;
 mod compose;
 mod conditions;
 mod config;
+mod erasure;
 mod notice;
 mod outbox;
 mod sender;
@@ -32,6 +33,7 @@ use cresset_alerts::Alerts;
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
 use cresset_hub::access::AccountId;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_provenance::StoreError;
 use futures::future::{BoxFuture, join_all};
@@ -73,13 +75,13 @@ impl Notifier {
             let context = context.clone();
             Arc::new(move |config: &ChannelConfig| Sources::new(&context, alerts.clone(), conditions.clone(), config))
         };
-        let changes = context.storage.key_values("subscriptions/").encrypted();
+        let changes = context.storage.key_values(Dataset::Subscriptions).encrypted();
         let open = |config: &ChannelConfig| {
-            let rows = context.storage.key_values(format!("notify/{}/", config.name));
+            let rows = context.storage.key_values(Dataset::Notifications).below(&format!("{}/", config.name));
             Slot::open(config.clone(), sources_of.clone(), rows, changes.clone()).map(Arc::new)
         };
         let channels = configs.iter().map(open).collect::<Result<_, _>>()?;
-        Ok(Self { channels, rows: context.storage.key_values("notify/"), changes })
+        Ok(Self { channels, rows: context.storage.key_values(Dataset::Notifications), changes })
     }
 
     /// The state of each channel.

@@ -199,8 +199,8 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
     assert_eq!(reports.report(bench.reader.clone(), &request, WAIT).await.unwrap().objects.figure.count, 1);
     tokio::task::block_in_place(|| {
         let origin = &bench.hub.context.publisher.log;
-        let entries = origin.store.logs.entries(&origin.id, 0..u64::MAX).unwrap();
-        peer.publisher.log.store.logs.commit_mirror(&origin.id, LeafIndex(0), &entries, None, &[]).unwrap();
+        let entries = origin.store().logs.entries(&origin.id, 0..u64::MAX).unwrap();
+        peer.publisher.log.store().logs.commit_mirror(&origin.id, LeafIndex(0), &entries, None, &[]).unwrap();
     });
     let report = reports.report(bench.reader.clone(), &request, WAIT).await.unwrap();
     assert_eq!((report.campaigns.total, report.overlaps.total), (1, 1), "{report:?}");

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_hub::datasets::Dataset;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::de::DeserializeOwned;
@@ -76,7 +77,7 @@ pub(crate) struct PurgeSchedule {
 
 impl Ledger {
     pub(crate) fn new(storage: &Storage, name: &str) -> Self {
-        Self(storage.key_values(format!("siem/{name}/")))
+        Self(storage.key_values(Dataset::SiemLedgers).below(&format!("{name}/")))
     }
 
     pub(crate) fn progress(&self) -> Result<Progress, StoreError> {

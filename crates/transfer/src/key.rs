@@ -4,6 +4,7 @@ use cresset_crypto::EncryptionKeyPair;
 use cresset_federation::{Receiver, ReceiverKeyPair};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::storage::KeyValues;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
@@ -21,7 +22,7 @@ impl TransferKey {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self {
             receiver: Receiver { consortium: context.hub.membership().consortium(), hub: context.hub.id() },
-            values: context.storage.key_values("transfer-key/").encrypted(),
+            values: context.storage.key_values(Dataset::TransferKey).encrypted(),
             making: Mutex::new(()),
         }
     }

@@ -131,7 +131,8 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         let copy = config.hub.database_dir();
         std::fs::remove_dir_all(&copy).map_err(|source| CommandError::file(&copy, source))?;
     }
-    let answer = BackupAnswer { warnings, ..answer(&directory, &name, &restored.manifest, 0) };
+    let rolled_back = cresset_hub::datasets::restore_notes();
+    let answer = BackupAnswer { warnings, rolled_back, ..answer(&directory, &name, &restored.manifest, 0) };
     Ok(output.finish(&answer, |answer| disk::restored(answer, fenced))?)
 }
 

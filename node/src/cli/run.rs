@@ -247,7 +247,8 @@ async fn live(
     servers.spawn(node.attachments.clone().run(stop.clone()).map(Ok));
     if let Some(authority) = authority {
         let (log, status) = (node.services.log.clone(), node.control.status.timestamps.clone());
-        let timestamper: Arc<dyn Gateway> = Arc::new(Timestamper::new(authority, log, status));
+        let timestamper: Arc<dyn Gateway> =
+            Arc::new(Timestamper::new(authority, log, node.services.store.clone(), status));
         node.control.status.targets.register(&timestamper);
         servers.spawn(timestamper.run(stop.clone()).map(Ok));
     }
@@ -312,8 +313,14 @@ fn open_gateways(
         https_certificate: config.national.certificate.clone(),
     };
     let gateways = gateways.with_notify(&config.notify, Arc::new(conditions))?;
+    let subjects = node.services.subjects.with_gateways(gateways.data(node));
+    debug_assert_eq!(subjects.unattached_datasets(), [], "add their features to `Gateways::data`");
+    // A hub must start on a full disk.
+    if let Err(error) = tokio::task::block_in_place(|| subjects.erase_restored_items()) {
+        tracing::error!(%error, "cannot erase the items that a restore brought back; the next start tries again");
+    }
     let operations = gateways.operations(node);
-    let folder = folder.with_store(node.services.log.store.clone());
+    let folder = folder.with_store(node.services.store.clone());
     let gateways = gateways.with_console(config, folder.clone(), operations)?;
     let listener = Listener::open(&config.national, folder, &domain(&gateways), gateways.context.hub.now())?;
     let listener = listener

@@ -166,15 +166,18 @@ impl Gateways {
     }
 
     /// Those that keep content beside the stored objects, or know who got one.
-    pub(crate) fn data(&self) -> Vec<Arc<dyn GatewayData>> {
-        vec![
+    pub(crate) fn data(&self, node: &Node) -> Vec<Arc<dyn GatewayData>> {
+        let mut data: Vec<Arc<dyn GatewayData>> = vec![
             self.misp.clone(),
             self.context.submissions.clone(),
             self.intelmq.clone(),
             self.siem.clone(),
             self.matching.clone(),
             self.transfers.exports.clone(),
-        ]
+            node.pending.clone(),
+        ];
+        data.extend(self.notify.clone().map(|notify| notify as Arc<dyn GatewayData>));
+        data
     }
 
     /// Everything that the HTTPS listener serves.

@@ -63,16 +63,22 @@ pub(crate) struct Authority {
 pub(crate) struct Timestamper {
     authority: Arc<Authority>,
     log: Arc<LocalLog>,
+    store: Arc<Store>,
     status: Arc<TimestampStatus>,
     handle: Handle,
     has_started: bool,
 }
 
 impl Timestamper {
-    pub(crate) fn new(authority: Authority, log: Arc<LocalLog>, status: Arc<TimestampStatus>) -> Self {
+    pub(crate) fn new(
+        authority: Authority,
+        log: Arc<LocalLog>,
+        store: Arc<Store>,
+        status: Arc<TimestampStatus>,
+    ) -> Self {
         let schedule = Schedule::every(authority.every);
         let handle = Handle::new(&HubInfo::new(&log), "timestamps", "authority", Direction::Push, schedule);
-        Self { authority: Arc::new(authority), log, status, handle, has_started: false }
+        Self { authority: Arc::new(authority), log, store, status, handle, has_started: false }
     }
 }
 
@@ -90,7 +96,7 @@ impl Connector for Timestamper {
     async fn step(&mut self, _: Trigger) -> Result<Progress, Failure> {
         let every = self.authority.every;
         if !std::mem::replace(&mut self.has_started, true)
-            && let Some(last) = newest_time(&self.log.store, &self.log.id)
+            && let Some(last) = newest_time(&self.store, &self.log.id)
         {
             // A restart neither spends another token, which authorities charge for, nor postpones the next one.
             self.status.last.store(last, Ordering::Relaxed);
@@ -98,7 +104,7 @@ impl Connector for Timestamper {
             let pause = last.saturating_add(every).saturating_sub(self.log.now().0).min(every);
             return Ok(Progress::Postponed(Duration::from_secs(pause)));
         }
-        let outcome = self.authority.stamp(&self.log).await;
+        let outcome = self.authority.stamp(&self.log, &self.store).await;
         self.status.failing.store(outcome.is_err(), Ordering::Relaxed);
         match outcome {
             Ok(Some(time)) => {
@@ -114,11 +120,11 @@ impl Connector for Timestamper {
 
 impl Authority {
     /// Gets and stores a token for the newest checkpoint, unless it has one. Returns the authority's time.
-    async fn stamp(&self, log: &LocalLog) -> Result<Option<u64>, StampError> {
-        let Some(newest) = log.store.logs.head(&log.id)? else { return Ok(None) };
+    async fn stamp(&self, log: &LocalLog, store: &Store) -> Result<Option<u64>, StampError> {
+        let Some(newest) = store.logs.head(&log.id)? else { return Ok(None) };
         let checkpoint = Checkpoint { origin: log.origin.clone(), size: newest.head.size, root: newest.head.root };
         let name = cresset_timestamp::path(&log.id, checkpoint.size);
-        if log.store.cursors.cursor(&name)?.is_some() {
+        if store.cursors.cursor(&name)?.is_some() {
             return Ok(None);
         }
         let (_, nonce) = uuid::Uuid::new_v4().as_u64_pair();
@@ -133,7 +139,7 @@ impl Authority {
         if token.nonce != Some(nonce) {
             return Err(StampError::Nonce);
         }
-        log.store.cursors.set_cursor(&name, &response.body)?;
+        store.cursors.set_cursor(&name, &response.body)?;
         Ok(Some(token.time.0))
     }
 }

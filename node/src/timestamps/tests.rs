@@ -54,17 +54,18 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
 
     let hub = TestNode::start(|_| {}).await;
     let (log, control) = (&hub.node.services.log, &hub.node.control);
-    let stored = || paths(&log.store, &log.id, TreeSize(u64::MAX)).unwrap();
+    let stored = || paths(log.store(), &log.id, TreeSize(u64::MAX)).unwrap();
     let metrics = || crate::metrics::render(&control.status.figures()).unwrap();
-    until("a checkpoint", || log.store.logs.head(&log.id).unwrap().is_some()).await;
+    until("a checkpoint", || log.store().logs.head(&log.id).unwrap().is_some()).await;
 
     let other =
         Checkpoint { origin: log.origin.clone(), size: TreeSize(1), root: cresset_protocol::ids::NodeHash([0; 32]) };
     *behaviour.lock() = Behaviour::Repeats(openssl.respond(&cresset_timestamp::request(&other, 1).unwrap()));
-    assert!(matches!(authority().stamp(log).await, Err(StampError::Response(TimestampError::OtherData))));
+    assert!(matches!(authority().stamp(log, log.store()).await, Err(StampError::Response(TimestampError::OtherData))));
 
     *behaviour.lock() = Behaviour::Away;
-    let timestamper = Arc::new(Timestamper::new(authority(), log.clone(), control.status.timestamps.clone()));
+    let timestamper =
+        Arc::new(Timestamper::new(authority(), log.clone(), log.store().clone(), control.status.timestamps.clone()));
     let stop = CancellationToken::new();
     let task = tokio::spawn(timestamper.clone().run(stop.clone()));
     until("the target's error", || {

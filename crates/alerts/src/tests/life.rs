@@ -20,7 +20,7 @@ async fn an_alert_is_received_acknowledged_escalated_and_cleared() {
     let desk =
         Contact { role: "duty-officer".into(), name: "Desk".into(), phones, emails: vec![], hours, languages: vec![] };
     let (log, now) = (&net.gateway.hub.services.log, net.at.hub.now());
-    log.store
+    log.store()
         .put_contacts(&net.lu.hub.id(), now, now, &ContactCard { confirmed: now, contacts: vec![desk] }.to_bytes())
         .unwrap();
     let alert = net.at.alert(form("green", &[])).await;

@@ -10,8 +10,8 @@ async fn a_withdrawal_ends_downloads_and_destruction_deletes_every_file() {
     let (origin, receiver) = (pair.origin(), pair.receiver(&config()));
     let id = origin.add(new_upload(5 * MIB)).await;
     receiver.get(&id).await;
-    assert_eq!(backup::back_up(&pair.at.services.log.store, origin.directory(), backups.path()).unwrap().files, 1);
-    assert_eq!(backup::back_up(&pair.ee.log.store, receiver.directory(), backups.path()).unwrap().new_bytes, 0);
+    assert_eq!(backup::back_up(&pair.at.services.store, origin.directory(), backups.path()).unwrap().files, 1);
+    assert_eq!(backup::back_up(pair.ee.log.store(), receiver.directory(), backups.path()).unwrap().new_bytes, 0);
     let backed_up = Kind::Own.path(&backups.path().join("attachments"), &id);
     let files = [origin.path(Kind::Own, &id), receiver.path(Kind::Copy, &id), backed_up];
     let mut download = receiver.open(&receiver.reader(), &id).unwrap().read(0..u64::MAX);
@@ -62,7 +62,7 @@ async fn a_withdrawal_ends_a_fetch() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_stay() {
     let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
-    let (side, store) = (Side::of(&hub), &hub.services.log.store);
+    let (side, store) = (Side::of(&hub), &hub.services.store);
     let (kept, doomed) = (side.add(new_upload(5)).await, side.add(new_upload(6)).await);
     let back_up = || backup::back_up(store, side.directory(), backups.path()).unwrap();
     let first = back_up();
@@ -90,7 +90,7 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
 async fn a_directory_that_was_remembered_before_its_content_is_erased_too() {
     let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
     let side = Side::of(&hub);
-    backup::remember(&hub.services.log.store, backups.path()).unwrap();
+    backup::remember(&hub.services.store, backups.path()).unwrap();
     // As after a restore: a later backup has added the file, which this store does not know.
     let (id, folder) = (side.add(new_upload(5)).await, backups.path().join("attachments"));
     std::fs::create_dir(&folder).unwrap();
@@ -107,7 +107,7 @@ async fn the_content_of_a_cancelled_hold_leaves_the_backups() {
     let (side, mut new, publisher) = (Side::of(&hub), new_upload(5), &hub.services.publisher);
     new.query.hold_s = Some(3_600);
     let id = side.add(new).await;
-    assert_eq!(backup::back_up(&hub.services.log.store, side.directory(), backups.path()).unwrap().files, 1);
+    assert_eq!(backup::back_up(&hub.services.store, side.directory(), backups.path()).unwrap().files, 1);
     cresset_hub::publish::hold::undo(publisher, publisher.held().unwrap()[0].0).unwrap();
     let files = [side.path(Kind::Own, &id), Kind::Own.path(&backups.path().join("attachments"), &id)];
     side.upkeep.tidy(true).unwrap();

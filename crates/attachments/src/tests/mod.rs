@@ -98,7 +98,7 @@ fn withdraw(hub: &Services, uuid: ObjectUuid) {
 }
 
 fn destroy(hub: &Services, id: &ObjectUuid) {
-    let records = hub.log.store.catalog.object_records(id).unwrap();
+    let records = hub.log.store().catalog.object_records(id).unwrap();
     hub.withdrawals.destroy(&records, EraseCause::Withdrawn).unwrap();
 }
 

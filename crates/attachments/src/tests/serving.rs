@@ -9,7 +9,7 @@ use super::*;
 use crate::serve::Server;
 
 fn fetch_records(hub: &Services) -> Vec<(ObjectUuid, HubId)> {
-    let (logs, log) = (&hub.log.store.logs, &hub.log.id);
+    let (logs, log) = (&hub.log.store().logs, &hub.log.id);
     let openings = (0..logs.log_size(log).unwrap().0).filter_map(|index| logs.opening(log, LeafIndex(index)).unwrap());
     openings.filter_map(|opening| FetchShare::decode(&opening.share).ok()).map(|it| (it.object, it.hub)).collect()
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use cresset_crypto::random_bytes;
-use cresset_gateway::storage::Storage;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Claim;
 use cresset_hub::publish::request::PublishQuery;
@@ -59,7 +59,7 @@ pub struct Uploads {
 
 impl Uploads {
     pub(crate) fn new(context: Arc<Context>) -> Self {
-        let register = Register::new(Storage::new(context.log.store.clone()).queue("attachment-uploads"));
+        let register = Register::new(context.storage.queue(Dataset::AttachmentUploads));
         let (changing, stop) = Default::default();
         Self { context, register, changing, receiving: Semaphore::new(RECEIVING_MAX), stop }
     }

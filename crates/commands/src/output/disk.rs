@@ -88,11 +88,13 @@ pub fn restored(answer: &BackupAnswer, fenced: bool) -> String {
     } else {
         "There is no fence, so that the node takes itself for restored"
     };
+    let rolled_back = answer.rolled_back.iter().map(|note| format!("  - {note}\n")).collect::<Vec<_>>().concat();
     format!(
         "Restored {} files with {} signed leaves of the own log from {}/{}\n\
          {fence}: it signs nothing until a majority of the hubs has told it the newest head of its log, and takes back \
          from them what the backup lacks. Start it with `systemctl start cresset` while peers can be reached, and watch \
-         `cresset status`. The guide docs/guides/recovery.md has the rest.\n{}",
+         `cresset status`. The guide docs/guides/recovery.md has the rest.\n\
+         These are as old as the backup:\n{rolled_back}{}",
         answer.files,
         answer.signed_size,
         clean(&answer.directory),

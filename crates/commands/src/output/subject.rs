@@ -29,6 +29,10 @@ pub fn findings(found: &Findings) -> String {
         text.push_str("\nOther items:\n");
         text.extend(found.items.iter().map(|one| format!("  {}\n", item(one))));
     }
+    if !found.kept.is_empty() {
+        text.push_str("\nAn erasure leaves the value in:\n");
+        text.extend(found.kept.iter().map(|place| format!("  - {place}\n")));
+    }
     text.push_str("\nThis hub cannot see:\n");
     text.extend(found.unseen.iter().map(|place| format!("  - {place}\n")));
     text
@@ -41,6 +45,7 @@ pub fn plan(found: &Findings, rest: &Rest) -> String {
     for one in &found.items {
         let action = match rest {
             Rest::Replace(_) => "no change: edit it, or erase it",
+            _ if one.keeps_rest && one.object.is_none() => "take the value out, and keep the rest",
             _ if one.keeps_rest => "take the value out; the rest goes on waiting",
             _ => "delete it as a whole",
         };
@@ -94,6 +99,7 @@ pub fn erasure(done: &Erasure) -> String {
     }
     let mut text = format!("Done:\n{}", table.render());
     text.extend(done.items.iter().map(|one| match one.keeps_rest {
+        true if one.object.is_none() => format!("  took the value out of {}\n", item(one)),
         true => format!("  took the value out of {}; the rest waits under a new number\n", item(one)),
         false => format!("  deleted {}\n", item(one)),
     }));

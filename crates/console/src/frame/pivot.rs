@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use cresset_gateway::GatewayContext;
+use cresset_hub::datasets::Dataset;
 use data_encoding::BASE64URL_NOPAD;
 
 use super::nav::Nav;
@@ -38,7 +39,7 @@ pub struct Pivots(Option<Arc<LessSafeKey>>);
 impl Pivots {
     /// With the hub's key, which is made on first use. If it cannot be stored, links last until the process ends.
     pub(super) fn open(context: &GatewayContext) -> Self {
-        let values = context.storage.key_values("console-links/").encrypted();
+        let values = context.storage.key_values(Dataset::ConsoleLinks).encrypted();
         let stored = values.get("key");
         let is_absent = matches!(stored, Ok(None));
         let secret = stored.ok().flatten().or_else(|| {

@@ -6,6 +6,7 @@ use cresset_gateway::accounts::{Account, Accounts};
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::AccountId;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use data_encoding::BASE64URL_NOPAD;
@@ -93,7 +94,7 @@ pub(crate) struct Sessions {
 impl Sessions {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         let (accounts, hub) = (context.accounts.clone(), context.hub.clone());
-        Self { entries: context.storage.key_values("console/"), accounts, hub, redeeming: Mutex::new(()) }
+        Self { entries: context.storage.key_values(Dataset::ConsoleSessions), accounts, hub, redeeming: Mutex::new(()) }
     }
 
     /// A new secret for an account.

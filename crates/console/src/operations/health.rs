@@ -2,7 +2,7 @@
 
 use cresset_api::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY};
 use cresset_api::status::{DiskState, PeerAnswer, PeerStatus, Session};
-use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, Disk, backup};
+use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, Disk};
 use cresset_control::status::Status;
 use cresset_feeds::BlockLists;
 use cresset_hub::error::ServiceError;
@@ -24,9 +24,9 @@ const ROSTER_WARN_S: u64 = 30 * 86_400;
 
 pub(super) fn of_hub(log: &LocalLog, lifecycle: &Lifecycle, disk: &Disk, status: &Status) -> Vec<Check> {
     let now = log.now();
-    let mut checks = vec![signing(log), token(lifecycle), storage(log, disk), expiry(lifecycle, now), roster(log)];
+    let mut checks = vec![signing(log), token(lifecycle), storage(disk), expiry(lifecycle, now), roster(log)];
     // PostgreSQL may be backed up with its own tools, of which the hub learns nothing.
-    checks.extend((!log.store.is_postgres() || backup::last_time(&log.store).is_some()).then(|| last_backup(log)));
+    checks.extend((disk.database_dir().is_some() || disk.last_backup().is_some()).then(|| last_backup(log, disk)));
     let notice = |fault: String| check("Notice", Verdict::Warning, fault, "`cresset doctor` checks further");
     checks.extend(status.faults(now).into_iter().map(notice));
     checks
@@ -75,14 +75,14 @@ fn token(lifecycle: &Lifecycle) -> Check {
     }
 }
 
-fn storage(log: &LocalLog, disk: &Disk) -> Check {
+fn storage(disk: &Disk) -> Check {
     if let DiskState::Faulty(state) = disk.disk() {
         return check("Disk", Verdict::Fault, state, "`cresset doctor` checks the disk and the data keys");
     }
-    if log.store.is_postgres() {
+    let Some(directory) = disk.database_dir() else {
         return check("Disk", Verdict::Ok, "PostgreSQL takes writes; watch its free space and backups there", "");
-    }
-    let free = match rustix::fs::statvfs(log.store.path()) {
+    };
+    let free = match rustix::fs::statvfs(directory) {
         Ok(space) => space.f_bavail.saturating_mul(space.f_frsize),
         Err(error) => return check("Disk", Verdict::Warning, error.to_string(), "`cresset doctor` checks the disk"),
     };
@@ -94,9 +94,9 @@ fn storage(log: &LocalLog, disk: &Disk) -> Check {
     check("Disk", verdict, format!("{} GiB free", free >> 30), "make room, or lower `relay_bytes` in `[storage]`")
 }
 
-fn last_backup(log: &LocalLog) -> Check {
+fn last_backup(log: &LocalLog, disk: &Disk) -> Check {
     let remedy = "run `cresset backup DIRECTORY` daily";
-    let Some(time) = backup::last_time(&log.store) else {
+    let Some(time) = disk.last_backup() else {
         return check("Backup", Verdict::Warning, "no backup has been made", remedy);
     };
     let age = log.now().0.saturating_sub(time);

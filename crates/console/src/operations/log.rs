@@ -9,7 +9,7 @@ use cresset_control::log as control;
 use cresset_hub::access::Access;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::log::anchoring::{Confirmations, Level};
+use cresset_hub::log::anchoring::Level;
 use cresset_protocol::ids::{LeafIndex, NodeHash, UnixSeconds};
 
 /// One leaf, and how firmly it is anchored.
@@ -53,9 +53,9 @@ impl LogReader {
         limit: u64,
     ) -> Result<(LogAnswer, Vec<Leaf>), ServiceError> {
         let log = self.logs.log_or_own(origin)?;
-        let end = before.unwrap_or(u64::MAX).min(self.log.store.logs.log_size(&log)?.0);
+        let end = before.unwrap_or(u64::MAX).min(self.log.logs().log_size(&log)?.0);
         let mut answer = self.logs.stretch(&log, Some(end.saturating_sub(limit)), limit.min(end))?;
-        let confirmations = Confirmations::of(&self.log.store, &self.log.membership.snapshot(), &log)?;
+        let confirmations = self.log.logs().confirmations(&self.log.membership.snapshot(), &log)?;
         let leaves = std::mem::take(&mut answer.leaves).into_iter().rev().map(|entry| Leaf {
             level: confirmations.client_level(LeafIndex(entry.index)),
             confirmed_by: confirmations.states(LeafIndex(entry.index)).map(|country| country.to_string()).collect(),
@@ -68,19 +68,19 @@ impl LogReader {
     /// How far a log is confirmed, as an export would show it now.
     pub(crate) fn confirmation(&self, origin: Option<&str>) -> Result<LogConfirmation, ServiceError> {
         let log = self.logs.log_or_own(origin)?;
-        let size = self.log.store.logs.log_size(&log)?.0;
+        let size = self.log.logs().log_size(&log)?.0;
         Ok(Votes::of(&self.log, &log)?.extent(size, None)?)
     }
 
     /// The leaf at a decimal index or with a hexadecimal hash.
     pub(crate) fn leaf(&self, origin: Option<&str>, index_or_hash: &str) -> Result<Option<Leaf>, ServiceError> {
-        let (log, store) = (self.logs.log_or_own(origin)?, &self.log.store);
+        let log = self.logs.log_or_own(origin)?;
         let index = match (index_or_hash.to_lowercase().parse::<NodeHash>(), index_or_hash.parse::<u64>()) {
-            (Ok(hash), _) => store.logs.index_of(&log, &hash)?.map(|index| index.0),
+            (Ok(hash), _) => self.log.logs().index_of(&log, &hash)?.map(|index| index.0),
             (_, Ok(index)) => Some(index),
             _ => return Err(ServiceError::usage("enter an index such as 42, or a leaf hash in hexadecimal")),
         };
-        let size = store.logs.log_size(&log)?.0;
+        let size = self.log.logs().log_size(&log)?.0;
         let Some(index) = index.filter(|index| *index < size) else { return Ok(None) };
         Ok(self.summary(origin, Some(index + 1), 1)?.1.pop())
     }

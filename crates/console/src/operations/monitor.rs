@@ -41,9 +41,10 @@ impl NodeMonitor {
 
     /// Every hub of the roster, by country.
     pub(crate) fn members(&self) -> Result<Vec<Member>, ServiceError> {
-        let (snapshot, store) = (self.log.membership.snapshot(), &self.log.store);
+        let snapshot = self.log.membership.snapshot();
+        let logs = self.log.logs();
         let (peers, cards) = (block_on(self.status.peers())?.peers, self.contacts.contacts()?.hubs);
-        let (observations, own_head) = (store.logs.observations(&self.log.id)?, store.logs.head(&self.log.id)?);
+        let (observations, own_head) = (logs.observations(&self.log.id)?, logs.head(&self.log.id)?);
         let members = snapshot.roster.hubs().iter().map(|hub| {
             let peer = peers.iter().find(|peer| peer.domain == hub.domain);
             let (verdict, status) = peer.map_or((Verdict::Ok, "this hub"), status_of);

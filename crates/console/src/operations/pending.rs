@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::AffectedObject;
@@ -93,6 +94,10 @@ impl PendingPlans {
 }
 
 impl GatewayData for PendingPlans {
+    fn datasets(&self) -> &'static [Dataset] {
+        &[Dataset::ConsolePlans]
+    }
+
     fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         for plan in self.all() {
             if needle.is_in_document(&plan.input.document) && visit(Item::new("plan", plan.id, None))? {

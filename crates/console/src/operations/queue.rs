@@ -208,7 +208,7 @@ impl Queues {
     }
 
     fn handle(&self, case: &ReceivedCase) -> Result<Option<ObjectHandle>, ServiceError> {
-        Ok(self.documents.publisher.log.store.objects.object(&case.object)?.map(ObjectHandle::from))
+        self.reviews.handle(case)
     }
 
     /// The first object of an item whose document is in a queue.

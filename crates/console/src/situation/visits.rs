@@ -2,6 +2,7 @@
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::AccountId;
+use cresset_hub::datasets::Dataset;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +20,8 @@ struct Visits {
 
 /// Notes a request, and returns the end of the visit before the one that it belongs to. It blocks.
 pub(super) fn note(context: &GatewayContext, account: &AccountId) -> Result<Option<u64>, StoreError> {
-    let (rows, name, now) = (context.storage.key_values("console-visits/"), account.to_string(), context.hub.now().0);
+    let (rows, name, now) =
+        (context.storage.key_values(Dataset::ConsoleVisits), account.to_string(), context.hub.now().0);
     let known: Visits = rows.get(&name)?.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default();
     let pause = known.latest.map_or(u64::MAX, |latest| now.abs_diff(latest));
     let previous = if pause > VISIT_GAP_S { known.latest } else { known.previous };

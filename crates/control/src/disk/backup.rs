@@ -122,6 +122,7 @@ pub fn answer(directory: &Path, name: &str, manifest: &BackupManifest, new_bytes
         new_bytes,
         signed_size: manifest.head.map_or(0, |head| head.size.0),
         warnings: Vec::new(),
+        rolled_back: Vec::new(),
     }
 }
 

@@ -228,7 +228,7 @@ fn engine_of(control: &Explainer, table: &ReleaseAudit) -> Result<Arc<Engine>, S
     }
     let bundle = |digest| {
         let missing = || ServiceError::not_found("the policy that it was decided under");
-        policy::stored(&control.log.store, digest)?.ok_or_else(missing)
+        policy::stored(&control.store, digest)?.ok_or_else(missing)
     };
     let bundles: Vec<PolicyBundle> = table.bundles.iter().map(bundle).collect::<Result<_, ServiceError>>()?;
     Engine::with_bundles(&bundles).map(Arc::new).map_err(|_| {

@@ -30,6 +30,7 @@ use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::associate::Matter;
 use cresset_protocol::membership::roster::HubEntry;
+use cresset_provenance::Store;
 use cresset_provenance::export::{
     BackupSelection, BundleScope, Destination, LogSelection, OpeningSelection, RecordSelection,
 };
@@ -43,6 +44,7 @@ use crate::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 /// The service behind these routes.
 #[derive(Clone)]
 pub struct Export {
+    pub(super) store: Arc<Store>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) policy: Arc<Policy>,
     pub(super) catalog: Arc<Catalog>,
@@ -91,7 +93,8 @@ impl Export {
     }
 
     fn write(&self, request: ExportRequest, resolved: Resolved) -> Result<ExportAnswer, ServiceError> {
-        let Lifecycle { store, log, .. } = &*self.lifecycle;
+        let store = &self.store;
+        let log = &self.lifecycle.log;
         let Resolved { path, period, hubs, own } = resolved;
         let destination = destination(&path, request.archive)?;
         let mut warnings = Vec::new();
@@ -206,7 +209,6 @@ impl Export {
     /// The log of one generation of this hub.
     fn own_generation(&self, generation: u32) -> Result<LogId, ServiceError> {
         let manifests = self
-            .lifecycle
             .store
             .logs
             .logs()?

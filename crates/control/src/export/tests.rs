@@ -31,10 +31,10 @@ async fn export(node: &TestNode, request: ExportRequest) -> (ExportAnswer, Optio
 /// Records that Estonia has confirmed the log as far as it is signed, and returns that size.
 fn confirm(node: &TestNode) -> u64 {
     let log = &node.services.log;
-    let head = log.store.logs.head(&log.id).unwrap().unwrap().head;
+    let head = log.store().logs.head(&log.id).unwrap().unwrap().head;
     let (size, estonia) = (head.size.0, log.membership.snapshot().roster.find("EE").unwrap().id);
     let observation = Observation { head, heard: log.now(), confirmed_by: Some(4) };
-    log.store.logs.put_observation(&estonia, &log.id, &observation).unwrap();
+    log.store().logs.put_observation(&estonia, &log.id, &observation).unwrap();
     size
 }
 
@@ -57,7 +57,7 @@ async fn an_export_says_how_far_the_log_is_confirmed() {
     node.pass(30);
     publish(&node, 2, 1, "Second", "tlp:green").await;
     let some = export(&node, ExportRequest::default()).await.0.confirmation.unwrap();
-    let first = log.store.logs.entry(&log.id, LeafIndex(some.first_unconfirmed.unwrap())).unwrap().leaf;
+    let first = log.store().logs.entry(&log.id, LeafIndex(some.first_unconfirmed.unwrap())).unwrap().leaf;
     assert_eq!((some.confirmed_size, some.confirmed_until, first.time.0), (size, Some(before + 29), before + 30));
     let (earlier, _) = export(&node, ExportRequest { until: some.confirmed_until, ..ExportRequest::default() }).await;
     assert_eq!(earlier.confirmation.unwrap().first_unconfirmed, None);
@@ -87,6 +87,6 @@ async fn titles_go_only_on_request_and_within_the_scope_and_red_ones_only_on_a_s
 
     let log = &node.services.log;
     let recent = node.services.catalog.current(&ObjectUuid::parse_hyphenated(&uuid(4)).unwrap()).unwrap();
-    log.store.objects.erase_object(&recent.live().unwrap().object).unwrap();
+    log.store().objects.erase_object(&recent.live().unwrap().object).unwrap();
     assert_eq!(export(&node, asking(Titles::WithoutRed)).await.1.unwrap(), ["Open"]);
 }

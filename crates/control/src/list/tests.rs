@@ -80,7 +80,7 @@ async fn a_follower_hears_of_new_versions_and_removals() {
     publish(&node, 2, 2, &["tlp:green"]).await;
     let catalog = &node.services.catalog;
     let newest = catalog.current(&ObjectUuid::parse_hyphenated(&uuid(2)).unwrap()).unwrap().live().unwrap();
-    catalog.store.objects.erase_object(&newest.object).unwrap();
+    node.services.store.objects.erase_object(&newest.object).unwrap();
     let removed = page(&node, json!({ "after": heard.latest, "tlp": "green" })).await.unwrap();
     let changes: Vec<_> = removed.objects.iter().map(|object| (object.change, object.uuid.clone())).collect();
     assert_eq!(changes, [(ObjectChange::Erased, uuid(2))]);

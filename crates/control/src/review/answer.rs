@@ -56,7 +56,7 @@ impl Reviews {
         let (native, order) =
             self.publisher.take_in(native, Options { label: None, ..options }, caller.uid, own.order.clone()).await?;
         let (before, after) = remembered.unzip();
-        after.iter().try_for_each(|answers| answers.save(&self.log.store, &own.uuid))?;
+        after.iter().try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
         if request.document {
             self.record_case(uid, reason, &said(&request), &case);
             let document = String::from_utf8(native).map_err(ServiceError::internal)?;
@@ -68,10 +68,7 @@ impl Reviews {
         markings.save(&self.publisher)?;
         let published = self.publisher.release(publish).await;
         // An answer that was refused must not take effect with the next publish.
-        before
-            .iter()
-            .filter(|_| published.is_err())
-            .try_for_each(|answers| answers.save(&self.log.store, &own.uuid))?;
+        before.iter().filter(|_| published.is_err()).try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
         let published = published.or_else(|error| markings.discard(&self.publisher).and(Err(error)))?;
         self.record_case(uid, reason, &said(&request), &case);
         let (publisher, answered) = (self.publisher.clone(), own.uuid);

@@ -1,6 +1,7 @@
 //! Listing review cases, and releasing or dropping them.
 
 use cresset_api::review::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
+use cresset_hub::access::ObjectHandle;
 use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::{contradiction, format_error, refusal};
@@ -72,7 +73,7 @@ impl Reviews {
             (Case::Received(received), ruling) => self.rule_on(number, received, ruling)?,
             (Case::Own(own), Ruling::Drop) => {
                 review::settle(&self.review, &own.uuid, own.version)?;
-                self.log.store.queues.remove(Queue::Review, &[number])?;
+                self.store.queues.remove(Queue::Review, &[number])?;
             }
             (Case::Own(_), Ruling::Admit) => {
                 return Err(ServiceError::usage("an own object goes out when what is open about it has been answered")
@@ -118,15 +119,20 @@ impl Reviews {
 
     pub fn find_case(&self, id: u64) -> Result<(QueueNumber, Case), ServiceError> {
         let number = QueueNumber(id);
-        let entry = self.log.store.queues.entry(Queue::Review, number)?.ok_or_else(|| {
+        let entry = self.store.queues.entry(Queue::Review, number)?.ok_or_else(|| {
             ServiceError::not_found_text(format!("nothing waits for review under {id}"))
                 .hint("`cresset review list` shows what does")
         })?;
         Ok((number, Case::from_bytes(&entry).map_err(ServiceError::integrity)?))
     }
 
+    /// The held object of a case, for a `Reader` to decide on.
+    pub fn handle(&self, case: &ReceivedCase) -> Result<Option<ObjectHandle>, ServiceError> {
+        Ok(self.store.objects.object(&case.object)?.map(ObjectHandle::from))
+    }
+
     pub fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
-        let document = self.log.store.queues.document(Queue::Review, number)?;
+        let document = self.store.queues.document(Queue::Review, number)?;
         document.map(|document| document.to_vec()).ok_or_else(|| ServiceError::not_found("its document"))
     }
 
@@ -136,13 +142,13 @@ impl Reviews {
             self.take_sightings(case)?;
         }
         let (log, index) = (case.object.log, case.object.index);
-        let target = LeafRef { log, index, leaf: self.log.store.logs.entry(&log, index)?.leaf.hash() };
+        let target = LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() };
         let (outcome, reason) = match ruling {
             Ruling::Admit => (Outcome::Admitted, None),
             Ruling::Drop => (Outcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
         };
         let statement = codec::encode(&Statement::Receive { target, outcome, at: self.log.now(), reason });
-        self.log.store.queues.rule_on(number, &case.object, ruling, &statement)?;
+        self.store.queues.rule_on(number, &case.object, ruling, &statement)?;
         if ruling == Ruling::Admit {
             self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
@@ -151,10 +157,9 @@ impl Reviews {
 
     /// What was seen counts as soon as the object that says it does.
     fn take_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
-        let record =
-            self.log.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         let reported = sightings::received(record.origin, self.log.now(), &self.stored(case)?);
-        Ok(sightings::add(&self.log.store, &reported).map(drop)?)
+        Ok(sightings::add(&self.store, &reported).map(drop)?)
     }
 
     /// A person releases what is a matter of judgement, and not what would contradict other objects.
@@ -164,15 +169,14 @@ impl Reviews {
                 .hint(format!("{remedy}; `cresset review drop` clears it away")));
         }
         // Meanwhile somebody else may have published the same UUID, or the owner the same version with another content.
-        let record =
-            self.log.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         if let Some((reason, words)) = contradiction(&self.ingest, record.origin, &case.object, record.object_root)? {
             return Err(ServiceError::usage(format!("it cannot be released any more: {words}"))
                 .hint(format!("{}; `cresset review drop` clears it away", reason.remedy().unwrap_or_default())));
         }
         // So may the policy, the standing of its hub, or what its marking says of this day have changed.
         let view = self.stored(case)?;
-        let leaf = self.log.store.logs.entry(&case.object.log, case.object.index)?.leaf;
+        let leaf = self.store.logs.entry(&case.object.log, case.object.index)?.leaf;
         if let Some(words) = refusal(&self.ingest, record.origin, &leaf, &view) {
             return Err(ServiceError::usage(format!("the policy in force refuses it: {words}"))
                 .hint("`cresset review drop` clears it away"));
@@ -205,7 +209,7 @@ impl Reviews {
         let (uuid, version) = case.object();
         let (kind, title, source, reason, words, units) = match case {
             Case::Received(received) => {
-                let record = self.log.store.objects.object(&received.object).ok().flatten();
+                let record = self.store.objects.object(&received.object).ok().flatten();
                 let held = record.filter(|record| record.standing != ObjectStatus::Dropped);
                 let snapshot = self.log.membership.snapshot();
                 let owner = snapshot.roster.hub_by_log(&received.object.log).map(|hub| hub.country.to_string());

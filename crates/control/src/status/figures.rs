@@ -100,43 +100,43 @@ impl Status {
         let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me);
         let standings = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me).filter_map(|hub| {
             let log = hub.current_log()?.id;
-            let time = self.log.store.logs.head(&log).ok().flatten().map(|head| head.timestamp);
+            let time = self.store.logs.head(&log).ok().flatten().map(|head| head.timestamp);
             Some((hub.domain.clone(), evidence::standing(&self.log, &log, time)))
         });
         let mirrored = |hub: &HubEntry| {
-            let size = hub.current_log().and_then(|log| self.log.store.logs.log_size(&log.id).ok());
+            let size = hub.current_log().and_then(|log| self.store.logs.log_size(&log.id).ok());
             size.map_or(0, |size| size.0)
         };
         Figures {
-            leaves: self.log.store.logs.log_size(&self.log.id).map_or(0, |size| size.0),
+            leaves: self.store.logs.log_size(&self.log.id).map_or(0, |size| size.0),
             signed_leaves: writer.signed.map_or(0, |head| head.size.0),
             sign_us: self.sign_us.load(Ordering::Relaxed),
             lag: replication.lag,
             peers: others.map(|hub| (hub.domain.clone(), connected.contains(&hub.id), mirrored(hub))).collect(),
             standings: standings.collect(),
             writer_outstanding: writer.outstanding as u64,
-            outbox: self.log.store.queues.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
+            outbox: self.store.queues.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
             envelopes_missing: replication.envelopes_missing,
             deferred: self.deferred(),
             received: self.ingest.received.load(Ordering::Relaxed),
-            store: self.log.store.counts(),
-            envelope_bytes: self.log.store.envelopes.bytes(),
+            store: self.store.counts(),
+            envelope_bytes: self.store.envelopes.bytes(),
             json_parsed_bytes: cresset_interop::json::bytes_parsed(),
             not_taken: self.ingest.not_taken.by_code(),
             review: cresset_hub::review::waiting(&self.review).unwrap_or_default(),
-            holds: self.log.store.queues.count(Queue::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
+            holds: self.store.queues.count(Queue::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
             blocklist_waiting: self.block_lists.waiting().iter().map(|source| source.waiting as u64).sum(),
             withdrawals: self.recalls.attention().unwrap_or_default(),
             refused: replication.refused,
             disk_trouble: self.disk.disk_trouble(),
             unreadable: self.disk.unreadable(),
             attachments: self.disk.attachments.figures(),
-            gaps: self.log.store.logs.gaps().map_or(0, |gaps| gaps.len() as u64),
+            gaps: self.store.logs.gaps().map_or(0, |gaps| gaps.len() as u64),
             certificate_expires: certificate::expires(&self.lifecycle).0,
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
             roster_expires: snapshot.roster.body().expires.0,
-            last_backup: backup::last_time(&self.log.store).unwrap_or(0),
+            last_backup: backup::last_time(&self.store).unwrap_or(0),
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
             time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),

@@ -17,7 +17,7 @@ impl Status {
 
     /// Objects that wait for an upgrade. A database that cannot be read is reported elsewhere.
     pub fn deferred(&self) -> u64 {
-        self.log.store.queues.deferred_count(COUNTED_MAX).unwrap_or(0)
+        self.store.queues.deferred_count(COUNTED_MAX).unwrap_or(0)
     }
 
     pub(crate) fn upgrade_warnings(&self) -> Vec<String> {

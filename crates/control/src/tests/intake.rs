@@ -55,7 +55,7 @@ pub(super) async fn publish(hub: &Control, file: Vec<u8>, line: &str) -> Publish
 }
 
 fn record_at(hub: &Control, index: u64) -> Vec<u8> {
-    hub.status.log.store.logs.audit_part(&hub.status.log.id, LeafIndex(index)).unwrap().unwrap().audit.to_vec()
+    hub.status.log.store().logs.audit_part(&hub.status.log.id, LeafIndex(index)).unwrap().unwrap().audit.to_vec()
 }
 
 fn recorded(hub: &Control, object: &PublishedObject) -> Option<Overrides> {
@@ -175,7 +175,7 @@ async fn overrides_hold_through_plan_approval_and_hold_window() {
     );
     alone.pass(60);
     tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
-    let stored = hub.status.log.store.objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
+    let stored = hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
     let record = record_at(hub, stored.unwrap()[0].object.index.0);
     let overrides = Overrides::of_record(&record).unwrap();
     assert_eq!((overrides.label, overrides.distribution, overrides.user), (Some(Tlp::Green), Some((1, 2)), bob.uid));

@@ -43,7 +43,8 @@ fn green(version: u64) -> Vec<u8> {
 
 /// Versions of the event that went out.
 fn released(hub: &Control) -> Vec<u64> {
-    let versions = hub.status.log.store.objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
+    let versions =
+        hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
     versions.iter().map(|record| record.object.version.0).collect()
 }
 
@@ -123,7 +124,7 @@ async fn who_approved_stands_in_the_record() {
 
     let published = execute(hub, &plan, green(1)).await.unwrap();
     let index = published.objects[0].release.as_ref().and_then(|leaf| leaf.index).unwrap();
-    let audit = hub.status.log.store.logs.audit_part(&hub.status.log.id, LeafIndex(index)).unwrap().unwrap();
+    let audit = hub.status.log.store().logs.audit_part(&hub.status.log.id, LeafIndex(index)).unwrap().unwrap();
     let record = cresset_policy::ReleaseAudit::from_bytes(&audit.audit).unwrap();
     assert_eq!(record.check_approval(), Ok(()));
     let approval = record.approval.unwrap();
@@ -367,7 +368,7 @@ fn hold_received(hub: &Control, n: u8, reason: NotTaken) -> u64 {
 /// Likewise; `uuid` may be the one of another hub's.
 fn hold_same(hub: &Control, n: u8, uuid: u8, reason: NotTaken) -> u64 {
     let (log, origin) = (LogId([n; 32]), if n == 2 { "LU" } else { "EE" });
-    hub.status.log.store.logs.register_log(&log, &format!("ee{n}.example/prov/1"), b"manifest").unwrap();
+    hub.status.log.store().logs.register_log(&log, &format!("ee{n}.example/prov/1"), b"manifest").unwrap();
     let leaf = Leaf {
         kind: LeafKind::Private,
         flags: LeafFlags::default(),
@@ -375,7 +376,7 @@ fn hold_same(hub: &Control, n: u8, uuid: u8, reason: NotTaken) -> u64 {
         commitment: cresset_protocol::ids::Commitment([n; 32]),
         binding: cresset_protocol::ids::Binding([n; 32]),
     };
-    hub.status.log.store.logs.commit_mirror(&log, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
+    hub.status.log.store().logs.commit_mirror(&log, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
     let object = ObjectRef { uuid: ObjectUuid([uuid; 16]), version: ObjectVersion(1), log, index: LeafIndex(0) };
     let record = ObjectRecord {
         object,
@@ -398,7 +399,7 @@ fn hold_same(hub: &Control, n: u8, uuid: u8, reason: NotTaken) -> u64 {
         review: Some(Case::Received(case).to_bytes()),
         ..Reception::nothing(log, LeafIndex(0))
     };
-    hub.status.log.store.receive(vec![reception]).unwrap();
+    hub.status.log.store().receive(vec![reception]).unwrap();
     hub.reviews.review().unwrap().cases.last().unwrap().id
 }
 
@@ -406,8 +407,8 @@ fn hold_same(hub: &Control, n: u8, uuid: u8, reason: NotTaken) -> u64 {
 async fn a_person_releases_what_is_a_matter_of_judgement_and_drops_the_rest() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
-    let standing = |n: u8| hub.status.log.store.objects.object_versions(&ObjectUuid([n; 16])).unwrap()[0].standing;
-    let before = hub.status.log.store.queues.statements(99).unwrap().len();
+    let standing = |n: u8| hub.status.log.store().objects.object_versions(&ObjectUuid([n; 16])).unwrap()[0].standing;
+    let before = hub.status.log.store().queues.statements(99).unwrap().len();
     let (size, owner) = (hold_received(hub, 1, NotTaken::Size), hold_received(hub, 2, NotTaken::OtherOwner));
     let release = |id| ReviewOrder::Release { id, reason: "read it".into() };
     hub.reviews.decide_case(ALICE, release(size)).unwrap();
@@ -420,7 +421,7 @@ async fn a_person_releases_what_is_a_matter_of_judgement_and_drops_the_rest() {
     );
     hub.reviews.decide_case(BOB, ReviewOrder::Drop { id: owner, reason: "not theirs".into() }).unwrap();
     assert_eq!((standing(2), hub.reviews.review().unwrap().cases.len()), (ObjectStatus::Dropped, 0));
-    assert_eq!(hub.status.log.store.queues.statements(99).unwrap().len(), before + 2, "both owners are told");
+    assert_eq!(hub.status.log.store().queues.statements(99).unwrap().len(), before + 2, "both owners are told");
     let orders = hub.orders.orders().unwrap().orders;
     assert!(orders.iter().any(|order| order.by.reason == "not theirs" && order.order.starts_with("review: drop")));
 }
@@ -448,7 +449,7 @@ async fn no_hub_fills_the_review_queue_of_another() {
         let case = ReceivedCase { object, reason: NotTaken::Size, words: String::new(), since: hub.status.log.now() };
         Reception { review: Some(Case::Received(case).to_bytes()), ..Reception::nothing(log, LeafIndex(0)) }
     };
-    hub.status.log.store.receive((2..CASES_PER_LOG_MAX as u64).map(case).collect()).unwrap();
+    hub.status.log.store().receive((2..CASES_PER_LOG_MAX as u64).map(case).collect()).unwrap();
     assert_eq!(review::received_by_log(&hub.status.review).unwrap()[&log], CASES_PER_LOG_MAX - 1);
     let mut intake = cresset_hub::ingest::Intake::new(&hub.status.ingest);
     assert!(intake.has_room(&log).unwrap() && !intake.has_room(&log).unwrap());

@@ -20,8 +20,8 @@ async fn served(hub: &Control) -> (u64, String) {
 
 /// Every release in the log: version, container TLP, units, and how many hubs got something.
 fn releases(hub: &Control) -> Vec<(u64, Tlp, u64, usize)> {
-    let audits =
-        (0..200).filter_map(|index| hub.status.log.store.logs.audit_part(&hub.status.log.id, LeafIndex(index)).ok()?);
+    let audits = (0..200)
+        .filter_map(|index| hub.status.log.store().logs.audit_part(&hub.status.log.id, LeafIndex(index)).ok()?);
     let tables = audits.filter_map(|part| ReleaseAudit::from_bytes(&part.audit).ok());
     let line = |table: ReleaseAudit| {
         let tlp = table.classes[table.container_class().unwrap() as usize].tlp;
@@ -53,7 +53,7 @@ async fn an_event_that_turns_red_is_obeyed_at_home_and_superseded_elsewhere() {
     let units = red.units as u64;
     assert_eq!(releases(hub)[1..], [(200, Tlp::Red, units, 0), (199, Tlp::Green, 1, 2)]);
     assert_eq!(
-        hub.status.log.store.objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().len(),
+        hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().len(),
         2
     );
 

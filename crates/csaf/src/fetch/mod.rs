@@ -16,6 +16,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Direction, GatewayContext, HubInfo};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::publish::Publisher;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
@@ -62,7 +63,7 @@ impl Connector for Fetcher {
 
 impl Fetcher {
     pub(crate) fn new(context: &GatewayContext, config: SourceConfig) -> Self {
-        let state = context.storage.key_values(format!("csaf/source/{}/", config.name));
+        let state = context.storage.key_values(Dataset::CsafSources).below(&format!("{}/", config.name));
         let handle = Handle::new(&context.hub, "csaf", &config.name, Direction::Pull, Schedule::every(config.every));
         Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
     }

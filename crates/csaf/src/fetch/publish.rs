@@ -125,7 +125,7 @@ impl Fetcher {
         let (object, organisation) = (advisory.uuid(), source_organisation(&format!("csaf/{}", self.config.name)));
         // Release 0.2.0 noted a provider's advisories in its own state.
         if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
-            self.publisher.catalog.adopt(&object, &organisation)?;
+            self.publisher.adopt(&object, &organisation)?;
         }
         let claim = Claim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
         // What the operator has withdrawn stays so.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::Access;
+use cresset_hub::datasets::Dataset;
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 
@@ -34,7 +35,7 @@ impl Provider {
             hub: context.hub.clone(),
             started: context.hub.now(),
             access: context.access.clone(),
-            secrets: context.storage.key_values("csaf/provider/").encrypted(),
+            secrets: context.storage.key_values(Dataset::CsafKey).encrypted(),
             key: Mutex::default(),
         }
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use axum::http::StatusCode;
 use cresset_gateway::{GatewayContext, HttpError};
 use cresset_hub::access::{Query, Reader};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::time;
 use cresset_interop::blocklist::Form;
@@ -37,7 +38,7 @@ impl BlockLists {
         Self {
             context: context.clone(),
             cache: Cache::default(),
-            decisions: DecisionStore::new(context.storage.key_values("blocklist/")),
+            decisions: DecisionStore::new(context.storage.key_values(Dataset::BlockListDecisions)),
             own_view: Mutex::default(),
             waiting: Mutex::default(),
             tables: Tables::default(),

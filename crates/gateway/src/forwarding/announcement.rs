@@ -8,6 +8,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::middleware::map_request_with_state;
 use axum_server::tls::TlsInfo;
+use cresset_hub::datasets::Dataset;
 use cresset_provenance::StoreError;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
@@ -48,7 +49,7 @@ pub fn announce(storage: &Storage, name: &str, host: &str, listener: Listener) -
 }
 
 pub(super) fn announcements(storage: &Storage) -> KeyValues {
-    storage.key_values("writer/").encrypted()
+    storage.key_values(Dataset::WriterAddresses).encrypted()
 }
 
 impl Announcement {

@@ -74,7 +74,7 @@ pub(super) async fn add(
     let permit = state.context.access.permit().await.map_err(|error| HttpError::internal(&error))?;
     let withdraw = move || {
         let GatewayContext { hub, publisher, withdrawals, .. } = &state.context;
-        let mut is_owner = publisher.catalog.owner(&order.uuid)? == Some(Owner::Organisation(caller.organisation.uuid));
+        let mut is_owner = publisher.owner(&order.uuid)? == Some(Owner::Organisation(caller.organisation.uuid));
         for gateway in &state.gateways {
             is_owner = is_owner && gateway.may_withdraw(&caller, &order.uuid)?;
         }

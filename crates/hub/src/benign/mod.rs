@@ -3,6 +3,7 @@
 //! Entries and imported lists are rows of the database, so backups have them and gateway processes can read them.
 
 mod entry;
+mod erasure;
 mod stored;
 
 use std::sync::Arc;

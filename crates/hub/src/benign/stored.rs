@@ -8,14 +8,15 @@ use cresset_protocol::domain::NATIVE;
 use cresset_provenance::{Store, StoreError};
 
 use super::entry::Entry;
+use crate::datasets::Dataset;
 use crate::error::ServiceError;
 
 /// The entries as JSON.
-const ENTRIES: &str = "benign/entries";
+const ENTRIES: &str = Dataset::BenignEntries.declaration().key;
 /// Their digest: a gateway process reads it after every commit of the writer.
 const REVISION: &str = "benign/revision";
 /// Prefix of the files of lists, by their SHA-256.
-const LIST: &str = "benign/list/";
+const LIST: &str = Dataset::BenignLists.declaration().key;
 
 /// Entries of one hub. More values belong in a warning list.
 const ENTRIES_MAX: usize = 10_000;

@@ -9,6 +9,7 @@ mod follower;
 mod indexing;
 pub(crate) mod lineage;
 mod links;
+pub mod manifests;
 mod origins;
 pub mod ownership;
 pub(crate) mod partner_rosters;
@@ -66,7 +67,7 @@ pub struct Catalog {
     /// This hub.
     pub me: HubId,
     /// The database.
-    pub store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
     /// The formats that this hub knows.
     pub formats: Formats,
     /// Views that were verified since the start.

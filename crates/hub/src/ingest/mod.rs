@@ -59,7 +59,7 @@ pub struct Ingest {
     /// This hub.
     pub me: HubId,
     /// The database.
-    pub store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
     /// The local log.
@@ -67,7 +67,7 @@ pub struct Ingest {
     /// The policy in force.
     pub policy: Arc<Policy>,
     /// The stored objects.
-    pub catalog: Arc<Catalog>,
+    pub(crate) catalog: Arc<Catalog>,
     /// The review queue.
     pub review: Arc<ReviewQueue>,
     /// Has the values that were erased here.

@@ -18,7 +18,7 @@ pub struct Lifecycle {
     /// This hub.
     pub me: HubId,
     /// The database.
-    pub store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
     /// The local log.

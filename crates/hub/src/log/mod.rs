@@ -8,6 +8,7 @@ pub mod log_keys;
 pub mod opening_backup;
 mod private;
 pub mod proofs;
+pub mod read_only;
 pub mod records;
 pub mod relay;
 pub mod status;
@@ -24,6 +25,7 @@ use tokio::sync::Notify;
 
 use self::audiences::Audiences;
 use self::departure::Leaving;
+use self::read_only::ReadOnlyLogs;
 use self::records::LeafMaker;
 use self::status::LogState;
 use self::urgency::Urgency;
@@ -43,7 +45,7 @@ pub struct LocalLog {
     /// The wall clock.
     pub clock: Clock,
     /// The database.
-    pub store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
     /// The small files of the hub.
@@ -66,6 +68,17 @@ impl LocalLog {
     /// The current time.
     pub fn now(&self) -> UnixSeconds {
         (self.clock)()
+    }
+
+    /// The stored logs of all hubs.
+    pub fn logs(&self) -> ReadOnlyLogs<'_> {
+        ReadOnlyLogs(&self.store)
+    }
+
+    /// The database, for the tests of other crates.
+    #[cfg(feature = "test-util")]
+    pub fn store(&self) -> &Arc<Store> {
+        &self.store
     }
 
     /// Makes leaves of this log that carry the current time.

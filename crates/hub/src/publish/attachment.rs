@@ -18,6 +18,7 @@ use super::request::PublishQuery;
 use super::response::PublishAnswer;
 use super::submit::{self, Request, Terms};
 use super::{Planned, PublishError, Publisher, check_quality, check_second_person, derived, returning};
+use crate::catalog::manifests::Manifests;
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
 use crate::order::PublishOrder;
@@ -26,6 +27,11 @@ use crate::order::PublishOrder;
 const VIEW_DISTANCE_MAX: u64 = 2 * HUBS_MAX as u64;
 
 impl Publisher {
+    /// The stored manifests.
+    pub fn manifests(&self) -> Manifests {
+        Manifests(self.catalog.clone())
+    }
+
     /// Plans a manifest, with the plan as a file if `plan_out` asks for it. Unless it is a dry run, it fails where a release would, or
     /// would be useless; with `plan_out`, a second person may still be missing.
     pub fn plan_manifest(

@@ -95,7 +95,7 @@ pub struct Publisher {
     /// The policy in force.
     pub policy: Arc<Policy>,
     /// The stored objects.
-    pub catalog: Arc<Catalog>,
+    pub(crate) catalog: Arc<Catalog>,
     /// The review queue.
     pub review: Arc<ReviewQueue>,
     /// What must not be published again.

@@ -3,10 +3,11 @@
 use cresset_interop::convert::to_stix;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
 
 use super::Publisher;
 use super::hold::{self, HoldError};
-use crate::catalog::ownership::{Claimant, Owner, Replaced, versions_taken};
+use crate::catalog::ownership::{Claimant, Owner, Replaced, Seniority, versions_taken};
 use crate::error::ServiceError;
 
 /// An organisation's wish to publish an object, or a new version of it.
@@ -23,6 +24,30 @@ pub struct Claim<'c> {
 }
 
 impl Publisher {
+    /// The owner of a stored object, whoever may see it.
+    pub fn owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+        self.catalog.owner(object)
+    }
+
+    /// Gives an organisation a stored object that has no other owner than the operators.
+    pub fn adopt(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
+        self.catalog.adopt(object, organisation)
+    }
+
+    /// Ranks the owners of objects that share a STIX id.
+    pub fn seniority(&self) -> Seniority<'_> {
+        Seniority::new(&self.catalog)
+    }
+
+    /// See [`Catalog::replaced_stix`](crate::catalog::Catalog::replaced_stix).
+    pub fn replaced_stix<'j>(
+        &self,
+        objects: impl IntoIterator<Item = &'j str>,
+        except: Option<Owner>,
+    ) -> Result<Vec<Replaced>, StoreError> {
+        self.catalog.replaced_stix(objects, except)
+    }
+
     /// Whether the object is stored for somebody else, or on hold for another organisation. An object in another format counts as
     /// somebody else's: it has its own gateway, with its own roles.
     pub fn is_of_others(&self, claim: &Claim<'_>) -> Result<bool, HoldError> {

@@ -39,7 +39,7 @@ pub struct ReviewQueue {
     /// This hub.
     pub me: HubId,
     /// The database.
-    pub store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
     /// The local log.
     pub log: Arc<LocalLog>,
     /// Deadline and size limit.

@@ -34,13 +34,13 @@ pub struct Sightings {
     /// This hub.
     pub me: HubId,
     /// The database.
-    pub store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
     /// The local log.
     pub log: Arc<LocalLog>,
     /// The stored objects.
-    pub catalog: Arc<Catalog>,
+    pub(crate) catalog: Arc<Catalog>,
     /// Publishes objects of this hub.
     pub publisher: Arc<Publisher>,
     disputed: parking_lot::Mutex<summary::Disputed>,

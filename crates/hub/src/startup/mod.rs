@@ -98,6 +98,8 @@ pub struct Setup {
 pub struct Services {
     /// Where the hub's state is.
     pub backend: Backend,
+    /// The database, past all policy: for the node and the control API, and never for a feature.
+    pub store: Arc<Store>,
     /// The local log.
     pub log: Arc<LocalLog>,
     /// The policy in force.
@@ -344,6 +346,7 @@ impl Services {
         let (status, replication) = watch::channel(ReplicationStatus::default());
         let services = Self {
             backend,
+            store: log.store.clone(),
             log,
             policy,
             catalog,

@@ -51,8 +51,7 @@ impl Subjects {
                 if !chosen.contains(&item.key()) {
                     return Ok(false);
                 }
-                let object = item.object.as_ref().map(parse).transpose()?;
-                let is_held = object.map_or(Ok(None), |uuid| self.withdrawals.legal_hold(&uuid))?.is_some();
+                let is_held = self.is_held(&item)?;
                 if is_held { &mut erasure.held_items } else { &mut erasure.items }.push(item);
                 Ok(!is_held)
             })?;

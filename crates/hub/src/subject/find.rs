@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cresset_interop::Category;
-use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::{FindRequest, Findings, FoundObject, Needle, Recipient, Rest, Subjects};
 use crate::access::{AccessRecord, Action};
-use crate::catalog::Query;
 use crate::error::ServiceError;
 use crate::publish::history::Release;
 
@@ -22,12 +20,12 @@ const ACCESS_PAGE: usize = 10_000;
 const ATTACHMENTS_NAMED_MAX: usize = 20;
 
 const UNSEEN: [&str; 6] = [
-    "accounts that searched, exported or polled it: only reads of TLP:RED and synchronising MISP servers are recorded",
+    "accounts that searched, exported or polled it: only reads of TLP:RED, downloads and synchronising MISP servers are recorded",
     "the constituents of other hubs, and whoever a recipient passed it on to",
     "the MISP server or file that it came from: after an erasure, the hub refuses what they send with the value",
     "backups, audit bundles and downloads that were made before",
     "pictures, archives, encrypted attachments, other forms of a name, and envelopes that this hub cannot open",
-    "names of accounts, emergency contacts, reasons that people typed, and uploads that are not published or queued yet",
+    "the configuration, the service log, emergency contacts, reasons in the signed log, and requests that are under way",
 ];
 
 /// A stored copy of a version that has the value.
@@ -73,6 +71,7 @@ impl Subjects {
                 Ok(false)
             })?;
             findings.unseen = UNSEEN.map(str::to_owned).into();
+            self.report_datasets(&needle, &mut findings)?;
             findings.unseen.extend(self.unsearched_attachments()?);
         }
         Ok(findings)
@@ -80,8 +79,7 @@ impl Subjects {
 
     /// Names the attachments: only their manifests were searched.
     fn unsearched_attachments(&self) -> Result<Option<String>, ServiceError> {
-        let query = Query { format: Some(ATTACHMENT_MEDIA_TYPE.to_owned()), ..Query::default() };
-        let records = self.publisher.catalog.scan(&query).collect::<Result<Vec<_>, _>>()?;
+        let records = self.publisher.manifests().all()?;
         let named = records.iter().take(ATTACHMENTS_NAMED_MAX).map(|record| record.object.uuid.hyphenated());
         let (count, named) = (records.len(), Vec::from_iter(named).join(", "));
         let rest = if count > ATTACHMENTS_NAMED_MAX { ", and the others in `cresset attachment list`" } else { "" };
@@ -170,7 +168,7 @@ impl Subjects {
         Ok(Some(found))
     }
 
-    /// Adds the accounts whose reads are in the access log, by their pseudonyms.
+    /// Adds the accounts whose reads and downloads are in the access log, by their pseudonyms.
     fn add_readers(&self, objects: &mut [FoundObject]) -> Result<(), ServiceError> {
         let mut by_uuid: BTreeMap<_, _> = objects.iter_mut().map(|object| (object.uuid.clone(), object)).collect();
         let mut next = (!by_uuid.is_empty()).then_some(0);
@@ -178,7 +176,8 @@ impl Subjects {
             let entries = self.publisher.store.policies.accesses(from, ACCESS_PAGE)?;
             next = entries.last().map(|(number, _)| number + 1);
             let records = entries.iter().filter_map(|(_, entry)| serde_json::from_slice::<AccessRecord>(entry).ok());
-            for record in records.filter(|record| record.action == Action::Read.name()) {
+            // Every other action gives the account something, including those that a later version adds.
+            for record in records.filter(|record| record.action != Action::Published.name()) {
                 if let Some(object) = by_uuid.get_mut(&record.object) {
                     object.accounts.insert(Recipient { name: record.account, how: record.action });
                 }

@@ -2,6 +2,7 @@
 //!
 //! The value is held in memory for one request, and written nowhere: the suppression list has only its keyed digests.
 
+mod datasets;
 mod enforce;
 mod erase;
 mod find;
@@ -26,6 +27,7 @@ pub use report::{
 
 use crate::catalog::Cursor;
 use crate::counted_lock::CountedLock;
+use crate::datasets::Dataset;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 pub use crate::suppression::Needle;
@@ -39,6 +41,11 @@ pub type Visit<'a> = &'a mut dyn FnMut(Item) -> Result<bool, ServiceError>;
 
 /// What a gateway keeps beside the stored objects. All calls block.
 pub trait GatewayData: Send + Sync {
+    /// The datasets that [`Self::search`] covers.
+    fn datasets(&self) -> &'static [Dataset] {
+        &[]
+    }
+
     /// Visits everything that has the value.
     fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError>;
 
@@ -80,6 +87,6 @@ impl Subjects {
     /// Visits everything but stored objects.
     fn search_items(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         queues::search(&self.publisher, needle, visit)?;
-        self.gateways.iter().try_for_each(|gateway| gateway.search(needle, visit))
+        self.search_datasets(needle, visit)
     }
 }

@@ -48,6 +48,9 @@ pub struct Findings {
     pub next: Option<String>,
     /// Places and recipients that this hub cannot see; in the last step.
     pub unseen: Vec<String>,
+    /// Places that have the value and keep it after an erasure, each with the reason; in the last step.
+    #[serde(default)]
+    pub kept: Vec<String>,
 }
 
 /// An object with the value, and who got it.
@@ -85,7 +88,7 @@ pub struct FoundObject {
 pub struct Recipient {
     /// Its name; the pseudonym of an account that was removed.
     pub name: String,
-    /// `read`, `pulled` or `pushed`.
+    /// `read`, `downloaded`, `pulled` or `pushed`.
     pub how: String,
 }
 
@@ -99,7 +102,7 @@ pub struct Item {
     pub id: String,
     /// Hyphenated UUID of the object that it is about.
     pub object: Option<String>,
-    /// Whether erasing takes only the value out of it. The rest waits under a new number.
+    /// Whether erasing takes only the value out of it. The rest of an object waits under a new number.
     #[serde(default)]
     pub keeps_rest: bool,
 }

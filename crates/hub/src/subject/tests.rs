@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
 use super::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Needle, Rest};
-use crate::access::{AccountId, Principal};
+use crate::access::{AccessRecord, AccountId, Action, Principal};
+use crate::benign::Terms;
 use crate::catalog::ChangeKind;
 use crate::error::ServiceError;
 use crate::publish::request::PublishQuery;
@@ -471,4 +472,59 @@ async fn an_object_that_arrives_between_plan_and_erasure_loses_the_value() {
     block_in_place(|| peer.subjects.erase(&request, 1_001)).unwrap();
     let rest = served(&peer, &uuid);
     assert!(rest.contains("kept-2") && !rest.contains("Canary"), "{rest}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_account_that_downloaded_is_a_recipient_and_one_that_published_is_not() {
+    let hub = TestHub::start(|_| ()).await;
+    let owner = &hub.services;
+    let object = publish(owner, "misp", &event(1_780_000_000, "tlp:green", NAME)).await.hyphenated();
+    for (account, action) in [("author", Action::Published), ("analyst", Action::Downloaded)] {
+        let record =
+            AccessRecord { action: action.name().into(), object: object.clone(), account: account.into(), at: 1 };
+        owner.log.store.policies.put_access(&serde_json::to_vec(&record).unwrap()).unwrap();
+    }
+    let accounts = find(owner, NAME).objects.remove(0).accounts;
+    assert_eq!(Vec::from_iter(accounts.iter().map(|it| (&*it.name, &*it.how))), [("analyst", "downloaded")]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn benign_entries_are_erased_and_again_after_a_restore() {
+    const MAILBOX: &str = "kim.sample@post.example";
+    let hub = TestHub::start(|_| ()).await;
+    let terms = Terms { by: "user 1".into(), reason: format!("asked by {MAILBOX}"), lifetime_s: None };
+    hub.services.publisher.benign.add(&[MAILBOX.into(), "kept.example".into()], false, &terms).unwrap();
+    let entries = |hub: &TestHub| {
+        Vec::from_iter(hub.services.publisher.benign.entries().iter().map(|it| format!("{} {}", it.value, it.reason)))
+    };
+    let cursors = &hub.services.log.store.cursors;
+    let backup = cursors.cursor("benign/entries").unwrap().unwrap();
+    assert_eq!(erase(&hub.services, MAILBOX).items.len(), 2);
+    assert_eq!(entries(&hub), ["kept.example asked by [erased]"]);
+
+    cursors.set_cursor("benign/entries", &backup).unwrap();
+    let names = cursors.cursor_names("suppression/entry/").unwrap();
+    cursors.change_cursors(names.iter().map(|name| (format!("suppression/entry/{name}"), None))).unwrap();
+    let hub = hub.restart().await;
+    block_in_place(|| hub.services.subjects.erase_restored_items()).unwrap();
+    assert_eq!(entries(&hub), ["kept.example asked by [erased]"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn datasets_are_erased_reported_or_named_as_they_declare() {
+    let hub = TestHub::start(|_| ()).await;
+    let cursors = &hub.services.log.store.cursors;
+    let row = |number: u32| {
+        let text = if number.is_multiple_of(2) { NAME } else { "kept" };
+        (format!("private/taxii/status/{number:03}"), Some(text.as_bytes().to_vec()))
+    };
+    cursors.change_cursors((0..600).map(row)).unwrap();
+    cursors.set_cursor("exploited/list", NAME.as_bytes()).unwrap();
+    erase(&hub.services, NAME);
+    assert_eq!(cursors.cursor_names("private/taxii/status/").unwrap().len(), 300);
+    let found = find(&hub.services, NAME);
+    assert!(found.items.is_empty());
+    assert_eq!(found.kept, ["lists of exploited vulnerabilities: import a corrected list"]);
+    let is_unseen = |name: &str| found.unseen.iter().any(|line| line.starts_with(name));
+    assert!(is_unseen("imported warning lists") && is_unseen("MISP drafts") && !is_unseen("benign values"));
 }

@@ -38,6 +38,8 @@ pub(crate) use withdrawn::pending_rows;
 
 /// Prefix of the rows with entries.
 const ENTRY: &str = "suppression/entry/";
+/// A row that exists while a restored database may have values that were erased after its backup.
+pub(crate) const RESTORED_VALUES: &str = "suppression/restored-values";
 
 /// Remembers what must not be published again. Every method blocks.
 pub struct Suppressions {
@@ -79,6 +81,9 @@ impl Suppressions {
         let is_current = |entry: &Entry| list.get(&entry.name).is_some_and(|known| known.changed == entry.changed);
         let is_same = is_intact && copied.len() == list.entries().len() && copied.iter().all(is_current);
         copied.retain(|entry| list.get(&entry.name).is_none_or(|known| known.changed < entry.changed));
+        if copied.iter().any(|entry| matches!(entry.content, Content::Erased(_))) {
+            self.catalog.store.cursors.set_cursor(RESTORED_VALUES, &[1])?;
+        }
         if !copied.is_empty() {
             copied.sort_by_key(|entry| entry.changed);
             self.catalog.store.cursors.change_cursors(copied.iter().map(row))?;

@@ -40,7 +40,7 @@ pub struct Replicator {
     /// This hub.
     pub me: HubId,
     /// The database.
-    pub store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
     /// The local log.

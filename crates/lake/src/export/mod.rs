@@ -20,9 +20,10 @@ use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::connector::{AccountPin, PinError};
 use cresset_hub::access::{Checkpoint, Reader};
+use cresset_hub::datasets::Dataset;
+use cresset_hub::log::read_only::ReadOnlyLogs;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::Store;
 use cresset_provenance::catalog::Cursor;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -38,8 +39,6 @@ use crate::config::Content;
 use crate::error::LakeError;
 use crate::target::Target;
 
-/// By name of a lake: the id of its account, a space, and the setting that chose it.
-pub(crate) const PINS: &str = "lake-account/";
 /// How often a long update records its progress.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -55,7 +54,7 @@ pub(crate) enum Origin<'a> {
 /// Writes the tables of one account. Every call blocks.
 pub(crate) struct Exporter<'a> {
     pub(crate) context: &'a GatewayContext,
-    pub(crate) store: &'a Store,
+    pub(crate) logs: ReadOnlyLogs<'a>,
     pub(crate) target: &'a dyn Target,
     /// Its name or id.
     pub(crate) account: &'a str,
@@ -135,7 +134,7 @@ impl Exporter<'_> {
     fn account_after(&self, owner: Option<String>) -> Result<Result<Arc<Account>, PinError>, LakeError> {
         let (accounts, mut pin) = (self.context.accounts.snapshot(), AccountPin { setting: String::new(), id: owner });
         let Origin::Configuration(lake) = self.origin else { return Ok(pin.resolve(&accounts, self.account)) };
-        let pins = self.context.storage.key_values(PINS);
+        let pins = self.context.storage.key_values(Dataset::LakeAccounts);
         let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
         if let Some((id, setting)) = stored.split_once(' ').filter(|(_, setting)| *setting == self.account) {
             pin = AccountPin { setting: setting.to_owned(), id: Some(id.to_owned()) };
@@ -202,7 +201,7 @@ impl Update<'_> {
     }
 
     fn write(&self, state: &mut State) -> Result<(), LakeError> {
-        let Exporter { context, store, target, stop, .. } = *self.exporter;
+        let Exporter { context, logs, target, stop, .. } = *self.exporter;
         let mut pending = Vec::new();
         for (position, part) in state.parts.iter_mut().enumerate().filter(|(_, part)| !part.is_current()) {
             part.written.objects = part.written.objects.filter(|written| *written == part.objects);
@@ -217,7 +216,7 @@ impl Update<'_> {
             // Not held while a slow target is written.
             let permit = self.permit()?;
             let members = self.scanner.scan(after, until, u64::MAX)?.members;
-            let rendered = Renderer { scanner: &self.scanner, store, scope, stop }.render(&members)?;
+            let rendered = Renderer { scanner: &self.scanner, logs, scope, stop }.render(&members)?;
             drop((permit, members));
             state.replace(target, position, scope, rendered)?;
             if saved.elapsed() >= SAVE_INTERVAL {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use cresset_hub::log::read_only::ReadOnlyLogs;
 use cresset_hub::sightings::{Reporter, VisibleSighting};
-use cresset_provenance::{Store, StoreError};
+use cresset_provenance::StoreError;
 use tokio_util::sync::CancellationToken;
 
 use super::scan::{Member, Scanner, Visible};
@@ -32,7 +33,7 @@ pub(super) struct Rendered {
 pub(super) struct Renderer<'a> {
     pub(super) scanner: &'a Scanner<'a>,
     /// For leaves, which hold no content.
-    pub(super) store: &'a Store,
+    pub(super) logs: ReadOnlyLogs<'a>,
     pub(super) scope: Scope,
     pub(super) stop: &'a CancellationToken,
 }
@@ -104,7 +105,7 @@ impl Renderer<'_> {
             return Ok(version);
         };
         let index = object.index.0;
-        version.leaf = self.store.logs.entries(&object.log, index..index + 1)?.first().map(|entry| Leaf {
+        version.leaf = self.logs.entries(&object.log, index..index + 1)?.first().map(|entry| Leaf {
             hub: hub.domain.clone(),
             country: hub.country.to_string(),
             log: log.origin.clone(),

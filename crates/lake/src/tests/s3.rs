@@ -186,7 +186,7 @@ async fn the_log_equals_its_export_and_the_checkpoint_comes_last() {
     update(&job);
     assert_eq!(setup.bucket.lock().written.last(), Some(&checkpoint));
     let exported = setup.fixture.folder.path().join("exported");
-    let export = log.store.write_tiles(&log.id, &exported).unwrap();
+    let export = log.store().write_tiles(&log.id, &exported).unwrap();
     let files = setup.bucket.lock().files.clone();
     assert!(export.size.0 > 256);
     assert_eq!(files.len() as u64, export.written + 1, "{:?}", files.keys());

@@ -36,8 +36,12 @@ async fn a_row_has_its_marking_and_leaf_and_red_has_none() {
     assert_eq!([&object["marking"], &object["country"]], [r#"["tlp:green","PAP:AMBER"]"#, "AT"]);
     assert!(object["tags"].contains("apt:bear"));
     let log = &fixture.hub.hub.services.log;
-    let leaf =
-        log.store.logs.entry(&log.id, cresset_protocol::ids::LeafIndex(rows[0]["leaf"].parse().unwrap())).unwrap().leaf;
+    let leaf = log
+        .store()
+        .logs
+        .entry(&log.id, cresset_protocol::ids::LeafIndex(rows[0]["leaf"].parse().unwrap()))
+        .unwrap()
+        .leaf;
     assert_eq!((&version["leaf_hash"], rows[0]["log"].as_str()), (&leaf.hash().to_string(), log.origin.as_str()));
 
     let file = File::open(fixture.lake().join("observables/part-00000001.parquet")).unwrap();

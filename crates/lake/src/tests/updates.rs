@@ -1,5 +1,6 @@
 //! How the files follow the hub.
 
+use cresset_hub::datasets::Dataset;
 use cresset_hub::text::time;
 
 use super::*;
@@ -60,7 +61,7 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
 
     // Not even if the first was removed. Its id must be configured.
     let pin = format!("removed {ACCOUNT}");
-    context.storage.key_values(crate::export::PINS).set("test", pin.as_bytes()).unwrap();
+    context.storage.key_values(Dataset::LakeAccounts).set("test", pin.as_bytes()).unwrap();
     assert!(matches!(try_update(&job), Err(LakeError::Account(PinError::Removed(_)))) && fixture.values().is_empty());
     update(&fixture.job_with(json!({ "name": "test", "account": id.to_string(), "directory": fixture.lake() })));
     assert_eq!(fixture.values(), ["green.example"]);

@@ -258,7 +258,7 @@ fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result
     let claim = claim_of(connector.events.stored_uuid(event)?, organisation(connector), None);
     if waiting.is_theirs {
         // Releases up to 0.2.0 noted a connector's events in its own state alone.
-        connector.publisher.catalog.adopt(&claim.object, &claim.organisation)?;
+        connector.publisher.adopt(&claim.object, &claim.organisation)?;
     }
     let versions = connector.publisher.known_versions(&claim.object)?;
     if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
 
 use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_hub::datasets::Dataset;
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -162,7 +163,7 @@ pub struct SyncState {
 impl SyncState {
     /// Where the state of the connector with this id is stored.
     pub fn location(storage: &Storage, id: &str) -> KeyValues {
-        storage.key_values(format!("misp/{id}"))
+        storage.key_values(Dataset::MispConnectors).below(id)
     }
 
     /// Loads the state. A damaged shard starts empty.

@@ -1,6 +1,7 @@
 //! Contributions in the hub's register of owners.
 
 use cresset_gateway::storage::Storage;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Claim;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -37,7 +38,7 @@ impl Contributions {
 
     /// Registers the owners of the events that accounts published with a release up to 0.2.0, which kept them in this queue alone.
     pub fn register_owners(&self, storage: &Storage) -> Result<(), ServiceError> {
-        let marks = storage.key_values("misp/");
+        let marks = storage.key_values(Dataset::MispConnectors);
         if marks.get(REGISTERED)?.is_some() {
             return Ok(());
         }
@@ -45,7 +46,7 @@ impl Contributions {
             let Contribution { event, organisation, published, state, .. } = entry.contribution;
             let (known, is_on_hold) = (self.publisher.known_versions(&event)?, state == Status::OnHold);
             if is_on_hold || known.iter().any(|known| Some(known.version()) == published) {
-                self.publisher.catalog.adopt(&event, &organisation)?;
+                self.publisher.adopt(&event, &organisation)?;
             }
             if is_on_hold && !self.is_of_others(&event, &organisation)? {
                 self.publisher.claim(&claim_of(event, organisation, published))?;

@@ -8,6 +8,7 @@ use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
 use cresset_hub::access::{Access, Action, Reader};
 use cresset_hub::benign::Benign;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::sightings::Sightings;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -80,10 +81,10 @@ impl Events {
             local_tags,
             ids: NumericIds::new(storage.ids()),
             clusters: PushedClusters::default(),
-            pulled: storage.key_values("pulled/"),
-            served: storage.key_values("served/"),
+            pulled: storage.key_values(Dataset::MispPulls),
+            served: storage.key_values(Dataset::MispTimestamps),
             pull_formats: parking_lot::RwLock::default(),
-            outlines: Outlines::new(storage.key_values("outlines/")),
+            outlines: Outlines::new(storage.key_values(Dataset::MispOutlines)),
             withdrawals,
             retired: RetiredCache::default(),
             etags: EtagCache::default(),

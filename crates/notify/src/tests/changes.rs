@@ -2,6 +2,7 @@
 
 use cresset_alerts::Severity;
 use cresset_hub::access::AccountId;
+use cresset_hub::subject::{GatewayData, Needle};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use serde_json::json;
 
@@ -88,5 +89,22 @@ async fn tags_and_topics_can_be_watched_and_are_stored_encrypted() {
     let watched = receiver.accepted(1).await[0]["cresset"]["content"]["objects"][0]["watched"].clone();
     assert_eq!(watched, json!(["actor:sand worm", "tag:Ransomware", "technique:T1486"]));
     assert!(hub.files_containing("malware:Unreported").is_empty());
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_value_is_no_longer_watched() {
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
+    let running = Running::start(&hub.context, &receiver.channel("chat", ""));
+    let configured = running.notifier.subscription("chat").unwrap();
+    let wanted = Subscription { watch: vec!["kim@post.example".into(), "kept.example".into()], ..of(&[Topic::Watch]) };
+    running.notifier.subscribe("chat", wanted, &AccountId::of_connector("anna")).unwrap();
+    let erase = |value| {
+        running.notifier.search(&Needle::new(value).unwrap(), &mut |_| Ok(true)).unwrap();
+        running.notifier.subscription("chat").unwrap()
+    };
+    assert_eq!(erase("kim@post.example").watch, ["kept.example"]);
+    assert_eq!(erase("kept.example"), configured);
     running.stop().await;
 }

@@ -101,7 +101,7 @@ async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["a.example", "b.example"]);
 
-    let store = &hub.context.sightings.store;
+    let store = &hub.hub.services.store;
     for object in store.sightings.sighted_events().unwrap() {
         for reported in cresset_hub::sightings::of_event(store, &object).unwrap() {
             store.sightings.remove_sighting(&reported.name()).unwrap();

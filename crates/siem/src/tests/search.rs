@@ -1,4 +1,5 @@
 use cresset_gateway::Gateway;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
@@ -79,7 +80,7 @@ async fn an_unconfirmed_delivery_is_withdrawn_and_purged_too() {
     publish(&hub, event(1, 1, &["erased.example"], &OPEN)).await;
     driven.settle().await.unwrap_err();
     assert_eq!(server.values(), ["erased.example"]);
-    let rows = || hub.context.storage.key_values("siem/").range("", "", 10).unwrap();
+    let rows = || hub.context.storage.key_values(Dataset::SiemLedgers).range("", "", 10).unwrap();
     assert!(rows().len() == 2 && rows().iter().all(|(_, row)| !String::from_utf8_lossy(row).contains("erased")));
 
     withdraw(&hub, 1, Class::PersonalData);

@@ -16,6 +16,7 @@ use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule,
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Direction, GatewayContext, HubInfo};
 use cresset_hub::catalog::ownership::source_organisation;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::publish::Publisher;
 use cresset_protocol::diagnostic::Problem;
 use cresset_provenance::StoreError;
@@ -139,7 +140,7 @@ impl Poller {
             config,
             hub: context.hub.clone(),
             writer,
-            states: context.storage.key_values("taxii/source/").encrypted(),
+            states: context.storage.key_values(Dataset::TaxiiSources).encrypted(),
             publisher: context.publisher.clone(),
             interrupted: Mutex::default(),
         };

@@ -52,7 +52,7 @@ impl<'a> Session<'a> {
     /// It sees everything that was stored before.
     pub(crate) fn new(library: &'a Library, reader: &'a Reader<'a>) -> Result<Self, StoreError> {
         library.timeline.catch_up()?;
-        let (seniority, owners) = (Seniority::new(&library.catalog), HashMap::new());
+        let (seniority, owners) = (library.publisher.seniority(), HashMap::new());
         Ok(Self { library, reader, seniority, owners, known: HashMap::new(), open: HashMap::new(), open_bytes: 0 })
     }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Access, AccountId};
-use cresset_hub::catalog::Catalog;
+use cresset_hub::publish::Publisher;
 use cresset_hub::publish::UnderWay;
 use cresset_interop::Formats;
 use cresset_protocol::ids::ObjectUuid;
@@ -34,7 +34,7 @@ pub(crate) struct Library {
     pub(crate) access: Arc<Access>,
     pub(crate) formats: Formats,
     /// Only for who owns what: content is read through `access`.
-    catalog: Arc<Catalog>,
+    publisher: Arc<Publisher>,
     pub(crate) timeline: Timeline,
     /// A conversion derives some ids, which the catalog does not know: this says in which document an account was last served one. Keys
     /// are keyed hashes, and a hint is followed only through a reader.
@@ -48,8 +48,8 @@ impl Library {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self {
             access: context.access.clone(),
-            formats: context.publisher.catalog.formats.clone(),
-            catalog: context.publisher.catalog.clone(),
+            formats: context.access.formats().clone(),
+            publisher: context.publisher.clone(),
             timeline: Timeline::new(context),
             hints: moka::sync::Cache::builder()
                 .max_capacity(HINTS_MAX)

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{Access, LiveVersion};
+use cresset_hub::datasets::Dataset;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
@@ -95,7 +96,7 @@ impl Timeline {
         Self {
             hub: context.hub.clone(),
             access: context.access.clone(),
-            rows: context.storage.key_values("taxii/timeline/"),
+            rows: context.storage.key_values(Dataset::TaxiiTimeline),
             writing: Mutex::default(),
             random: RandomState::new(),
         }

@@ -57,7 +57,7 @@ async fn only_its_organisation_deletes_from_a_document_whose_owner_a_restore_has
     let bench = Bench::start().await;
     let document = bench.add(&green(1..3)).await["x_cresset_object"].as_str().unwrap().to_owned();
     for rows in ["taxii/owner/", "submission-owner/"] {
-        bench.hub.context.storage.key_values(rows).apply([(document.clone(), None)]).unwrap();
+        bench.hub.hub.services.store.cursors.remove_cursor(&format!("{rows}{document}")).unwrap();
     }
     let stranger = bench.hub.account_of("Platform", AccountKind::Organisation, &[Right::Publishes]);
     for (key, status) in [(&stranger, 403), (&bench.writer, 200)] {

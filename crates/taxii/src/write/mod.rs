@@ -17,6 +17,7 @@ use cresset_gateway::accounts::Account;
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::submissions::{NewSubmission, SubmissionQueue};
 use cresset_hub::access::AccountId;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::intake::{Options, take_in, take_in_validated};
@@ -108,8 +109,8 @@ impl Writer {
             publisher: context.publisher.clone(),
             submissions: context.submissions.clone(),
             withdrawals: context.withdrawals.clone(),
-            owners: context.storage.key_values("taxii/owner/"),
-            contents: context.storage.key_values("taxii/contents/").encrypted(),
+            owners: context.storage.key_values(Dataset::TaxiiOwners),
+            contents: context.storage.key_values(Dataset::TaxiiContents).encrypted(),
             destroyed: OnceLock::new(),
             deleting: Mutex::default(),
         }

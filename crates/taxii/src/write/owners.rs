@@ -29,14 +29,13 @@ impl Writer {
     ) -> Result<bool, ServiceError> {
         let stored = Vec::from_iter(admission.objects.iter().filter(|object| object.may_be_stored).cloned());
         let unknown = self.unknown(reader, &stored, admission.label.is_some())?;
-        let replaced =
-            self.publisher.catalog.replaced_stix(unknown, Some(Owner::Organisation(by.organisation.uuid)))?;
+        let replaced = self.publisher.replaced_stix(unknown, Some(Owner::Organisation(by.organisation.uuid)))?;
         let mut session = Session::new(&self.library, reader)?;
         let (mut foreign, mut replaces_hidden) = (BTreeSet::new(), false);
         for one in replaced {
             // A restore has lost the owner of this document.
             if one.owner == Owner::Operator && self.publisher.was_minted_for(&one.object, &by.organisation.uuid) {
-                self.publisher.catalog.adopt(&one.object, &by.organisation.uuid)?;
+                self.publisher.adopt(&one.object, &by.organisation.uuid)?;
                 continue;
             }
             // Only operators read what became of a poll.

@@ -3,6 +3,7 @@
 use cresset_gateway::GatewayContext;
 use cresset_gateway::storage::KeyValues;
 use cresset_hub::access::AccountId;
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -55,7 +56,7 @@ pub(crate) struct Statuses {
 
 impl Statuses {
     pub(crate) fn new(context: &GatewayContext) -> Self {
-        Self { context: context.clone(), rows: context.storage.key_values("taxii/status/").encrypted() }
+        Self { context: context.clone(), rows: context.storage.key_values(Dataset::TaxiiStatuses).encrypted() }
     }
 
     pub(crate) fn create(&self, account: AccountId, receipt: Receipt) -> Result<Status, ServiceError> {

@@ -224,7 +224,7 @@ impl Job {
         ledger.commit()?;
 
         let records = checkpoints.log(closed.records()).inspect_err(|_| {
-            memory.unsigned = self.log.store.logs.log_size(&self.log.id).unwrap_or_default();
+            memory.unsigned = self.log.logs().log_size(&self.log.id).unwrap_or_default();
         })?;
         self.encrypt(&closed, &records, &checkpoints, &written, &partial).map_err(|error| match error {
             DraftError::Write(error) => directory.problem(&error),
@@ -260,7 +260,7 @@ impl Job {
     ) -> Result<(), DraftError> {
         let mut trees = Vec::new();
         for log in checkpoints.heads().keys() {
-            trees.push(self.log.store.logs.tree(log).map_err(|_| DraftError::Log(*log))?);
+            trees.push(self.log.logs().tree(log).map_err(|_| DraftError::Log(*log))?);
         }
         let logs = checkpoints.heads().iter().zip(&trees).map(|((log, stored), tree)| LogState {
             log: *log,

@@ -6,6 +6,7 @@ use cresset_federation::limits::{LOG_EARLIER_MAX, REPEAT_SECONDS};
 use cresset_federation::{Numbers, Receiver, Withdrawal};
 use cresset_gateway::storage::{KeyValues, Storage};
 use cresset_hub::access::Boundary;
+use cresset_hub::datasets::Dataset;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, RosterVersion, TreeSize, UnixSeconds};
 use cresset_provenance::{Prefetch, StoreError};
@@ -149,7 +150,8 @@ pub(super) struct Ledger {
 impl Ledger {
     /// It goes by the receiver, who counts the files, so a section can be renamed.
     pub(super) fn open(storage: &Storage, receiver: &Receiver) -> Result<Self, StoreError> {
-        let rows = storage.key_values(format!("transfer/out/{}/{}/", receiver.consortium, receiver.hub));
+        let rows =
+            storage.key_values(Dataset::TransferExports).below(&format!("{}/{}/", receiver.consortium, receiver.hub));
         let state: State = rows.get(STATE)?.as_deref().map(decode).transpose()?.unwrap_or_default();
         Ok(Self { rows, stored: state.clone(), state, changes: BTreeMap::new() })
     }

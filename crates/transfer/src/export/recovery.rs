@@ -59,7 +59,7 @@ fn read_page(
     log: &LogId,
     from: LeafIndex,
 ) -> Result<usize, StoreError> {
-    let logs = &local.store.logs;
+    let logs = local.logs();
     let entries = logs.entries(log, from.0..from.0 + PAGE as u64)?;
     let openings = BTreeMap::from_iter(logs.openings(log, from, entries.len())?);
     let leaves = (from.0..).map(LeafIndex).zip(&entries);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cresset_crypto::Verifier;
 use cresset_federation::Heads;
 use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, ObjectUuid, UnixSeconds};
@@ -72,7 +73,7 @@ pub(super) struct Rows {
 
 impl Rows {
     pub(super) fn new(storage: &Storage, partner: ConsortiumId) -> Self {
-        Self { partner, values: storage.key_values(format!("transfer-in/{partner}/")) }
+        Self { partner, values: storage.key_values(Dataset::TransferImports).below(&format!("{partner}/")) }
     }
 
     pub(super) fn state(&self) -> Result<State, ServiceError> {

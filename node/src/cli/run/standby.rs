@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use axum::{Json, Router};
 use cresset_api::error::{ErrorAnswer, ErrorCode};
 use cresset_hub::config::HubConfig;
+use cresset_hub::datasets;
 use cresset_hub::state::backend::Backend;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_provenance::postgres::Postgres;
@@ -64,7 +65,12 @@ pub(super) async fn wait(
         is_verified |= fault.is_none();
         if logged.as_ref() != Some(&fault) {
             match &fault {
-                None => tracing::info!("standby: another process is the writer"),
+                None => {
+                    tracing::info!("standby: another process is the writer");
+                    for note in datasets::standby_notes() {
+                        tracing::info!(note, "some data is not in the database");
+                    }
+                }
                 Some(error) => tracing::warn!(error = error.to_string(), "standby: the database cannot be used"),
             }
             logged = Some(fault.clone());

@@ -479,7 +479,7 @@ async fn a_strangers_copy_blocks_no_event() {
 /// Puts an object of Estonia where admission puts what it holds for review.
 fn hold_copy(services: &Services, uuid: &str) {
     let log = LogId([1; 32]);
-    services.log.store.logs.register_log(&log, "ee.example/prov/1", b"manifest").unwrap();
+    services.store.logs.register_log(&log, "ee.example/prov/1", b"manifest").unwrap();
     let leaf = Leaf {
         kind: LeafKind::Private,
         flags: LeafFlags::default(),
@@ -487,7 +487,7 @@ fn hold_copy(services: &Services, uuid: &str) {
         commitment: Commitment([1; 32]),
         binding: Binding([1; 32]),
     };
-    services.log.store.logs.commit_mirror(&log, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
+    services.store.logs.commit_mirror(&log, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
     let uuid = ObjectUuid::parse_hyphenated(uuid).unwrap();
     let record = ObjectRecord {
         object: ObjectRef { uuid, version: ObjectVersion(1), log, index: LeafIndex(0) },
@@ -505,11 +505,7 @@ fn hold_copy(services: &Services, uuid: &str) {
         retain_until: None,
     };
     let object = NewObject { record, payload: zeroize::Zeroizing::new(vec![0]).into(), observables: Vec::new() };
-    services
-        .log
-        .store
-        .receive(vec![Reception { object: Some(object), ..Reception::nothing(log, LeafIndex(0)) }])
-        .unwrap();
+    services.store.receive(vec![Reception { object: Some(object), ..Reception::nothing(log, LeafIndex(0)) }]).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -357,7 +357,7 @@ async fn an_event_is_published_for_those_who_may_and_refused_with_the_reason() {
         assert!(answer["message"].as_str().unwrap().contains(reason), "{answer}");
     }
     let taken =
-        bench.alone.node.services.log.store.objects.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
+        bench.alone.node.services.store.objects.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
     assert_eq!(taken.len(), 1, "what was refused is kept");
 
     // What no other hub may get is published here, for those whom its label allows.

@@ -284,6 +284,30 @@ fn each_engine_is_named_by_one_crate() {
     }
 }
 
+/// Store and catalog apply no policy. The hub's services keep them private; this closes the way through `Services`.
+#[test]
+fn no_feature_names_the_store_or_the_catalog() {
+    let pattern = r"\.(store|catalog)\b([^(]|$)|(<|&|&'[a-z]+ )(Store|Catalog)\b";
+    // Besides the engine and the operator's API: what builds the handles that features get, and the backup that the operator runs.
+    let exempt = [
+        "provenance",
+        "token",
+        "hub",
+        "control",
+        "gateway/src/services.rs",
+        "gateway/src/storage.rs",
+        "attachments/src/backup.rs",
+    ];
+    let mut grep = Command::new("git");
+    grep.args(["grep", "-nE", pattern, "--", "crates/*.rs", ":!*tests*", ":!*fixture*"]);
+    let output = grep.args(exempt.map(|path| format!(":!crates/{path}"))).current_dir(workspace()).output().unwrap();
+    assert_eq!(
+        String::from_utf8(output.stdout).unwrap(),
+        "",
+        "use a `Reader`, `Storage` or a narrow method of the hub"
+    );
+}
+
 /// A test that looks for the data by itself would skip without being counted, or fail where there is none.
 #[test]
 fn tests_find_third_party_data_in_one_way() {

@@ -136,9 +136,9 @@ async fn peer(fixture: &Fixture, formats: Formats) -> (Services, Job) {
 }
 
 fn mirror(from: &LocalLog, to: &LocalLog) {
-    let head = from.store.logs.head(&from.id).unwrap().unwrap();
-    let entries = from.store.logs.entries(&from.id, 0..head.head.size.0).unwrap();
-    to.store.logs.commit_mirror(&from.id, LeafIndex(0), &entries, Some(&head), &[]).unwrap();
+    let head = from.store().logs.head(&from.id).unwrap().unwrap();
+    let entries = from.store().logs.entries(&from.id, 0..head.head.size.0).unwrap();
+    to.store().logs.commit_mirror(&from.id, LeafIndex(0), &entries, Some(&head), &[]).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! Lost files, failed writes, restarts and restores.
 
 use cresset_federation::{Numbers, file_name};
+use cresset_hub::datasets::Dataset;
 use cresset_hub::subject::GatewayData;
 use cresset_protocol::ids::LeafIndex;
 
@@ -85,7 +86,7 @@ async fn no_number_is_used_again_after_a_restore() {
         let mut fixture = Fixture::start(AccountKind::Organisation).await;
         let (job, log) = (fixture.job(), fixture.log().clone());
         send_each(&mut fixture, &job, &[1]).await;
-        let rows = fixture.hub.context.storage.key_values("transfer/out/");
+        let rows = fixture.hub.context.storage.key_values(Dataset::TransferExports);
         let backup = rows.range("", "", usize::MAX).unwrap();
         let files = send_each(&mut fixture, &job, &[2, 3]).await;
         fixture.withdraw(3, Class::Error);
@@ -93,7 +94,7 @@ async fn no_number_is_used_again_after_a_restore() {
         rows.apply(backup.into_iter().map(|(name, value)| (name, Some(value)))).unwrap();
         let records: Vec<LeafIndex> = files.iter().map(|file| file.objects[0].origin.index).collect();
         for index in records.into_iter().filter(|_| !has_openings) {
-            log.store.logs.erase_opening(&log.id, index).unwrap();
+            log.store().logs.erase_opening(&log.id, index).unwrap();
         }
 
         let job = fixture.job();

@@ -32,7 +32,7 @@ impl Bench {
 
     /// What its owner does when an event is taken back, as far as this hub's disk shows it.
     fn erase(&self) {
-        let store = &self.alone.node.services.log.store;
+        let store = &self.alone.node.services.store;
         for record in store.objects.object_versions(&ObjectUuid::parse_hyphenated(&uuid(1)).unwrap()).unwrap() {
             store.objects.erase_object(&record.object).unwrap();
         }

@@ -30,7 +30,7 @@ impl Bench {
         };
         let reported =
             Reported { sighting, stored: self.alone.node.services.log.now(), reporter, authority: Authority::None };
-        assert_eq!(add(&self.alone.node.services.log.store, &[reported]).unwrap().len(), 1);
+        assert_eq!(add(&self.alone.node.services.store, &[reported]).unwrap().len(), 1);
     }
 }
 
@@ -77,7 +77,7 @@ async fn a_hub_hears_what_organisations_there_saw_and_does_not_say_it_again() {
     // The last one is of an attribute that nobody has.
     bench.content().sightings = vec![line(0x60, 0x50, AT_HOME), line(0x61, 0x50, ELSEWHERE), line(0x62, 0x5f, AT_HOME)];
     assert_eq!(bench.connector.sync(Direction::Pull).await.sightings, 1);
-    let seen = of_event(&bench.alone.node.services.log.store, &id(&uuid(1))).unwrap();
+    let seen = of_event(&bench.alone.node.services.store, &id(&uuid(1))).unwrap();
     assert_eq!((seen.len(), seen[0].sighting.uuid), (1, id(&uuid(0x60))));
     for direction in [Direction::Pull, Direction::Push, Direction::Pull] {
         let run = bench.connector.sync(direction).await;

@@ -99,7 +99,7 @@ async fn notes_on_an_event_of_others_travel_apart_from_it_under_its_labels() {
     );
     // They were released like any event, and are listed as none.
     let stored =
-        bench.alone.node.services.log.store.objects.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
+        bench.alone.node.services.store.objects.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
     assert_eq!(stored.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>().len(), 2);
     assert_eq!(bench.get(&other, "/events").await.unwrap().as_array().unwrap().len(), 1);
     for target in ["edit", "delete"].map(|act| format!("/analyst_data/{act}/all/{}", note_uuid(0))) {
@@ -214,6 +214,6 @@ async fn a_pushed_note_does_not_release_an_event_that_waits_for_an_operator() {
     bench.done(&contributor, "/events/add", layered()).await;
     bench.pushed(&server, PUSH, note(0, ("Event", LAYERED), MONDAY)).await;
     let stored =
-        bench.alone.node.services.log.store.objects.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
+        bench.alone.node.services.store.objects.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
     assert_eq!(stored.len(), 0, "the event went out");
 }

@@ -101,7 +101,13 @@ impl Bench {
     fn erase_newest(&self, number: usize) {
         let (catalog, uuid) =
             (&self.alone.node.services.catalog, ObjectUuid::parse_hyphenated(&event_uuid(number)).unwrap());
-        catalog.store.objects.erase_object(&catalog.current(&uuid).unwrap().live().unwrap().object).unwrap();
+        self.alone
+            .node
+            .services
+            .store
+            .objects
+            .erase_object(&catalog.current(&uuid).unwrap().live().unwrap().object)
+            .unwrap();
     }
 }
 
@@ -149,7 +155,7 @@ async fn a_request_opens_only_the_events_that_it_returns() {
             "{target} {body}: {before:?} {after:?}"
         );
     }
-    while !bench.alone.node.services.catalog.store.sightings.sightings_due(1).unwrap().is_empty() {
+    while !bench.alone.node.services.store.sightings.sightings_due(1).unwrap().is_empty() {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
 

@@ -55,7 +55,7 @@ async fn what_is_cached_of_an_erased_object_is_dropped() {
     let is_cached = || reader.derive::<Derived>(&handle, |_| None).unwrap().is_some();
     assert!(is_cached());
     let task = tokio::spawn(access.clone().evict_removed());
-    bench.alone.node.services.log.store.objects.erase_object(&handle.object).unwrap();
+    bench.alone.node.services.store.objects.erase_object(&handle.object).unwrap();
     let evicted = async {
         while is_cached() {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -219,7 +219,7 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     assert!(waiting().is_empty());
     // A restart reads whose it is.
     let uuid = cresset_protocol::ids::ObjectUuid::parse_hyphenated(DRAFT).unwrap();
-    let store = &bench.alone.node.services.log.store;
+    let store = &bench.alone.node.services.store;
     let known = ContributionQueue::new(Storage::new(store.clone()).contributions()).about(&uuid).unwrap().remove(0);
     assert_eq!(
         (known.contribution.state, known.contribution.title.as_str()),
@@ -304,7 +304,7 @@ impl Bench {
 
     /// Titles of the versions that are out.
     fn out(&self) -> Vec<String> {
-        let versions = self.alone.node.services.log.store.objects.object_versions(&uuid_of(DRAFT)).unwrap();
+        let versions = self.alone.node.services.store.objects.object_versions(&uuid_of(DRAFT)).unwrap();
         versions.into_iter().map(|record| record.title).collect()
     }
 
@@ -382,7 +382,7 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_draft_that_came_back_without_its_document_locks_no_event() {
     let bench = Bench::open().await;
-    let (store, writer) = (&bench.alone.node.services.log.store, bench.account(AccountKind::Person, &["publishes"]));
+    let (store, writer) = (&bench.alone.node.services.store, bench.account(AccountKind::Person, &["publishes"]));
     let lose_document = || {
         let known = bench.known().remove(0);
         store.queues.close_entry(Queue::Contribution, known.number, &codec::encode(&known.contribution)).unwrap();
@@ -430,10 +430,10 @@ async fn events_of_an_earlier_release_keep_their_owner() {
     let registered = owner();
     // Release 0.2.0 wrote neither row.
     for row in [&format!("submission-owner/{DRAFT}"), "misp/owners-registered"] {
-        node.services.log.store.cursors.remove_cursor(row).unwrap();
+        node.services.store.cursors.remove_cursor(row).unwrap();
     }
     assert_ne!(owner(), registered);
-    node.contributions.register_owners(&Storage::new(node.services.log.store.clone())).unwrap();
+    node.contributions.register_owners(&Storage::of(&node.services)).unwrap();
     assert_eq!(owner(), registered);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
     assert_eq!(bench.out(), ["First", "Second"]);

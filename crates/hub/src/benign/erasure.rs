@@ -1,0 +1,32 @@
+//! Finds and erases a data subject's value in the operators' entries.
+
+use std::collections::BTreeSet;
+
+use super::{Benign, Entry};
+use crate::error::ServiceError;
+use crate::suppression::Needle;
+
+impl Benign {
+    /// The entries with the value in their own value or their reason, including expired ones that are still stored.
+    pub(crate) fn entries_with(&self, needle: &Needle) -> Vec<Entry> {
+        let stored = self.stored.read().clone();
+        stored
+            .entries
+            .iter()
+            .filter(|entry| needle.is_in(&entry.value) || needle.is_in(&entry.reason))
+            .cloned()
+            .collect()
+    }
+
+    /// Deletes entries. One that has the value only in its reason loses just that, and stays in force.
+    pub(crate) fn erase(&self, entries: &[Entry], needle: &Needle) -> Result<(), ServiceError> {
+        let keys: BTreeSet<_> = entries.iter().map(Entry::key).collect();
+        self.change(None, |stored| {
+            stored.entries.retain(|entry| !(keys.contains(&entry.key()) && needle.is_in(&entry.value)));
+            for entry in stored.entries.iter_mut().filter(|entry| keys.contains(&entry.key())) {
+                entry.reason = needle.replace(&entry.reason, "[erased]").into_owned();
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! What became of an attachment's manifest, which decides what becomes of its content.
+
+use std::sync::Arc;
+
+use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, ContentKey, Manifest};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::{Store, StoreError};
+
+use super::ownership::versions_taken;
+use super::{Catalog, Follower, Query};
+
+/// What became of a manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It is served.
+    Live,
+    /// It is kept and not served.
+    Withdrawn,
+    /// Its key is gone.
+    Destroyed,
+    /// It was never stored, or not yet, or the store was restored to an earlier time.
+    Unknown,
+}
+
+/// A stored manifest, whoever may read it. It is for the hub's own work, and never served.
+pub struct Stored {
+    /// The manifest.
+    pub manifest: Manifest,
+    /// The hub that published it.
+    pub origin: HubId,
+    /// Whether this hub has the key of the content.
+    pub has_key: bool,
+}
+
+/// What the upkeep of attachments needs of the catalog. It opens no other object, and gives out no key.
+pub struct Manifests(pub(crate) Arc<Catalog>);
+
+impl Manifests {
+    /// The record of a manifest that is served.
+    pub fn live(&self, id: &ObjectUuid) -> Result<Option<ObjectRecord>, StoreError> {
+        live(&self.0.store, id)
+    }
+
+    /// The records of all manifests that are served.
+    pub fn all(&self) -> Result<Vec<ObjectRecord>, StoreError> {
+        self.0.scan(&Query { format: Some(ATTACHMENT_MEDIA_TYPE.to_owned()), ..Query::default() }).collect()
+    }
+
+    /// Opens a manifest that is served.
+    pub fn open(&self, id: &ObjectUuid) -> Result<Option<Stored>, StoreError> {
+        let Some(record) = self.live(id)? else { return Ok(None) };
+        Ok(self.0.open_if_readable(&record.object)?.and_then(|view| {
+            let has_key = ContentKey::from_view(&view).is_some();
+            Some(Stored { manifest: Manifest::from_view(&view)?, origin: record.origin, has_key })
+        }))
+    }
+
+    /// What became of a manifest.
+    pub fn standing(&self, id: &ObjectUuid) -> Result<Standing, StoreError> {
+        standing(&self.0.store, id)
+    }
+
+    /// A named position in the change feed.
+    pub fn follower(&self, name: &str) -> Follower {
+        Follower::new(self.0.clone(), name)
+    }
+}
+
+fn live(store: &Store, id: &ObjectUuid) -> Result<Option<ObjectRecord>, StoreError> {
+    Ok(store.catalog.current(id)?.live().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE))
+}
+
+/// [`Manifests::standing`] for a backup, which may run while the hub is stopped.
+pub fn standing(store: &Store, id: &ObjectUuid) -> Result<Standing, StoreError> {
+    let mut copies = versions_taken(store, id)?;
+    copies.retain(|record| record.format == ATTACHMENT_MEDIA_TYPE);
+    Ok(if copies.is_empty() {
+        Standing::Unknown
+    } else if live(store, id)?.is_some() {
+        Standing::Live
+    } else if copies.iter().all(|record| record.data_key.is_none()) {
+        Standing::Destroyed
+    } else {
+        Standing::Withdrawn
+    })
+}

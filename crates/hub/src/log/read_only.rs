@@ -1,0 +1,70 @@
+//! What features may read of the logs. None of it reaches a stored object.
+
+use std::ops::Range;
+
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, TreeSize};
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::record::{AuditPart, Opening};
+use cresset_provenance::logs::StoredHead;
+use cresset_provenance::peers::Observation;
+use cresset_provenance::tree::LogTree;
+use cresset_provenance::{Store, StoreError};
+
+use super::anchoring::Confirmations;
+use crate::membership::Snapshot;
+
+/// Reads the own log and the mirrors of the others.
+#[derive(Clone, Copy)]
+pub struct ReadOnlyLogs<'a>(pub(super) &'a Store);
+
+impl<'a> ReadOnlyLogs<'a> {
+    /// The number of leaves.
+    pub fn log_size(self, log: &LogId) -> Result<TreeSize, StoreError> {
+        self.0.logs.log_size(log)
+    }
+
+    /// The newest signed head.
+    pub fn head(self, log: &LogId) -> Result<Option<StoredHead>, StoreError> {
+        self.0.logs.head(log)
+    }
+
+    /// The Merkle tree.
+    pub fn tree(self, log: &LogId) -> Result<LogTree<'a>, StoreError> {
+        self.0.logs.tree(log)
+    }
+
+    /// The entries in a range.
+    pub fn entries(self, log: &LogId, range: Range<u64>) -> Result<Vec<Entry>, StoreError> {
+        self.0.logs.entries(log, range)
+    }
+
+    /// The index of the leaf with a hash.
+    pub fn index_of(self, log: &LogId, leaf: &NodeHash) -> Result<Option<LeafIndex>, StoreError> {
+        self.0.logs.index_of(log, leaf)
+    }
+
+    /// What other hubs hold of a log.
+    pub fn observations(self, log: &LogId) -> Result<Vec<(HubId, Observation)>, StoreError> {
+        self.0.logs.observations(log)
+    }
+
+    /// What a leaf commits to.
+    pub fn opening(self, log: &LogId, index: LeafIndex) -> Result<Option<Opening>, StoreError> {
+        self.0.logs.opening(log, index)
+    }
+
+    /// Up to `limit` openings, starting at a leaf.
+    pub fn openings(self, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, Opening)>, StoreError> {
+        self.0.logs.openings(log, from, limit)
+    }
+
+    /// The part of a record that is for auditors.
+    pub fn audit_part(self, log: &LogId, index: LeafIndex) -> Result<Option<AuditPart>, StoreError> {
+        self.0.logs.audit_part(log, index)
+    }
+
+    /// Which Member States have confirmed how much of a log.
+    pub fn confirmations(self, membership: &Snapshot, log: &LogId) -> Result<Confirmations, StoreError> {
+        Confirmations::of(self.0, membership, log)
+    }
+}

@@ -1,0 +1,108 @@
+//! Searches and erases what features keep, as each [`Dataset`] declares.
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use super::{Findings, GatewayData, Item, Needle, Subjects, Visit};
+use crate::benign::Benign;
+use crate::datasets::{Dataset, Declaration, PersonalData};
+use crate::error::ServiceError;
+use crate::suppression::RESTORED_VALUES;
+
+/// Rows that are read at a time.
+const PAGE: usize = 256;
+
+impl Subjects {
+    /// The datasets that their feature should search, and that no attached gateway does.
+    pub fn unattached_datasets(&self) -> Vec<Dataset> {
+        let is_attached = |dataset: &Dataset| self.features().any(|feature| feature.datasets().contains(dataset));
+        declared_as(PersonalData::ErasedByFeature).filter(|dataset| !is_attached(dataset)).collect()
+    }
+
+    /// Erases again the items that a restore has brought back, if the database is older than an erasure. Call it with all gateways
+    /// attached, before they run.
+    pub fn erase_restored_items(&self) -> Result<(), ServiceError> {
+        let store = &self.publisher.store;
+        if store.cursors.cursor(RESTORED_VALUES)?.is_none() {
+            return Ok(());
+        }
+        self.search_items(&self.publisher.suppressions.erased_values(), &mut |item| Ok(!self.is_held(&item)?))?;
+        store.keys.purge_deleted_rows()?;
+        Ok(store.cursors.remove_cursor(RESTORED_VALUES)?)
+    }
+
+    /// Whether a legal hold keeps an item.
+    pub(super) fn is_held(&self, item: &Item) -> Result<bool, StoreError> {
+        let object = item.object.as_ref().and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
+        Ok(object.map_or(Ok(None), |uuid| self.withdrawals.legal_hold(&uuid))?.is_some())
+    }
+
+    /// Visits what has the value and can be erased.
+    pub(super) fn search_datasets(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        self.features().try_for_each(|feature| feature.search(needle, visit))?;
+        for Declaration { name, key, .. } in declared_as(PersonalData::RowsDeleted).map(Dataset::declaration) {
+            let rows = self.rows_with(key, needle)?;
+            if !rows.is_empty() && visit(Item::new("entries of", name, None))? {
+                self.publisher.store.cursors.change_cursors(rows.into_iter().map(|row| (row, None)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Names the datasets that keep the value, and those that were not searched.
+    pub(super) fn report_datasets(&self, needle: &Needle, findings: &mut Findings) -> Result<(), StoreError> {
+        for Declaration { name, key, personal_data, .. } in Dataset::ALL.iter().map(|dataset| dataset.declaration()) {
+            match personal_data {
+                PersonalData::RowsReported(why) if !self.rows_with(key, needle)?.is_empty() => {
+                    findings.kept.push(format!("{name}: {why}"));
+                }
+                PersonalData::NotSearched(advice) => findings.unseen.push(format!("{name}: {advice}")),
+                _ => {}
+            }
+        }
+        findings.unseen.extend(self.unattached_datasets().iter().map(|dataset| dataset.declaration().name.to_owned()));
+        Ok(())
+    }
+
+    fn features(&self) -> impl Iterator<Item = &(dyn GatewayData + 'static)> {
+        let benign: &(dyn GatewayData + 'static) = &*self.publisher.benign;
+        self.gateways.iter().map(|gateway| &**gateway).chain([benign])
+    }
+
+    /// The full names of the plain and encrypted rows below a prefix that have the value.
+    fn rows_with(&self, prefix: &str, needle: &Needle) -> Result<Vec<String>, StoreError> {
+        let mut found = Vec::new();
+        for prefix in [prefix.to_owned(), format!("private/{prefix}")] {
+            let mut next = Some(String::new());
+            while let Some(from) = next {
+                let rows = self.publisher.store.cursors.cursors_from(&prefix, &from, PAGE + 1)?;
+                next = rows.get(PAGE).map(|(name, _)| name.clone());
+                let hits =
+                    rows.iter().take(PAGE).filter(|(name, row)| needle.is_in(name) || needle.is_in_document(row));
+                found.extend(hits.map(|(name, _)| format!("{prefix}{name}")));
+            }
+        }
+        Ok(found)
+    }
+}
+
+fn declared_as(personal_data: PersonalData) -> impl Iterator<Item = Dataset> {
+    Dataset::ALL.iter().copied().filter(move |dataset| dataset.declaration().personal_data == personal_data)
+}
+
+impl GatewayData for Benign {
+    fn datasets(&self) -> &'static [Dataset] {
+        &[Dataset::BenignEntries]
+    }
+
+    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        let mut chosen = Vec::new();
+        for entry in self.entries_with(needle) {
+            let item = Item::new("benign entry", format!("of {}", crate::text::time(entry.added)), None);
+            if visit(item.keeping_rest(!needle.is_in(&entry.value)))? {
+                chosen.push(entry);
+            }
+        }
+        if chosen.is_empty() { Ok(()) } else { self.erase(&chosen, needle) }
+    }
+}

@@ -1,0 +1,39 @@
+//! Takes a data subject's value out of the watch lists that were changed while the hub ran.
+
+use cresset_hub::datasets::Dataset;
+use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
+
+use crate::subscription::Stored;
+use crate::{Notifier, SubscribeError, Topic};
+
+impl GatewayData for Notifier {
+    fn datasets(&self) -> &'static [Dataset] {
+        &[Dataset::Subscriptions]
+    }
+
+    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        for slot in &self.channels {
+            let name = &slot.configured.name;
+            let stored = self.changes.get(name)?.and_then(|row| serde_json::from_slice::<Stored>(&row).ok());
+            let Some(mut stored) = stored else { continue };
+            let subscription = &mut stored.subscription;
+            if !subscription.watch.iter().any(|value| needle.is_in(value))
+                || !visit(Item::new("watch list of channel", name, None).keeping_rest(true))?
+            {
+                continue;
+            }
+            subscription.watch.retain(|value| !needle.is_in(value));
+            if subscription.watch.is_empty() {
+                subscription.topics.remove(&Topic::Watch);
+            }
+            let replaced = match slot.replace(Some(stored)) {
+                // Nothing valid is left, so the configured subscription applies again.
+                Err(SubscribeError::Invalid(_)) => slot.replace(None),
+                replaced => replaced,
+            };
+            replaced.map_err(|error| ServiceError::internal(error.to_string()))?;
+        }
+        Ok(())
+    }
+}
