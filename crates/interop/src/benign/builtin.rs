@@ -4,6 +4,7 @@ use std::io::Read;
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
+use cresset_protocol::ids::Country;
 use flate2::read::GzDecoder;
 use ipnet::IpNet;
 
@@ -13,33 +14,57 @@ use crate::observable::Observable;
 
 const CURATED: &str = include_str!("data/curated.txt");
 const FROM_WARNING_LISTS: &[u8] = include_bytes!("data/misp-warninglists.txt.gz");
+pub(super) const SHARED: &str = include_str!("data/shared.txt");
+pub(super) const NATIONAL_SITES: &str = include_str!("data/national.txt");
+pub(super) const WIKIDATA_BANKS: &str = include_str!("data/wikidata-banks.txt");
 
-/// Everything but public suffixes. It is built on first use.
+/// The member states of the EU, by their top-level domains.
+pub(super) const MEMBER_STATES: [&str; 27] = [
+    "AT", "BE", "BG", "CY", "CZ", "DE", "DK", "EE", "ES", "FI", "FR", "GR", "HR", "HU", "IE", "IT", "LT", "LU", "LV",
+    "MT", "NL", "PL", "PT", "RO", "SE", "SI", "SK",
+];
+
+/// Everything but public suffixes and national sites. It is built on first use.
 pub(super) static BUILT_IN: LazyLock<Index> = LazyLock::new(|| {
     let mut unpacked = String::new();
     // The bytes are part of the program, and a test reads their last section.
     let _ = GzDecoder::new(FROM_WARNING_LISTS).read_to_string(&mut unpacked);
+    index(&[CURATED, SHARED, &unpacked])
+});
+
+/// The sites of the member states. Unlike popular hosts, they do not stop a warning list from guarding their URLs.
+pub(super) static NATIONAL: LazyLock<Index> = LazyLock::new(|| index(&[NATIONAL_SITES, WIKIDATA_BANKS]));
+
+/// The bytes that identify this data.
+pub(super) const SOURCES: [&[u8]; 5] =
+    [CURATED.as_bytes(), FROM_WARNING_LISTS, SHARED.as_bytes(), NATIONAL_SITES.as_bytes(), WIKIDATA_BANKS.as_bytes()];
+
+fn index(files: &[&str]) -> Index {
     let mut index = Index::default();
-    let (mut scope, mut is_shared) = (Scope::Host, false);
-    for line in CURATED.lines().chain(unpacked.lines()).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    let mut scope = Scope::Host;
+    let mut is_shared = false;
+    for line in files.iter().flat_map(|file| file.lines()).filter(|line| !line.starts_with('#')) {
         if let Some((category, section_scope)) = section(line) {
-            (scope, is_shared) = (section_scope, category == Category::SharedHosting);
+            scope = section_scope;
+            is_shared = category == Category::SharedHosting;
             index.begin(category);
-        } else if let Some(network) = network(line) {
-            index.add_network(network);
-        } else if line.contains('.') || scope == Scope::TreeAndUrls {
-            index.add_name(line, scope, is_shared);
-        } else {
-            index.add(&Observable::read(line), scope);
+            continue;
+        }
+        // `?` tells maintainers that no public data confirms an entry.
+        for entry in line.split_whitespace().map(|entry| entry.trim_end_matches('?')) {
+            if let Some(network) = network(entry) {
+                index.add_network(network);
+            } else if entry.contains('.') || scope == Scope::TreeAndUrls {
+                index.add_name(entry, scope, is_shared);
+            } else {
+                index.add(&Observable::read(entry), scope);
+            }
         }
     }
     index.finish()
-});
+}
 
-/// The bytes that identify this data.
-pub(super) const SOURCES: [&[u8]; 2] = [CURATED.as_bytes(), FROM_WARNING_LISTS];
-
-fn section(line: &str) -> Option<(Category, Scope)> {
+pub(super) fn section(line: &str) -> Option<(Category, Scope)> {
     Some(match line {
         "[special-purpose]" => (Category::SpecialPurpose, Scope::TreeAndUrls),
         "[root-servers]" => (Category::RootServer, Scope::Tree),
@@ -49,7 +74,12 @@ fn section(line: &str) -> Option<(Category, Scope)> {
         "[top-sites]" => (Category::PopularDomain, Scope::Site),
         "[top-hosts]" => (Category::PopularDomain, Scope::Host),
         "[empty-files]" => (Category::EmptyFile, Scope::Host),
-        _ => return None,
+        "[tunnel-hosts]" => (Category::TunnelHost, Scope::Tree),
+        "[front-ends]" => (Category::FrontEnd, Scope::Host),
+        _ => {
+            let (country, kind) = line.strip_prefix('[')?.strip_suffix(']')?.split_once(' ')?;
+            (Category::NationalSite(Country::parse(country).ok()?, kind.into()), Scope::Tree)
+        }
     })
 }
 

@@ -4,6 +4,7 @@
 //! one that is. A URL with a path, and a tenant's subdomain of shared hosting, block nothing else and are not guarded by their host.
 
 mod builtin;
+mod declared;
 mod index;
 mod lists;
 mod reason;
@@ -20,13 +21,14 @@ use ipnet::IpNet;
 use psl::Psl;
 use sha2::{Digest, Sha256};
 
-use self::builtin::BUILT_IN;
+use self::builtin::{BUILT_IN, NATIONAL};
 use self::index::{Index, Matches, Scope};
 use crate::indicator::{Indicator, RULE_TYPES};
 use crate::misp::default_category;
 use crate::observable::{DomainName, Host, Observable, WebAddress, refanged, stated, values_in};
 use crate::warninglist::WarningLists;
 
+pub use declared::{RefusedSites, SITES_MAX, SiteChecker, SiteError};
 pub use lists::IndexedLists;
 pub use reason::{Category, Reason, Relation};
 
@@ -50,12 +52,15 @@ pub struct LocalValues {
     pub benign: Vec<Observable>,
     /// Values that may be listed after all. A network covers what is in it, except own and benign addresses; a name only itself.
     pub allowed: Vec<Observable>,
+    /// Declared sites, with the domain of each declaring hub. A name covers its subdomains, except those of tenants.
+    pub declared: Vec<(String, Vec<Observable>)>,
 }
 
 /// Decides which values detection systems must not act on. The default has only the built-in data.
 #[derive(Debug)]
 pub struct Guard {
     local: Index,
+    declared: Index,
     lists: Arc<IndexedLists>,
     allowed: HashSet<Observable>,
     allowed_networks: Vec<IpNet>,
@@ -71,7 +76,7 @@ impl Default for Guard {
 impl Guard {
     /// The built-in data with warning lists and a hub's own values.
     pub fn new(lists: Arc<IndexedLists>, values: &LocalValues) -> Self {
-        let LocalValues { own, constituents, benign, allowed } = values;
+        let LocalValues { own, constituents, benign, allowed, declared: declarations } = values;
         let mut local = Index::default();
         for (values, category, scope) in [
             (benign, Category::Operator, Scope::Tree),
@@ -86,10 +91,19 @@ impl Guard {
             values.iter().for_each(|value| digest.update(format!("{value}\n")));
             digest.update([0_u8]);
         }
+        let mut declared = Index::default();
+        for (hub, sites) in declarations.iter().filter(|(_, sites)| !sites.is_empty()) {
+            declared.begin(Category::Declared(hub.as_str().into()));
+            for site in sites {
+                declared.add(site, Scope::Site);
+                digest.update(format!("{hub} {site}\n"));
+            }
+        }
         let digest: [u8; 32] = digest.finalize().into();
         let network = |value: &Observable| if let Observable::Network(network) = value { Some(*network) } else { None };
         Self {
             local: local.finish(),
+            declared: declared.finish(),
             lists,
             allowed: allowed.iter().cloned().collect(),
             allowed_networks: IpNet::aggregate(&allowed.iter().filter_map(network).collect::<Vec<_>>()),
@@ -153,8 +167,8 @@ impl Guard {
         values.find_map(|value| self.check(&value).map(|reason| (value, reason)))
     }
 
-    fn indexes(&self) -> [&Index; 3] {
-        [&*BUILT_IN, &self.local, &self.lists.index]
+    fn indexes(&self) -> [&Index; 5] {
+        [&*NATIONAL, &*BUILT_IN, &self.local, &self.lists.index, &self.declared]
     }
 
     fn other(&self, value: &Observable) -> Option<Reason> {

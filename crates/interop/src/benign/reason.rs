@@ -3,6 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
 
+use cresset_protocol::ids::Country;
+
 /// What makes a value benign.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -31,6 +33,14 @@ pub enum Category {
     Operator,
     /// The warning list with this name.
     WarningList(Arc<str>),
+    /// A built-in site of a member state or the EU, with its kind: `government`, `e-ID`, `bank` or `CERT`.
+    NationalSite(Country, Arc<str>),
+    /// A site that the hub with this domain has declared.
+    Declared(Arc<str>),
+    /// A host that all customers of a tunnel service share.
+    TunnelHost,
+    /// An address at which one of the largest services serves its users.
+    FrontEnd,
 }
 
 impl Display for Category {
@@ -47,6 +57,10 @@ impl Display for Category {
             Self::EmptyFile => "the hash of an empty file",
             Self::Own => "the consortium's or a constituent's own",
             Self::Operator => "marked as benign by an operator",
+            Self::TunnelHost => "shared by all customers of a tunnel service",
+            Self::FrontEnd => "a front end of one of the largest services",
+            Self::NationalSite(country, kind) => return write!(f, "a known {kind} site ({country})"),
+            Self::Declared(hub) => return write!(f, "declared as a national site by {hub}"),
             Self::WarningList(name) => return write!(f, "on the warning list `{name}`"),
         })
     }

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use cresset_protocol::ids::Country;
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::schema::MispSchema;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use serde_json::json;
 
-use super::{Category, Guard, IndexedLists, LocalValues};
+use super::{Category, Guard, IndexedLists, LocalValues, SiteChecker, SiteError};
 use crate::Format;
 use crate::indicator::indicators;
 use crate::misp::MispFormat;
@@ -146,6 +147,7 @@ fn own_values_are_guarded_with_their_parents_and_exceptions_are_narrow() {
         constituents: values("grid.example duckdns.org"),
         benign: values("203.0.113.53 https://files.example/tool.exe"),
         allowed: values("old.grid.example 198.18.0.0/15 8.8.4.4"),
+        ..LocalValues::default()
     };
     let guard = Guard::new(Arc::new(IndexedLists::default()), &local);
     assert_guarded(
@@ -161,4 +163,81 @@ fn own_values_are_guarded_with_their_parents_and_exceptions_are_narrow() {
     assert_eq!(guard.check(&Observable::read("203.0.113.53")).unwrap().category, Category::Operator);
     assert_eq!(guard.generation(), Guard::new(Arc::default(), &local).generation());
     assert_ne!(guard.generation(), Guard::default().generation());
+}
+
+#[test]
+fn national_sites_are_guarded_with_their_logins_but_not_their_imitations() {
+    let guard = Guard::default();
+    assert_guarded(
+        &guard,
+        "id-austria.gv.at luxtrust.lu smart-id.com mitid.dk oesterreich.gv.at guichet.lu eesti.ee finanzonline.bmf.gv.at
+         sparkasse.at spuerkeess.lu swedbank.ee raiffeisen.at cert.at circl.lu cert.ee cert.pl
+         login.sparkasse.at tara.ria.ee https://ebanking.bov.com/ taxisnet.mof.gov.cy:443 nias.gov.hr impots.gouv.fr
+         ecas.ec.europa.eu www.eib.org skjernbank.dk",
+    );
+    assert_listable(
+        &guard,
+        "g51.bad.example m06-id-austria-gv.at luxtrust.lu.bad.example m06-mitid.dk https://www.eesti.ee/uploads/a.exe
+         https://login.gov.pl/?next=bad.example sender@cert.at m06-tenant.splet.arnes.si",
+    );
+    assert_eq!(reason(&guard, "a.luxtrust.lu").unwrap(), "part of luxtrust.lu, which is a known e-ID site (LU)");
+}
+
+#[test]
+fn every_member_state_has_sites_of_each_kind_and_every_entry_is_guarded() {
+    use super::builtin::{MEMBER_STATES, NATIONAL_SITES, SHARED, WIKIDATA_BANKS, section};
+
+    for country in MEMBER_STATES {
+        for kind in ["government", "e-ID", "bank", "CERT"] {
+            assert!(NATIONAL_SITES.contains(&format!("[{country} {kind}]\n")), "{country} {kind}");
+        }
+    }
+    let guard = Guard::default();
+    for line in [NATIONAL_SITES, WIKIDATA_BANKS, SHARED].into_iter().flat_map(str::lines) {
+        if !line.starts_with('#') && section(line).is_none() {
+            assert_guarded(&guard, &line.replace('?', ""));
+        }
+    }
+}
+
+#[test]
+fn shared_tunnel_hosts_and_front_ends_are_guarded_but_not_tenants_and_rented_addresses() {
+    let guard = Guard::default();
+    assert_guarded(
+        &guard,
+        "0.tcp.ngrok.io 2.tcp.eu.ngrok.io 4.tcp.eu.ngrok.io:14522 ngrok.io serveo.net 142.250.185.78 19.ip.gl.ply.gg bore.pub
+         a.pinggy.io localhost.run 2a00:1450:4001:80b::200e 157.240.0.35 20.190.160.14 13.32.27.1 140.82.121.4",
+    );
+    assert_listable(
+        &guard,
+        "invented-tenant-52.ngrok-free.app m06.eu.ngrok.io m06.serveo.net m06.gl.at.ply.gg m06.a.free.pinggy.link m06.lhr.life
+         m06-1.portmap.host m06.trycloudflare.com http://0.tcp.ngrok.io:14522/a.exe 34.89.201.77 3.120.77.41 20.52.141.77
+         172.232.77.41",
+    );
+}
+
+#[test]
+fn a_declaration_is_limited_in_what_it_names_and_in_size() {
+    let checker = || SiteChecker::new(Country::parse("AT").unwrap());
+    for (site, expected) in [
+        ("m06-bank.at", Ok(())),
+        ("m06-bank.com", Ok(())),
+        ("203.0.113.0/24", Ok(())),
+        ("co.at", Err(SiteError::Shared(Category::PublicSuffix))),
+        ("github.io", Err(SiteError::Shared(Category::PublicSuffix))),
+        ("serveo.net", Err(SiteError::Shared(Category::SharedHosting))),
+        ("pc.corp.local", Err(SiteError::Shared(Category::SpecialPurpose))),
+        ("10.1.2.3", Err(SiteError::Shared(Category::SpecialPurpose))),
+        ("m06-bank.lu", Err(SiteError::OtherState)),
+        ("203.0.112.0/23", Err(SiteError::TooWide(24))),
+        ("2001:db8::/47", Err(SiteError::TooWide(48))),
+        ("https://m06-bank.at/login", Err(SiteError::NotASite)),
+    ] {
+        assert_eq!(checker().check(&Observable::read(site)), expected, "{site}");
+    }
+    for (pattern, limit) in [("m06-N.at", 5_000), ("m06-N.com", 200), ("2001:db8::N", 64)] {
+        let mut checker = checker();
+        let sites = (0..limit + 5).map(|number| Observable::read(&pattern.replace('N', &number.to_string())));
+        assert_eq!(sites.filter(|site| checker.check(site).is_ok()).count(), limit);
+    }
 }

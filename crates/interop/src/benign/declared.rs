@@ -1,0 +1,141 @@
+//! What a hub may declare as its country's sites (`protocol-spec/21-declared-sites.md`). Sender and receiver apply the same rules.
+
+use cresset_protocol::ids::Country;
+use ipnet::IpNet;
+use thiserror::Error;
+
+use super::builtin::{BUILT_IN, MEMBER_STATES};
+use super::index::{Index, Matches, Scope};
+use super::reason::Category;
+use super::suffix_len;
+use crate::observable::Observable;
+
+/// Sites of one hub.
+pub const SITES_MAX: usize = 5_000;
+/// Of those, domains outside its country's top-level domain.
+const OTHER_DOMAINS_MAX: usize = 200;
+/// Of those, addresses and networks.
+const NETWORKS_MAX: usize = 64;
+/// The widest networks.
+const IPV4_PREFIX_MIN: u8 = 24;
+const IPV6_PREFIX_MIN: u8 = 48;
+
+/// Why a value cannot be declared.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum SiteError {
+    /// A URL, a hash or other text.
+    #[error("it is not a domain, address or network")]
+    NotASite,
+    /// It does not belong to one organisation.
+    #[error("it is {0}")]
+    Shared(Category),
+    /// Only that state's hub can declare it.
+    #[error("it is below the top-level domain of another member state")]
+    OtherState,
+    /// A network that is too wide.
+    #[error("it is wider than /{0}")]
+    TooWide(u8),
+    /// A limit, and what it counts.
+    #[error("a hub can declare at most {0} {1}")]
+    TooMany(usize, &'static str),
+}
+
+/// Checks the sites of one declaration, and counts them against its limits.
+#[derive(Debug)]
+pub struct SiteChecker {
+    country: Country,
+    sites: usize,
+    other_domains: usize,
+    networks: usize,
+}
+
+impl SiteChecker {
+    /// For a hub of this country.
+    pub fn new(country: Country) -> Self {
+        Self { country, sites: 0, other_domains: 0, networks: 0 }
+    }
+
+    /// Checks the next site.
+    ///
+    /// # Errors
+    /// The rule or limit that it breaks.
+    pub fn check(&mut self, site: &Observable) -> Result<(), SiteError> {
+        count(&mut self.sites, SITES_MAX, "sites")?;
+        match site {
+            Observable::Domain(name) => self.domain(name.as_str()),
+            Observable::Address(address) => self.network((*address).into()),
+            Observable::Network(network) => self.network(*network),
+            _ => Err(SiteError::NotASite),
+        }
+    }
+
+    fn domain(&mut self, name: &str) -> Result<(), SiteError> {
+        if suffix_len(name) >= name.len() {
+            return Err(SiteError::Shared(Category::PublicSuffix));
+        }
+        // The index reports shared hosting only for the names below it.
+        let subdomain = format!("_.{name}");
+        let mut matches = Matches::default();
+        BUILT_IN.name(&subdomain, &mut matches);
+        if matches.shared_len == name.len() {
+            return Err(SiteError::Shared(Category::SharedHosting));
+        }
+        if matches.urls.is_some() {
+            return Err(SiteError::Shared(Category::SpecialPurpose));
+        }
+        let top_level = name.rsplit('.').next().unwrap_or(name).to_ascii_uppercase();
+        // The EU writes EL for Greece.
+        if top_level == self.country.as_str().replace("EL", "GR") {
+            return Ok(());
+        }
+        if MEMBER_STATES.contains(&top_level.as_str()) {
+            return Err(SiteError::OtherState);
+        }
+        count(&mut self.other_domains, OTHER_DOMAINS_MAX, "domains outside its country's top-level domain")
+    }
+
+    fn network(&mut self, network: IpNet) -> Result<(), SiteError> {
+        let shortest = if matches!(network, IpNet::V4(_)) { IPV4_PREFIX_MIN } else { IPV6_PREFIX_MIN };
+        if network.prefix_len() < shortest {
+            return Err(SiteError::TooWide(shortest));
+        }
+        if BUILT_IN.network(network).is_some_and(|reason| reason.category == Category::SpecialPurpose) {
+            return Err(SiteError::Shared(Category::SpecialPurpose));
+        }
+        count(&mut self.networks, NETWORKS_MAX, "addresses and networks")
+    }
+}
+
+fn count(counter: &mut usize, limit: usize, what: &'static str) -> Result<(), SiteError> {
+    *counter += 1;
+    if *counter > limit { Err(SiteError::TooMany(limit, what)) } else { Ok(()) }
+}
+
+/// The sites that an operator has refused.
+#[derive(Debug)]
+pub struct RefusedSites(Index);
+
+impl RefusedSites {
+    /// Indexes them.
+    pub fn new(sites: impl IntoIterator<Item = Observable>) -> Self {
+        let mut index = Index::default();
+        index.begin(Category::Operator);
+        sites.into_iter().for_each(|site| index.add(&site, Scope::Tree));
+        Self(index.finish())
+    }
+
+    /// Whether a site is one of them, part of one, or contains one. Each of these would guard the refused value.
+    pub fn overlaps(&self, site: &Observable) -> bool {
+        match site {
+            Observable::Domain(name) => {
+                let mut matches = Matches::default();
+                self.0.name(name.as_str(), &mut matches);
+                matches.exact.is_some() || matches.parent.is_some()
+            }
+            Observable::Address(address) => self.0.network((*address).into()).is_some(),
+            Observable::Network(network) => self.0.network(*network).is_some(),
+            _ => false,
+        }
+    }
+}
