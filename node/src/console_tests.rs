@@ -172,6 +172,7 @@ async fn only_operators_act_and_auditors_see_the_log_alone() {
         "/health",
         "/connections",
         "/policy",
+        "/sites",
         "/transfers",
     ] {
         assert_eq!(analyst.get(path).await.status, StatusCode::OK, "{path}");
@@ -317,4 +318,23 @@ async fn a_plan_names_the_stored_objects_that_it_withdraws() {
     let plan = person.submit("/release", &[("text", &bundle(2, "tlp:amber"))]).await;
     let page = person.get(&plan).await.text();
     assert!(page.contains(&uuid(1)) && page.contains("earlier versions are withdrawn from"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sites_page_says_who_declared_and_who_refused() {
+    let bench = Bench::start().await;
+    let person = bench.person(&[]).await;
+    assert!(person.get("/sites").await.text().contains("No hub has declared a site"));
+    for request in [
+        json!({ "order": "declare", "sites": ["bank.example"], "reason": "a bank" }),
+        json!({ "order": "refuse", "hub": "EE", "reason": "too many" }),
+    ] {
+        bench.hub.node.control.sites.change(OPERATOR, serde_json::from_value(request).unwrap()).unwrap();
+    }
+    let page = person.get("/sites").await.text();
+    for expected in
+        ["Declared by at.hub.example", "Guarded: <code>bank.example", "Refused all sites (user ", "too many"]
+    {
+        assert!(page.contains(expected), "{expected}: {page}");
+    }
 }

@@ -16,8 +16,8 @@ use cresset_control::subject::{self, SubjectRequests};
 use cresset_control::{
     accounts, alerts, benign, blocklist, connectors, consent, contacts, contributions, convert, disk, explain,
     exploited, export, holds, impact, lake, leaving, legal_holds, list, log, notify, object_search, objects, orders,
-    pivot, plans, policy, publish, recovery, renewal, report, review, roster, search, siem, status, taxii, transfer,
-    withdrawals,
+    pivot, plans, policy, publish, recovery, renewal, report, review, roster, search, siem, sites, status, taxii,
+    transfer, withdrawals,
 };
 use cresset_gateway::accounts::AccountAdmin;
 use cresset_hub::error::ServiceError;
@@ -121,6 +121,8 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .route("/v1/benign", get(benign::list).post(benign::change))
         .route("/v1/benign/lists", post(benign::import))
         .with_state(control.benign.clone())
+        .route("/v1/sites", get(sites::list).post(sites::change))
+        .with_state(control.sites.clone())
         .route("/v1/subject/find", post(subject::find))
         .route("/v1/subject/erase", post(subject::erase))
         .route("/v1/subject/allow", post(subject::allow))

@@ -46,6 +46,7 @@ pub mod report;
 pub mod review;
 pub mod roster;
 pub mod search;
+pub mod sites;
 pub mod status;
 mod streaming;
 pub mod transfer;

@@ -144,6 +144,7 @@ fn table(entries: &[Entry]) -> String {
             EntryKind::Benign => "benign",
             EntryKind::Allowed => "allowed",
             EntryKind::WarningList => "warning list",
+            EntryKind::Refused => "refused sites",
         };
         let expires = entry.expires.map_or_else(|| "never".to_owned(), time);
         table.row([&entry.value, kind, &expires, &entry.by, &entry.reason]);

@@ -48,6 +48,7 @@ pub mod review;
 pub mod roster;
 pub mod search;
 pub mod siem;
+pub mod sites;
 pub mod static_log;
 pub mod subject;
 pub mod taxii;

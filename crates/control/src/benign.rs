@@ -17,7 +17,7 @@ use crate::orders::{Orders, reason_of};
 use crate::socket::Caller;
 
 /// Ten thousand values of ordinary length.
-const ORDER_BYTES_MAX: usize = 4 << 20;
+pub(crate) const ORDER_BYTES_MAX: usize = 4 << 20;
 /// Values that the record of an order names.
 const RECORDED_VALUES_MAX: usize = 20;
 
@@ -98,14 +98,21 @@ impl BenignValues {
     }
 
     fn record(&self, verb: &str, entries: &[Entry], uid: u32, terms: Terms) {
-        let named: Vec<&str> = entries.iter().take(RECORDED_VALUES_MAX).map(|entry| entry.value.as_str()).collect();
-        let more = entries.len() - named.len();
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        self.orders.note(uid, format!("{verb}: {}{more}", named.join(", ")), terms.reason);
+        let values = recorded_values(entries.iter().map(|entry| entry.value.as_str()));
+        self.orders.note(uid, format!("{verb}: {values}"), terms.reason);
     }
 }
 
-fn terms(caller: Caller, reason: String, lifetime_s: Option<u64>) -> Result<(u32, Terms), ServiceError> {
+/// The values of an order as its record names them.
+pub(crate) fn recorded_values<'a>(mut values: impl Iterator<Item = &'a str>) -> String {
+    let named = Vec::from_iter(values.by_ref().take(RECORDED_VALUES_MAX)).join(", ");
+    match values.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
+
+pub(crate) fn terms(caller: Caller, reason: String, lifetime_s: Option<u64>) -> Result<(u32, Terms), ServiceError> {
     let uid = caller.person()?;
     Ok((uid, Terms { by: format!("user {uid}"), reason: reason_of(reason)?, lifetime_s }))
 }

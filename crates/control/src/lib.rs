@@ -49,6 +49,7 @@ pub mod review;
 pub mod roster;
 pub mod search;
 pub mod siem;
+pub mod sites;
 pub mod socket;
 pub mod status;
 pub mod subject;
@@ -85,6 +86,7 @@ use self::publish::Publishing;
 use self::review::Reviews;
 use self::roster::Rosters;
 use self::search::Search;
+use self::sites::DeclaredSites;
 use self::status::Status;
 use self::withdrawals::Recalls;
 
@@ -110,6 +112,7 @@ pub struct Control {
     pub plans: Plans,
     pub search: Search,
     pub benign: BenignValues,
+    pub sites: DeclaredSites,
 }
 
 impl Control {
@@ -209,6 +212,12 @@ impl Control {
                 orders: orders.clone(),
             },
             search: Search { catalog: catalog(), logs: logs.clone(), objects: objects.clone(), disk: disk.clone() },
+            sites: DeclaredSites {
+                log: log(),
+                sites: services.sites.clone(),
+                benign: services.publisher.benign.clone(),
+                orders: orders.clone(),
+            },
             benign: BenignValues { benign: services.publisher.benign.clone(), uploads, orders: orders.clone() },
             orders,
             logs,

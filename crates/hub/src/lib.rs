@@ -22,6 +22,7 @@
 //! | [`retention`] | Destroy-by times |
 //! | [`access`] | Reads for one principal |
 //! | [`sightings`] | Recording and forwarding sightings |
+//! | [`sites`] | Declaring this country's sites |
 //! | [`detection`] | Whether an indicator is fit for detection, and its score |
 //! | [`subject`] | Requests of data subjects |
 //! | [`imports`] | Publishing and withdrawing what came by transfer |
@@ -57,6 +58,7 @@ pub mod publish;
 pub mod retention;
 pub mod review;
 pub mod sightings;
+pub mod sites;
 pub mod startup;
 pub mod state;
 pub mod subject;

@@ -166,6 +166,22 @@ pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[M
     }
 }
 
+/// Makes a batch without sightings, whose container has these further text fields. Hubs that do not know them ignore them.
+pub fn notice(uuid: ObjectUuid, made: UnixSeconds, fields: &[(&str, &str)]) -> CtiObject {
+    let empty = batch(uuid, made, false, &[]);
+    let field = |&(key, text): &(&str, &str)| Attribute {
+        path: vec![PathStep::Key(key.into())],
+        value: serde_json::Value::from(text).to_string(),
+    };
+    let extend = |mut container: Unit| {
+        container.attributes.extend(fields.iter().map(field));
+        container
+    };
+    let units: Units = empty.units.into_iter().map(extend).collect();
+    let native = document(&units).unwrap_or_default();
+    CtiObject { units, native_digest: NATIVE.digest(&[&native]), ..empty }
+}
+
 const LIST: &str = "Sighting";
 const PASSED_ON: &str = "passed_on";
 

@@ -31,7 +31,7 @@ use cresset_commands::roster::{self, RosterCommand};
 use cresset_commands::{
     account, alert, benign, blocklist, consent, console, contacts, contribution, evidence, exploited, export,
     generation, impact, lake, leaving, legal_hold, list, lookup, marking, misp, notify, orders, plan, policy, publish,
-    related, report, review, search, siem, static_log, subject, taxii, transfer, withdraw,
+    related, report, review, search, siem, sites, static_log, subject, taxii, transfer, withdraw,
 };
 
 use self::config::ConfigCommand;
@@ -145,6 +145,9 @@ pub(crate) enum Command {
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
     Benign(benign::BenignCommand),
+    /// Declare your country's sites so that no hub blocks them, and review those of others.
+    #[command(subcommand)]
+    Sites(sites::SitesCommand),
     /// Load and look up vulnerabilities that are known to be exploited (CISA KEV, EUVD).
     #[command(subcommand)]
     Exploited(exploited::ExploitedCommand),
@@ -272,6 +275,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Match(command) => cresset_commands::matching::run(&client(config)?, command, output),
         Command::Concerns(arguments) => cresset_commands::concerns::run(&client(config)?, arguments, output),
         Command::Report(arguments) => report::run(&client(config)?, arguments, output),
+        Command::Sites(command) => sites::run(&client(config)?, command, output),
         Command::Benign(command) => benign::run(&client(config)?, command, output),
         Command::Exploited(command) => exploited::run(&client(config)?, command, output),
         Command::Show(arguments) => query::show(&client(config)?, arguments, output),

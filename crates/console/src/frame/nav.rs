@@ -15,6 +15,7 @@ pub enum Nav {
     Release,
     Withdrawals,
     Consortium,
+    Sites,
     Transfers,
     Participation,
     Health,
@@ -28,7 +29,7 @@ pub enum Nav {
 /// The entries under their headings.
 pub(super) const GROUPS: [(&str, &[Nav]); 3] = [
     ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts, Nav::Attachments, Nav::Search, Nav::Matching, Nav::Report]),
-    ("Share", &[Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Transfers, Nav::Participation]),
+    ("Share", &[Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Sites, Nav::Transfers, Nav::Participation]),
     ("Operate", &[Nav::Health, Nav::Connections, Nav::Accounts, Nav::Subscriptions, Nav::Policy, Nav::Log]),
 ];
 
@@ -60,6 +61,7 @@ impl Nav {
             Self::Release => ("Release", "/release", "send"),
             Self::Withdrawals => ("Withdrawals", "/withdrawals", "undo-2"),
             Self::Consortium => ("Consortium", "/consortium", "network"),
+            Self::Sites => ("Declared sites", "/sites", "shield-check"),
             Self::Transfers => ("Transfers", "/transfers", "arrow-right"),
             Self::Participation => ("Participation", "/participation", "chart-column"),
             Self::Health => ("Health", "/health", "activity"),

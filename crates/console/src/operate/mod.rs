@@ -5,6 +5,7 @@ mod consortium;
 mod health;
 mod log;
 mod policy;
+mod sites;
 mod transfers;
 
 use axum::Router;
@@ -19,6 +20,7 @@ pub(crate) fn routes(operations: &Operations) -> Router {
         .route("/health", get(health::show))
         .route("/connections", get(connections::show))
         .route("/transfers", get(transfers::show))
+        .route("/sites", get(sites::show))
         .route("/policy", get(policy::show))
         .route("/log", get(log::show))
         .route("/log/proof", get(log::proof))

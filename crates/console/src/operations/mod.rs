@@ -20,6 +20,7 @@ mod withdrawal;
 use std::sync::Arc;
 
 use cresset_control::Control;
+use cresset_control::sites::DeclaredSites;
 use cresset_feeds::BlockLists;
 use cresset_gateway::GatewayContext;
 use cresset_hub::startup::Services;
@@ -50,6 +51,7 @@ pub struct Operations {
     pub(crate) monitor: Arc<NodeMonitor>,
     pub(crate) policies: Arc<PolicyReader>,
     pub(crate) logs: Arc<LogReader>,
+    pub(crate) sites: DeclaredSites,
 }
 
 impl Operations {
@@ -79,6 +81,7 @@ impl Operations {
         Self {
             releases: Arc::new(Planner { documents, plans, queues: queues.clone(), approvals: control.plans.clone() }),
             queue: queues,
+            sites: control.sites.clone(),
             withdrawals: Arc::new(WithdrawalRegister {
                 accounts: context.accounts.clone(),
                 hub: services.log.me,

@@ -21,6 +21,8 @@ pub enum EntryKind {
     Allowed,
     /// Guards the values of an imported MISP warning list.
     WarningList,
+    /// Refuses declared sites. Its value is `hub/ID` for all sites of a hub, or `hub/ID SITE`.
+    Refused,
 }
 
 /// One entry of an operator.

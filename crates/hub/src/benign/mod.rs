@@ -1,7 +1,9 @@
-//! This hub's guard against blocking benign values: the built-in data, warning lists, own names and operators' entries.
+//! This hub's guard against blocking benign values: the built-in data, warning lists, own names, declared sites and operators' entries.
 //!
 //! Entries and imported lists are rows of the database, so backups have them and gateway processes can read them.
 
+pub(crate) mod declaration;
+mod declared;
 mod entry;
 mod erasure;
 mod stored;
@@ -16,12 +18,16 @@ use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 use parking_lot::{Mutex, RwLock};
 
+use self::declaration::Declarations;
 use self::stored::Stored;
+use crate::catalog::Catalog;
 use crate::config::Policy;
 use crate::error::ServiceError;
 use crate::log::LocalLog;
 use crate::membership::Snapshot;
 
+pub(crate) use declared::parse_site;
+pub use declared::{DeclarationStatus, HubSites, SiteRefusal};
 pub use entry::{Entry, EntryKind, Terms, parse_value};
 
 /// Gives the names of the constituents: the same allocation for as long as they are unchanged.
@@ -30,12 +36,14 @@ type Constituents = Box<dyn Fn() -> Arc<[String]> + Send + Sync>;
 /// Builds the guard, and keeps what operators add to it.
 pub struct Benign {
     pub(crate) log: Arc<LocalLog>,
+    catalog: Arc<Catalog>,
     /// `[publish] warninglists`.
     configured_lists: WarningLists,
     /// `[policy] internal_networks` and `internal_domains`.
     internal: Vec<Observable>,
     constituents: RwLock<Constituents>,
     stored: RwLock<Arc<Stored>>,
+    declarations: RwLock<Arc<Declarations>>,
     /// Held while the stored state is changed or read again.
     changing: Mutex<()>,
     built: Mutex<Option<Built>>,
@@ -46,6 +54,7 @@ struct Built {
     guard: Arc<Guard>,
     lists: Arc<IndexedLists>,
     stored: Arc<Stored>,
+    declarations: Arc<Declarations>,
     membership: Arc<Snapshot>,
     constituents: Arc<[String]>,
     /// When the next entry expires.
@@ -53,11 +62,19 @@ struct Built {
 }
 
 impl Benign {
-    /// Reads what operators have added.
-    pub(crate) fn open(log: Arc<LocalLog>, lists: WarningLists, policy: &Policy) -> Result<Self, StoreError> {
+    /// Reads what operators have added and hubs have declared.
+    pub(crate) fn open(
+        log: Arc<LocalLog>,
+        catalog: Arc<Catalog>,
+        lists: WarningLists,
+        policy: &Policy,
+    ) -> Result<Self, StoreError> {
         let internal = policy.internal_networks.iter().chain(&policy.internal_domains);
         let none: Arc<[String]> = Arc::from([]);
+        let declarations = declaration::read_changed(&catalog, &log.membership.snapshot(), &Declarations::new())?;
         Ok(Self {
+            declarations: RwLock::new(Arc::new(declarations.unwrap_or_default())),
+            catalog,
             stored: RwLock::new(Arc::new(Stored::read(&log.store, &Stored::default())?)),
             log,
             configured_lists: lists,
@@ -79,9 +96,11 @@ impl Benign {
         let mut built = self.built.lock();
         let (now, membership) = (self.log.now().0, self.log.membership.snapshot());
         let (stored, constituents) = (self.stored.read().clone(), (*self.constituents.read())());
+        let declarations = self.declarations.read().clone();
         if let Some(built) = built.as_ref()
             && now < built.valid_until
             && Arc::ptr_eq(&built.stored, &stored)
+            && Arc::ptr_eq(&built.declarations, &declarations)
             && Arc::ptr_eq(&built.membership, &membership)
             && Arc::ptr_eq(&built.constituents, &constituents)
         {
@@ -104,16 +123,26 @@ impl Benign {
         values.constituents.extend(constituents.iter().filter_map(|name| domain_in(name)));
         values.benign.extend(of_kind(EntryKind::Benign));
         values.allowed.extend(of_kind(EntryKind::Allowed));
+        for hub in self.evaluate(&membership, &declarations, &stored.entries) {
+            values.declared.push((hub.hub, hub.guarded.iter().map(|site| Observable::read(site)).collect()));
+        }
         let valid_until = in_force().filter_map(|entry| entry.expires).min().unwrap_or(u64::MAX);
         let guard = Arc::new(Guard::new(lists.clone(), &values));
-        *built = Some(Built { guard: guard.clone(), lists, stored, membership, constituents, valid_until });
+        *built =
+            Some(Built { guard: guard.clone(), lists, stored, declarations, membership, constituents, valid_until });
         guard
     }
 
-    /// The operators' entries that are in force: values in ascending order, then lists.
+    /// The operators' entries that are in force: values in ascending order, then lists. Refusals are in [`Self::declared_sites`].
     pub fn entries(&self) -> Vec<Entry> {
         let now = self.log.now().0;
-        self.stored.read().entries.iter().filter(|entry| entry.is_in_force(now)).cloned().collect()
+        self.stored
+            .read()
+            .entries
+            .iter()
+            .filter(|entry| entry.kind != EntryKind::Refused && entry.is_in_force(now))
+            .cloned()
+            .collect()
     }
 
     /// The lists of `[publish] warninglists`.
@@ -167,8 +196,9 @@ impl Benign {
         Ok(removed)
     }
 
-    /// Reads the entries again if another process has changed them. It blocks.
+    /// Reads the entries and declarations again if another process has changed them. It blocks.
     pub fn reload(&self) -> Result<(), StoreError> {
+        self.reload_declarations()?;
         let _changing = self.changing.lock();
         let known = self.stored.read().clone();
         if !known.is_current(&self.log.store)? {

@@ -46,6 +46,7 @@ use crate::retention::Retention;
 use crate::review::quality::Checks;
 use crate::review::{Drafts, ReviewQueue, ReviewTerms};
 use crate::sightings::{self, Sightings};
+use crate::sites::Sites;
 use crate::state::backend::Backend;
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key, wrapping_key};
@@ -118,6 +119,8 @@ pub struct Services {
     pub subjects: Arc<Subjects>,
     /// Sightings.
     pub sightings: Arc<Sightings>,
+    /// This country's declared sites.
+    pub sites: Arc<Sites>,
     /// Receiving.
     pub ingest: Arc<Ingest>,
     /// Replication.
@@ -207,6 +210,8 @@ impl Services {
         tasks.restarting("related objects", on(publisher, crate::publish::related::run));
         tasks.restarting("embargoes", on(publisher, embargo::run));
         tasks.restarting("sightings", on(sightings, sightings::run));
+        tasks.restarting("declared sites", on(&services.sites, Sites::follow));
+        tasks.restarting("own sites", on(&services.sites, Sites::distribute));
         tasks.restarting("start-up check", on(sync, gate::watch));
         tasks.restarting("direct deliveries", on(sync, deliver::run));
         tasks.restarting("contacts", on(sync, contacts::run));
@@ -289,7 +294,7 @@ impl Services {
             policy: policy.clone(),
             catalog: catalog.clone(),
             review: review.clone(),
-            benign: Arc::new(Benign::open(log.clone(), checks.lists().clone(), &config.policy)?),
+            benign: Arc::new(Benign::open(log.clone(), catalog.clone(), checks.lists().clone(), &config.policy)?),
             suppressions: Arc::new(Suppressions::new(log.clone(), catalog.clone(), key, &config.fence_dir())),
             first_contact: first_contact.clone(),
             detectors,
@@ -351,6 +356,7 @@ impl Services {
             policy,
             catalog,
             review,
+            sites: Arc::new(Sites::new(publisher.clone())),
             publisher,
             withdrawals: recalls,
             imports,

@@ -156,3 +156,24 @@ async fn an_origin_that_must_not_be_named_is_not() {
     assert_eq!(from(world.hub(), 1), "a hub in north, through AT; origin verified");
     assert_eq!(listed(world.hub(), 1), [Some("a hub in north".to_owned()), None]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partners_declared_sites_do_not_count_as_the_importers() {
+    use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
+    use cresset_protocol::object::publish_share::PublishedObject;
+    use cresset_protocol::suite::Suite;
+
+    use crate::benign::declaration;
+
+    let world = World::new(Link::AirGap).await;
+    let object = declaration::object(declaration::new_uuid(), 100, &["bad.example".to_owned()]);
+    let tree = AttributeTree::build(&object, AttributeSeed::new([7; 32])).unwrap();
+    let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(&object, &tree), object.strictest_marking());
+    world.import((share, tree.full_view().to_bytes()));
+    world.replicate();
+    for hub in [world.hub(), &world.peer] {
+        until(|| hub.catalog.current(&object.uuid).unwrap().live().is_some()).await;
+        hub.publisher.benign.reload().unwrap();
+        assert!(hub.publisher.benign.declared_sites().is_empty());
+    }
+}

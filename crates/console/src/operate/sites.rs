@@ -1,0 +1,27 @@
+//! The sites that hubs declare for their countries. Declarations are TLP:CLEAR, so every viewer may see them.
+
+use askama::Template;
+use axum::extract::State;
+use cresset_hub::benign::{DeclarationStatus, HubSites};
+
+use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::operations::Operations;
+use crate::ui::Tone;
+
+#[derive(Template)]
+#[template(path = "operate/sites.html")]
+struct SitesPage {
+    page: Page,
+    hubs: Vec<HubSites>,
+}
+
+pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
+    let hubs = viewer.blocking(move || Ok(operations.sites.list(None))).await?;
+    render(&SitesPage { page: viewer.page(Nav::Sites, "Declared sites"), hubs })
+}
+
+impl SitesPage {
+    fn tone(&self, hub: &HubSites) -> Tone {
+        if hub.status == DeclarationStatus::Accepted { Tone::Ok } else { Tone::Warn }
+    }
+}

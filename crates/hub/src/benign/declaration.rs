@@ -1,0 +1,116 @@
+//! The object in which a hub declares its country's sites (`protocol-spec/21-declared-sites.md`).
+//!
+//! It is a batch of sightings that has none. Every release admits that format and takes no indicator from it, and nobody can upload it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_interop::benign::{SITES_MAX, SiteChecker};
+use cresset_interop::fields;
+use cresset_interop::observable::Observable;
+use cresset_interop::sightings::{SIGHTINGS_MEDIA_TYPE, notice};
+use cresset_protocol::ids::{Country, HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+use cresset_provenance::catalog::Query;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::entry::parse_value;
+use crate::catalog::Catalog;
+use crate::membership::Snapshot;
+
+/// The start of the UUID, by which declarations are found without an index. The rest is random, so nobody can occupy it first.
+const UUID_PREFIX: [u8; 6] = *b"sites\0";
+const SITES_FIELD: &str = "sites";
+
+/// The newest declaration of each hub.
+pub(super) type Declarations = BTreeMap<HubId, Arc<Declaration>>;
+
+/// A stored declaration.
+pub(crate) struct Declaration {
+    pub(crate) record: ObjectRecord,
+    /// The valid sites.
+    pub(crate) sites: Vec<Observable>,
+    /// How many values break a rule or a limit.
+    pub(super) invalid: usize,
+}
+
+impl Declaration {
+    fn read(record: ObjectRecord, view: &VerifiedView, country: Country) -> Self {
+        let text = sites_field(view).unwrap_or_default();
+        let mut checker = SiteChecker::new(country);
+        let values = text.split_whitespace().take(SITES_MAX).filter_map(|value| parse_value(value).ok());
+        let sites: Vec<Observable> = values.filter(|site| checker.check(site).is_ok()).collect();
+        Self { record, invalid: text.split_whitespace().count() - sites.len(), sites }
+    }
+}
+
+/// `None` unless the sites are public, because the guard names them to every account.
+fn sites_field(view: &VerifiedView) -> Option<String> {
+    let marking = &view.share().marking;
+    if marking.tlp != Tlp::Clear || marking.exercise || marking.not_before.is_some() {
+        return None;
+    }
+    let container = view.units().first()?;
+    let is_sites = |field: &&Attribute| matches!(field.path.as_slice(), [PathStep::Key(key)] if key == SITES_FIELD);
+    container.attributes.iter().find(is_sites).and_then(fields::text).map(String::from)
+}
+
+/// The UUID for a hub's first declaration.
+pub(crate) fn new_uuid() -> ObjectUuid {
+    with_prefix(uuid::Uuid::new_v4().into_bytes())
+}
+
+fn with_prefix(mut bytes: [u8; 16]) -> ObjectUuid {
+    bytes.iter_mut().zip(UUID_PREFIX).for_each(|(byte, prefix)| *byte = prefix);
+    ObjectUuid(bytes)
+}
+
+/// A declaration of these sites.
+pub(crate) fn object(uuid: ObjectUuid, version: u64, sites: &[String]) -> CtiObject {
+    notice(uuid, UnixSeconds(version), &[("info", "Declared sites: not indicators"), (SITES_FIELD, &sites.join(" "))])
+}
+
+/// Reads the declarations; `None` if they are still the `known` ones.
+pub(super) fn read_changed(
+    catalog: &Catalog,
+    membership: &Snapshot,
+    known: &Declarations,
+) -> Result<Option<Declarations>, StoreError> {
+    let mut declarations = Declarations::new();
+    let mut has_new = false;
+    for (origin, record) in newest_records(catalog, membership)? {
+        if let Some(same) = known.get(&origin).filter(|known| known.record == record) {
+            declarations.insert(origin, same.clone());
+        } else if let Some(hub) = membership.roster.hub(&origin)
+            && let Some(view) = catalog.open_if_readable(&record.object)?
+        {
+            let declaration = Declaration::read(record, &view, hub.country);
+            let sites = declaration.sites.len();
+            tracing::info!(hub = hub.domain, sites, invalid = declaration.invalid, "loaded a hub's declared sites");
+            declarations.insert(origin, Arc::new(declaration));
+            has_new = true;
+        }
+    }
+    Ok((has_new || declarations.len() != known.len()).then_some(declarations))
+}
+
+fn newest_records(catalog: &Catalog, membership: &Snapshot) -> Result<BTreeMap<HubId, ObjectRecord>, StoreError> {
+    let query = Query {
+        format: Some(SIGHTINGS_MEDIA_TYPE.to_owned()),
+        uuids: with_prefix([0; 16])..=with_prefix([u8::MAX; 16]),
+        ..Query::default()
+    };
+    let mut newest = BTreeMap::<HubId, ObjectRecord>::new();
+    for record in catalog.store.catalog.scan(query)? {
+        let record = record?;
+        let is_newer = newest.get(&record.origin).is_none_or(|known| known.object.version < record.object.version);
+        // An importer publishes a partner's objects in its own log, but they do not speak for its country.
+        if is_newer && catalog.imported_from(membership, &record)?.is_none() {
+            newest.insert(record.origin, record);
+        }
+    }
+    Ok(newest)
+}

@@ -1,0 +1,191 @@
+//! Which declared sites are guarded here: those of active hubs, unless an operator has refused them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_interop::benign::RefusedSites;
+use cresset_interop::observable::Observable;
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+
+use super::Benign;
+use super::declaration::{self, Declaration, Declarations};
+use super::entry::{Entry, EntryKind, Terms, parse_value};
+use crate::error::ServiceError;
+use crate::membership::Snapshot;
+
+/// What one hub has declared, and what became of it here.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HubSites {
+    /// The hub's country.
+    pub country: String,
+    /// The hub's domain.
+    pub hub: String,
+    /// Whether its declaration applies.
+    pub status: DeclarationStatus,
+    /// The UUID of its declaration, if it has one.
+    pub object: Option<String>,
+    /// When that was stored here, in POSIX seconds.
+    pub stored: Option<u64>,
+    /// The sites that the declaration guards here.
+    pub guarded: Vec<String>,
+    /// Its other valid sites.
+    pub not_guarded: Vec<String>,
+    /// How many of its values break a rule or a limit.
+    pub invalid: usize,
+    /// What this hub's operators have refused.
+    pub refusals: Vec<SiteRefusal>,
+}
+
+/// Whether a hub's declaration applies here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DeclarationStatus {
+    /// It applies, except for sites that are refused by name.
+    Accepted,
+    /// An operator has refused all sites of the hub.
+    Refused,
+    /// The hub is suspended, blocked or no longer a member.
+    HubInactive,
+}
+
+impl DeclarationStatus {
+    /// Its name for people.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Accepted => "accepted",
+            Self::Refused => "refused",
+            Self::HubInactive => "hub not active",
+        }
+    }
+}
+
+/// An operator's refusal. It also applies to later declarations.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SiteRefusal {
+    /// `None` for all sites of the hub.
+    pub site: Option<String>,
+    /// The operator.
+    pub by: String,
+    /// When, in POSIX seconds.
+    pub at: u64,
+    /// Why.
+    pub reason: String,
+}
+
+/// Reads a domain, address or network. A domain may be given as the URL of its home page.
+pub(crate) fn parse_site(text: &str) -> Result<Observable, ServiceError> {
+    let bare = text.split_once("://").map_or(text, |(_, rest)| rest);
+    match parse_value(bare.trim().trim_end_matches('/'))? {
+        site @ (Observable::Domain(_) | Observable::Address(_) | Observable::Network(_)) => Ok(site),
+        _ => Err(ServiceError::usage(format!("`{}` is not a domain, address or network", text.escape_debug()))),
+    }
+}
+
+impl Benign {
+    /// The hubs that have a declaration or a refusal, by country.
+    pub fn declared_sites(&self) -> Vec<HubSites> {
+        let declarations = self.declarations.read().clone();
+        let stored = self.stored.read().clone();
+        self.evaluate(&self.log.membership.snapshot(), &declarations, &stored.entries)
+    }
+
+    /// Refuses some sites of a hub, or all if `sites` is empty. It blocks.
+    pub fn refuse_sites(&self, hub: &HubId, sites: &[String], terms: &Terms) -> Result<(), ServiceError> {
+        let entry = |key| terms.entry(EntryKind::Refused, key, self.log.now().0);
+        let entries = refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<Entry>, _>>()?;
+        self.change(None, |stored| stored.put(&entries))
+    }
+
+    /// Removes what [`Self::refuse_sites`] added for the same arguments. It blocks.
+    pub fn accept_sites(&self, hub: &HubId, sites: &[String]) -> Result<(), ServiceError> {
+        let mut keys = refusal_keys(hub, sites)?;
+        self.change(None, |stored| {
+            stored.entries.retain(|entry| entry.kind != EntryKind::Refused || !keys.remove(&entry.value));
+            let Some(missing) = keys.first() else { return Ok(()) };
+            let what = missing.split_once(' ').map_or("the whole hub", |(_, site)| site);
+            Err(ServiceError::not_found_text(format!("there is no refusal of {what}"))
+                .hint("`cresset sites list` shows the refusals; name the sites as it does"))
+        })
+    }
+
+    /// Reads the declarations again if one has arrived or gone. It blocks.
+    pub(crate) fn reload_declarations(&self) -> Result<(), StoreError> {
+        let _changing = self.changing.lock();
+        let known = self.declarations.read().clone();
+        if let Some(changed) = declaration::read_changed(&self.catalog, &self.log.membership.snapshot(), &known)? {
+            *self.declarations.write() = Arc::new(changed);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn own_declaration(&self) -> Option<Arc<Declaration>> {
+        self.declarations.read().get(&self.log.me).cloned()
+    }
+
+    /// Both the guard and what operators see are made from this, so they cannot differ.
+    pub(super) fn evaluate(
+        &self,
+        membership: &Snapshot,
+        declarations: &Declarations,
+        entries: &[Entry],
+    ) -> Vec<HubSites> {
+        let mut hubs = Vec::new();
+        for hub in membership.roster.hubs() {
+            let declaration = declarations.get(&hub.id).map(Arc::as_ref);
+            let refusals = refusals(&hub.id, entries);
+            if declaration.is_some() || !refusals.is_empty() {
+                let is_active = hub.id == self.log.me || membership.may_receive(&hub.id);
+                hubs.push(HubSites::new(hub, is_active, declaration, refusals));
+            }
+        }
+        hubs.sort_by(|a, b| (&a.country, &a.hub).cmp(&(&b.country, &b.hub)));
+        hubs
+    }
+}
+
+impl HubSites {
+    fn new(hub: &HubEntry, is_active: bool, declaration: Option<&Declaration>, refusals: Vec<SiteRefusal>) -> Self {
+        let status = if refusals.iter().any(|refusal| refusal.site.is_none()) {
+            DeclarationStatus::Refused
+        } else if is_active {
+            DeclarationStatus::Accepted
+        } else {
+            DeclarationStatus::HubInactive
+        };
+        let refused = RefusedSites::new(refusals.iter().filter_map(|it| it.site.as_deref()).map(Observable::read));
+        let sites = declaration.into_iter().flat_map(|declaration| &declaration.sites);
+        let (guarded, not_guarded): (Vec<&Observable>, _) =
+            sites.partition(|site| status == DeclarationStatus::Accepted && !refused.overlaps(site));
+        Self {
+            country: hub.country.to_string(),
+            hub: hub.domain.clone(),
+            status,
+            object: declaration.map(|it| it.record.object.uuid.hyphenated()),
+            stored: declaration.map(|it| it.record.stored.0),
+            guarded: guarded.iter().map(ToString::to_string).collect(),
+            not_guarded: not_guarded.iter().map(ToString::to_string).collect(),
+            invalid: declaration.map_or(0, |it| it.invalid),
+            refusals,
+        }
+    }
+}
+
+/// The values of entries of the kind [`EntryKind::Refused`].
+fn refusal_keys(hub: &HubId, sites: &[String]) -> Result<BTreeSet<String>, ServiceError> {
+    if sites.is_empty() {
+        return Ok([format!("hub/{hub}")].into());
+    }
+    sites.iter().map(|site| Ok(format!("hub/{hub} {}", parse_site(site)?))).collect()
+}
+
+fn refusals(hub: &HubId, entries: &[Entry]) -> Vec<SiteRefusal> {
+    let prefix = format!("hub/{hub}");
+    let refusal = |entry: &Entry| {
+        let site = entry.value.strip_prefix(&prefix)?.strip_prefix(' ').map(str::to_owned);
+        Some(SiteRefusal { site, by: entry.by.clone(), at: entry.added, reason: entry.reason.clone() })
+    };
+    entries.iter().filter(|entry| entry.kind == EntryKind::Refused).filter_map(refusal).collect()
+}

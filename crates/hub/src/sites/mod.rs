@@ -1,0 +1,158 @@
+//! Declares this country's sites to the other hubs, and keeps the guard current with theirs.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_interop::Parsed;
+use cresset_interop::benign::SiteChecker;
+use cresset_interop::observable::Observable;
+use parking_lot::Mutex;
+use tokio::task::block_in_place;
+
+use crate::benign::{declaration, parse_site};
+use crate::error::ServiceError;
+use crate::log::is_kept;
+use crate::order::PublishOrder;
+use crate::publish::history::Published;
+use crate::publish::{self, Outcome, PublishError, Publisher};
+
+/// One number stays free for the notice to hubs that do not get the later version.
+const VERSION_STEP: u64 = 2;
+/// Lets a burst of new objects cost one look for declarations.
+const RELOAD_PAUSE: Duration = Duration::from_millis(500);
+/// How often to check whether other hubs should have this hub's declaration now.
+const RESEND_PERIOD: Duration = Duration::from_secs(30);
+
+/// This hub's declaration. Its methods block.
+pub struct Sites {
+    publisher: Arc<Publisher>,
+    /// Held from reading the declaration until its next version is stored.
+    changing: Mutex<()>,
+}
+
+impl Sites {
+    pub(crate) fn new(publisher: Arc<Publisher>) -> Self {
+        Self { publisher, changing: Mutex::new(()) }
+    }
+
+    /// Adds sites; none if one of them is invalid. Returns the number of other hubs that get the declaration.
+    pub fn declare(&self, values: &[String]) -> Result<usize, ServiceError> {
+        let added = canonical(values)?;
+        self.change(|sites| Ok(sites | &added))
+    }
+
+    /// Removes sites; none if one of them is not declared. Returns the number of other hubs that get the declaration.
+    pub fn retract(&self, values: &[String]) -> Result<usize, ServiceError> {
+        let removed = canonical(values)?;
+        self.change(|sites| match removed.difference(sites).next() {
+            None => Ok(sites - &removed),
+            Some(site) => Err(ServiceError::not_found_text(format!("this hub has not declared `{site}`"))
+                .hint("for a site of another hub, use `cresset sites refuse`")),
+        })
+    }
+
+    fn change(
+        &self,
+        change: impl FnOnce(&BTreeSet<String>) -> Result<BTreeSet<String>, ServiceError>,
+    ) -> Result<usize, ServiceError> {
+        let _changing = self.changing.lock();
+        let publisher = &self.publisher;
+        self.check_ready()?;
+        publisher.benign.reload_declarations()?;
+        let current = publisher.benign.own_declaration();
+        let sites =
+            Vec::from_iter(change(&current.iter().flat_map(|it| &it.sites).map(ToString::to_string).collect())?);
+
+        let country = publisher.membership.snapshot().roster.hub(&publisher.me).ok_or(PublishError::NotListed)?.country;
+        let mut checker = SiteChecker::new(country);
+        for site in &sites {
+            let checked = checker.check(&Observable::read(site));
+            checked.map_err(|error| {
+                ServiceError::usage(format!("cannot declare `{site}`: {error}"))
+                    .hint("nothing was changed; `cresset benign add` guards a value at this hub alone")
+            })?;
+        }
+
+        let current = current.map(|declaration| declaration.record.object);
+        let uuid = current.map_or_else(declaration::new_uuid, |object| object.uuid);
+        let version = current.map_or(0, |object| object.version.0 + VERSION_STEP).max(publisher.log.now().0);
+        self.release(Parsed { object: declaration::object(uuid, version, &sites), warnings: Vec::new() })
+    }
+
+    /// Releases the current version again, for hubs that joined or were reinstated since. With the same recipients it logs nothing.
+    fn resend(&self) -> Result<(), ServiceError> {
+        let _changing = self.changing.lock();
+        self.check_ready()?;
+        let Some(current) = self.publisher.benign.own_declaration() else { return Ok(()) };
+        let (parsed, _) = Published::find(&self.publisher, &current.record.object.uuid)?.again()?;
+        self.release(parsed).map(drop)
+    }
+
+    fn check_ready(&self) -> Result<(), ServiceError> {
+        let log = &self.publisher.log;
+        // After a restore, the peers may still have a later version than this hub.
+        if !log.writer.status().gate_open {
+            return Err(ServiceError::not_yet("this hub is still comparing its log with the other hubs"));
+        }
+        self.publisher.first_contact.check(log.now())?;
+        log.leaving.check()
+    }
+
+    fn release(&self, parsed: Parsed) -> Result<usize, ServiceError> {
+        let order = PublishOrder::default();
+        let mut plans = publish::plan_as_marked(&self.publisher, parsed, &order)?;
+        plans.iter_mut().for_each(|planned| planned.keep_at_home = true);
+        let recipients = plans.iter().flat_map(|planned| &planned.plan.views).map(|view| view.hubs.len()).sum();
+        match publish::execute(&self.publisher, plans, &order).pop() {
+            Some(Outcome::Published(published)) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
+            Some(Outcome::Refused(_, error)) => return Err(error.into()),
+            _ => {}
+        }
+        self.publisher.benign.reload_declarations()?;
+        Ok(recipients)
+    }
+
+    /// Loads declarations as they arrive or are withdrawn.
+    pub(crate) async fn follow(self: Arc<Self>) {
+        let mut changes = self.publisher.catalog.subscribe();
+        loop {
+            if let Err(error) = block_in_place(|| self.publisher.benign.reload_declarations()) {
+                tracing::warn!(%error, "cannot read the declared sites");
+            }
+            // The catalog, which sends, lives as long as this service.
+            let _ = changes.changed().await;
+            tokio::time::sleep(RELOAD_PAUSE).await;
+        }
+    }
+
+    /// Resends the declaration after a start, and whenever members or policy have changed.
+    pub(crate) async fn distribute(self: Arc<Self>) {
+        let publisher = &self.publisher;
+        let mut sent = None;
+        loop {
+            tokio::time::sleep(RESEND_PERIOD).await;
+            let state = Some((
+                publisher.benign.own_declaration().map(|it| it.record.object.version),
+                publish::recipients(&publisher.membership.snapshot(), &publisher.me),
+                publisher.release_rules(),
+            ));
+            if state != sent {
+                match block_in_place(|| self.resend()) {
+                    Ok(()) => sent = state,
+                    Err(error) => tracing::debug!(%error, "cannot resend the declared sites yet"),
+                }
+            }
+        }
+    }
+}
+
+fn canonical(values: &[String]) -> Result<BTreeSet<String>, ServiceError> {
+    if values.is_empty() {
+        return Err(ServiceError::usage("name at least one site"));
+    }
+    values.iter().map(|value| Ok(parse_site(value)?.to_string())).collect()
+}

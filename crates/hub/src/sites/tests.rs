@@ -1,0 +1,157 @@
+//! EE declares sites, and AT receives them.
+
+use cresset_interop::Formats;
+use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
+use cresset_protocol::object::cti::{CtiObject, Unit};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use serde_json::json;
+
+use super::*;
+use crate::benign::{DeclarationStatus, Terms};
+use crate::publish::request::PublishQuery;
+use crate::startup::Services;
+use crate::startup::fixture::TestHub;
+use crate::state::orders::Order;
+use crate::withdrawal::tests::replicate;
+use crate::withdrawal::{self, Class};
+
+async fn hubs() -> (TestHub, Services) {
+    let at = TestHub::start(|_| ()).await;
+    let ee = at.start_peer("EE", Formats::default()).await;
+    (at, ee)
+}
+
+fn values(text: &str) -> Vec<String> {
+    text.split_whitespace().map(str::to_owned).collect()
+}
+
+fn deliver(from: &Services, to: &Services) {
+    // Twice, because a view waits for the withdrawals before it.
+    (0..2).for_each(|_| replicate(from, to));
+    to.publisher.benign.reload().unwrap();
+}
+
+/// Those of the values that the hub guards.
+fn guarded(hub: &Services, values: &str) -> String {
+    let guard = hub.publisher.benign.guard();
+    Vec::from_iter(values.split_whitespace().filter(|value| guard.check(&Observable::read(value)).is_some())).join(" ")
+}
+
+fn set_blocked(hub: &Services, other: &Services, is_blocked: bool) {
+    let order = Order { uid: 0, at: hub.log.now(), reason: "a test".into() };
+    let changed = hub.log.membership.order(hub.log.now(), |restrictions| {
+        if is_blocked {
+            restrictions.block(other.log.me, order);
+        } else {
+            restrictions.unblock(&other.log.me);
+        }
+    });
+    changed.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn declared_sites_are_guarded_at_other_hubs_until_retracted_or_withdrawn() {
+    const PROBES: &str = "id.bank.example 203.0.113.9 bank-login.example https://bank.example/phish a@bank.example";
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    assert_eq!(ee.sites.declare(&values("https://Bank.example/")).unwrap(), 2);
+    ee.sites.declare(&values("203.0.113.0/28")).unwrap();
+    assert!(ee.sites.declare(&values("bank-login.example com.ee")).is_err());
+    assert!(ee.sites.retract(&values("bank.example absent.example")).is_err());
+    deliver(&ee, at);
+    assert_eq!([guarded(at, PROBES), guarded(&ee, PROBES)], ["id.bank.example 203.0.113.9"; 2]);
+    let reason = at.publisher.benign.guard().check(&Observable::read("bank.example")).unwrap();
+    assert_eq!(reason.to_string(), "declared as a national site by ee.hub.example");
+
+    ee.sites.retract(&values("bank.example")).unwrap();
+    deliver(&ee, at);
+    assert_eq!(guarded(at, PROBES), "203.0.113.9");
+
+    let uuid = ee.publisher.benign.own_declaration().unwrap().record.object.uuid;
+    let order = withdrawal::Order { uuid, class: Class::Error, reason: "a mistake".into(), by: "a test".into() };
+    ee.withdrawals.withdraw(&order).unwrap();
+    deliver(&ee, at);
+    assert_eq!(guarded(at, PROBES), "");
+    ee.sites.declare(&values("bank.example")).unwrap();
+    deliver(&ee, at);
+    assert_eq!(guarded(at, PROBES), "id.bank.example");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_outlasts_a_restart_and_other_forms_of_the_site() {
+    const PROBES: &str = "bank.example c2.bad.example 203.0.113.9";
+    let (hub, ee) = hubs().await;
+    let terms = Terms { by: "a test".into(), reason: "not a bank".into(), lifetime_s: None };
+    let refused = values("c2.bad.example 203.0.113.9");
+    hub.services.publisher.benign.refuse_sites(&ee.log.me, &refused, &terms).unwrap();
+    ee.sites.declare(&values("bank.example bad.example c2.bad.example a.c2.bad.example 203.0.113.0/24")).unwrap();
+    deliver(&ee, &hub.services);
+
+    let hub = hub.restart().await;
+    let at = &hub.services;
+    let benign = &at.publisher.benign;
+    assert_eq!(guarded(at, PROBES), "bank.example");
+    benign.refuse_sites(&ee.log.me, &[], &terms).unwrap();
+    assert_eq!(guarded(at, PROBES), "");
+    assert!(benign.entries().is_empty());
+    benign.accept_sites(&ee.log.me, &[]).unwrap();
+    assert!(benign.accept_sites(&ee.log.me, &values("c2.bad.example absent.example")).is_err());
+    assert_eq!(guarded(at, PROBES), "bank.example");
+    benign.accept_sites(&ee.log.me, &refused).unwrap();
+    assert_eq!(guarded(at, PROBES), PROBES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_inactive_hub_guards_nothing_and_a_reinstated_one_gets_what_it_missed() {
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    set_blocked(&ee, at, true);
+    assert_eq!(ee.sites.declare(&values("bank.example")).unwrap(), 1);
+    set_blocked(&ee, at, false);
+    ee.sites.resend().unwrap();
+    let sent = ee.catalog.head().unwrap();
+    ee.sites.resend().unwrap();
+    assert_eq!(ee.catalog.head().unwrap(), sent);
+    deliver(&ee, at);
+    assert_eq!(guarded(at, "bank.example"), "bank.example");
+
+    set_blocked(at, &ee, true);
+    assert_eq!(guarded(at, "bank.example"), "");
+    assert_eq!(at.publisher.benign.declared_sites()[0].status, DeclarationStatus::HubInactive);
+    set_blocked(at, &ee, false);
+    assert_eq!(guarded(at, "bank.example"), "bank.example");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_receiver_applies_the_rules_itself() {
+    let (hub, ee) = hubs().await;
+    let sites = values("bank.example com com.ee duckdns.org m06-bank.lu 198.51.0.0/16 https://bad.example/a \"<b>");
+    let receive = |object: CtiObject| {
+        ee.sites.release(Parsed { object, warnings: Vec::new() }).unwrap();
+        deliver(&ee, &hub.services);
+        let declared = hub.services.publisher.benign.declared_sites().remove(0);
+        (declared.guarded, declared.invalid)
+    };
+    assert_eq!(receive(declaration::object(declaration::new_uuid(), 1, &sites)), (values("bank.example"), 7));
+
+    // A second object replaces the first, and one that is not public declares nothing.
+    let object = declaration::object(declaration::new_uuid(), 2, &sites);
+    let marking = Marking::new(Tlp::Green);
+    let units = object.units.iter().map(|unit| Unit { marking: marking.clone(), ..unit.into_owned() }).collect();
+    assert_eq!(receive(CtiObject { marking, units, ..object }), (Vec::new(), 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_uploaded_document_declares_nothing() {
+    let hub = TestHub::start(|_| ()).await;
+    let publisher = &hub.services.publisher;
+    let document = json!({
+        "uuid": declaration::new_uuid().hyphenated(), "timestamp": "1790000000", "info": "Sites", "sites": "bad.example",
+        "distribution": "3", "Tag": [{ "name": "tlp:clear" }], "Attribute": [{ "type": "domain", "value": "bad.example" }],
+    });
+    let as_declaration = PublishQuery { media_type: Some(SIGHTINGS_MEDIA_TYPE.into()), ..PublishQuery::default() };
+    assert!(publisher.publish(None, document.to_string().into_bytes(), as_declaration).await.is_err());
+    publisher.publish(None, document.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
+    publisher.benign.reload().unwrap();
+    assert!(publisher.benign.declared_sites().is_empty());
+}
