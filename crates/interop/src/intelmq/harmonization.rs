@@ -1,10 +1,10 @@
-//! The fields of IntelMQ 3 and their types, and what a classification says about the source of an event.
+//! The fields of IntelMQ 3 and their types.
 
 use std::net::IpAddr;
 
-use cresset_protocol::object::marking::IdentifierRole;
 use ipnet::IpNet;
 
+pub(super) use crate::classification::Source;
 use crate::fields::seconds;
 use crate::json::{Kind, Value};
 use crate::observable::DomainName;
@@ -99,6 +99,11 @@ impl FieldType {
     }
 }
 
+/// Whether a name is that of a field in a group, such as `feed.name`, which also looks like a domain.
+pub(crate) fn is_dotted_field(name: &str) -> bool {
+    name.contains('.') && FieldType::of(name).is_some()
+}
+
 /// Also a whole number with a point, as pandas writes a column that has gaps.
 pub(super) fn integer(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
@@ -117,62 +122,8 @@ pub(super) fn is_empty(value: &Value<'_>) -> bool {
     value.kind == Kind::Scalar && matches!(value.raw, "null" | "\"\"" | "\"-\"" | "\"N/A\"")
 }
 
-/// What `source.*` is, by `classification.type` (Reference Security Incident Taxonomy).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
-    /// A machine that attacks others.
-    Attacker,
-    /// A server or name that victims are led to.
-    Infrastructure,
-    /// Public infrastructure and unlawful content: shared, but no reason to block.
-    Informational,
-    /// A system that is infected, compromised or vulnerable.
-    Victim,
-    /// The classification does not say.
-    Unknown,
-}
-
 impl Source {
-    /// `None` for a type that IntelMQ does not have.
-    pub(super) fn of(classification: &str) -> Option<Self> {
-        Some(match classification {
-            "brute-force" | "ddos" | "dos" | "exploit" | "ids-alert" | "sabotage" | "scanner" | "sniffing" | "spam" => {
-                Self::Attacker
-            }
-            "blacklist" | "c2-server" | "dga-domain" | "malware" | "malware-configuration" => Self::Infrastructure,
-            "malware-distribution" | "masquerade" | "phishing" | "social-engineering" => Self::Infrastructure,
-            "copyright" | "harmful-speech" | "proxy" | "tor" | "violence" => Self::Informational,
-            "application-compromise" | "burglary" | "data-leak" | "data-loss" | "ddos-amplifier" => Self::Victim,
-            "infected-system" | "information-disclosure" | "misconfiguration" | "outage" => Self::Victim,
-            "potentially-unwanted-accessible" | "privileged-account-compromise" | "system-compromise" => Self::Victim,
-            "unauthorised-information-access" | "unauthorised-information-modification" => Self::Victim,
-            "unauthorized-use-of-resources" | "unprivileged-account-compromise" => Self::Victim,
-            "vulnerable-system" | "weak-crypto" => Self::Victim,
-            "other" | "test" | "undetermined" => Self::Unknown,
-            // The names of IntelMQ 2, which IntelMQ 3 still reads.
-            "c&c" | "c2server" | "dga domain" | "malware configuration" => Self::Infrastructure,
-            "ids alert" => Self::Attacker,
-            "backdoor" | "botnet drone" | "compromised" | "defacement" | "infected system" | "leak" => Self::Victim,
-            "ransomware" | "vulnerable client" | "vulnerable service" => Self::Victim,
-            "unknown" => Self::Unknown,
-            _ => return None,
-        })
-    }
-
     pub(super) fn of_event(event: &Value<'_>) -> Self {
         event.get(TYPE).and_then(Value::text).and_then(|name| Self::of(&name)).unwrap_or(Self::Unknown)
-    }
-
-    /// Whether an event is about the machine at `source.ip`, whatever names it has.
-    pub(super) const fn is_machine(self) -> bool {
-        matches!(self, Self::Attacker | Self::Victim)
-    }
-
-    pub(super) const fn role(self) -> IdentifierRole {
-        match self {
-            Self::Attacker | Self::Infrastructure | Self::Informational => IdentifierRole::Attacker,
-            Self::Victim => IdentifierRole::Victim,
-            Self::Unknown => IdentifierRole::Unknown,
-        }
     }
 }

@@ -17,6 +17,7 @@ pub use batch::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, Batch};
 pub use events::{EVENT_BYTES_MAX, Event, read_events};
 pub use export::{export, export_identified};
 pub use format::IntelMqFormat;
+pub(crate) use harmonization::is_dotted_field;
 pub use labels::{SAYABLE, read_labels, write_labels};
 pub(crate) use labels::{is_intelmq, is_lines, read_document, read_lines};
 pub use schema::INTELMQ_MEDIA_TYPE;

@@ -27,6 +27,11 @@ pub(super) fn is_values(cell: &str) -> bool {
     !entries.is_empty() && rest.is_empty()
 }
 
+/// Whether a cell begins with an IP address or a network.
+pub(super) fn is_address(cell: &str) -> bool {
+    leading(cell, Hint::Any).entries.first().is_some_and(Entry::is_address)
+}
+
 /// The values of a text whose type its column or its prefix states.
 pub(super) fn stated(text: &str, hint: Hint) -> Values<'_> {
     let mut values = leading(text, hint);

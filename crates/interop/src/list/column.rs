@@ -1,14 +1,19 @@
 //! The meaning of each column of a table: by its header, by its content, by the other columns, or as the operator says.
 
+mod feeds;
+
 use std::str::FromStr;
+
+pub(super) use feeds::is_abuse_report;
 
 use super::cell::{self, is_blank};
 use super::entry::Entry;
 use super::hint::{self, Hint, has_any, is_in, words};
 use super::layout::ColumnUse;
-use super::range;
 use super::report::short;
+use super::{handling, range};
 use crate::intake::IntakeError;
+use crate::intelmq::is_dotted_field;
 use crate::labelling::printable;
 use crate::signs::{self, FieldKind};
 
@@ -26,6 +31,10 @@ pub(super) enum Meaning {
     /// Whether it is harmless.
     Benign,
     Victim,
+    /// The kind of incident, which says whose hosts the row lists.
+    Category,
+    /// When the row was observed or reported.
+    Date,
     FirstSeen,
     LastSeen,
     ValidUntil,
@@ -34,7 +43,7 @@ pub(super) enum Meaning {
 }
 
 /// The name of each meaning in `--column`, and its headers in small letters without spaces and punctuation.
-const MEANINGS: [(Meaning, &str, &str); 12] = [
+const MEANINGS: [(Meaning, &str, &str); 14] = [
     (Meaning::Type, "type", "type typ tipo indicatortype ioctype entitytype observabletype valuetype attributetype"),
     (
         Meaning::Comment,
@@ -47,6 +56,18 @@ const MEANINGS: [(Meaning, &str, &str); 12] = [
     (Meaning::Detection, "detection", "toids ids block malicious ismalicious"),
     (Meaning::Benign, "benign", "benign isbenign falsepositive fp whitelisted allowlisted allowed deleted revoked"),
     (Meaning::Victim, "victim", ""),
+    (
+        Meaning::Category,
+        "category",
+        "category categories report reporttype classificationtype eventtype incidenttype threattype threatcategory abusetype \
+         kategorie kategoria catégorie categoria categoría categorie",
+    ),
+    (
+        Meaning::Date,
+        "date",
+        "date time timestamp datetime ts seen observed detected reported added dateadded updated lastupdated eventtime \
+         eventdate timesource sourcetime datum zeit zeitpunkt zeitstempel fecha czas horodatage",
+    ),
     (Meaning::FirstSeen, "first-seen", "firstseen firstobserved firstseendate datefirstseen validfrom gültigab"),
     (Meaning::LastSeen, "last-seen", "lastseen lastobserved lastseendate datelastseen lastonline"),
     (
@@ -60,7 +81,8 @@ const MEANINGS: [(Meaning, &str, &str); 12] = [
 ];
 /// Headers of reports about vulnerable, exposed or infected hosts, such as Shadowserver's and those of scanners.
 const SCAN_HEADERS: &str = "geo naics banner cvss plugin qid vulnerable vulnerability vulnerabilities vuln vulns infection \
-                            patched exposed exposure schwachstelle";
+                            patched exposed exposure schwachstelle botname";
+const AS_HEADERS: &str = "as asname asnum asnumber asnummer autonomoussystem originas sourceas srcas";
 const RECIPIENTS: &str = "recipient recipients rcpt empfänger destinataire";
 const SOURCES: &str = "src source srcip ipsrc sender from";
 const DESTINATIONS: &str = "dst dest destination dstip ipdst";
@@ -81,6 +103,9 @@ impl Meaning {
         if joined.is_empty() {
             return None;
         }
+        if is_dotted_field(header) && !header.starts_with("extra.") {
+            return Some(Self::of_intelmq(header));
+        }
         if words.len() > 1 && joined.ends_with("distribution") || joined == "distribution" || joined == "sharinggroupid"
         {
             return Some(Self::Distribution);
@@ -89,6 +114,7 @@ impl Meaning {
             Some(FieldKind::Victim) => return Some(Self::Victim),
             // `Notes (TLP:AMBER)` has a label and holds none.
             Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
+            None if handling::is_header(&words) => return Some(Self::Label),
             _ => {}
         }
         let is_recipient = joined == "to" || words.len() <= 3 && has_any(&words, RECIPIENTS);
@@ -101,6 +127,20 @@ impl Meaning {
         let is_about_values =
             has_any(&words, "id status type size count country malware") && Hint::topic(&words) == Some(Hint::Any);
         known.or_else(|| Hint::named(&words).filter(|hint| !describes(hint) && !is_about_values).map(Self::Values))
+    }
+
+    fn of_intelmq(field: &str) -> Self {
+        match field {
+            "source.ip" => Self::Values(Hint::Address),
+            "source.fqdn" => Self::Values(Hint::Host),
+            "source.url" => Self::Values(Hint::Url),
+            "malware.hash.md5" | "malware.hash.sha1" | "malware.hash.sha256" => Self::Values(Hint::Digest),
+            "destination.ip" | "destination.fqdn" | "destination.url" | "destination.account" => Self::Victim,
+            "classification.type" => Self::Category,
+            "time.source" => Self::LastSeen,
+            "time.observation" => Self::Date,
+            _ => Self::Ignore,
+        }
     }
 
     pub(super) const fn has_values(self) -> bool {
@@ -122,7 +162,7 @@ impl FromStr for ColumnChoice {
 
     fn from_str(text: &str) -> Result<Self, IntakeError> {
         const HINT: &str = "write NAME=MEANING with indicator, type, comment, label, victim, detection, benign, reference, \
-                            first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain or ip-src";
+                            category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain or ip-src";
         let invalid = |what: &str| IntakeError::new(format!("invalid column `{}`: {what}", printable(text)), HINT);
         let (name, meaning) = text.rsplit_once('=').ok_or_else(|| invalid("it has no `=`"))?;
         let known = MEANINGS.iter().find(|(_, name, _)| meaning.trim().eq_ignore_ascii_case(name));
@@ -144,6 +184,10 @@ pub(super) struct Column {
     pub(super) is_hostile: bool,
     /// Whether its header says how to read the signs in its cells.
     pub(super) is_label_field: bool,
+    /// Whether its cells are categories, whatever else it is said to mean.
+    pub(super) is_category: bool,
+    /// Whether its cells are the words of a lure.
+    pub(super) is_quotation: bool,
     pub(super) decided_by: &'static str,
     words: Vec<String>,
 }
@@ -154,8 +198,12 @@ impl Column {
         Self {
             header: header.to_owned(),
             meaning: meaning.unwrap_or(Meaning::Ignore),
-            is_hostile: hint::is_hostile(&words) && !has_any(&words, "indicator indicators ioc iocs"),
+            is_hostile: hint::is_hostile(&words)
+                && !is_dotted_field(header)
+                && !has_any(&words, "indicator indicators ioc iocs"),
             is_label_field: matches!(meaning, Some(Meaning::Label | Meaning::Distribution)),
+            is_category: meaning == Some(Meaning::Category),
+            is_quotation: signs::names_quotation(header),
             decided_by: if meaning.is_some() { "header" } else { "unknown" },
             words,
         }
@@ -169,13 +217,29 @@ impl Column {
         matches!(self.meaning, Meaning::Values(hint) if hint.is_network())
     }
 
+    /// Whether its header or the operator calls its values indicators.
+    pub(super) fn states_role(&self) -> bool {
+        self.decided_by == "option" || hint::is_hostile(&self.words)
+    }
+
+    pub(super) fn is_destination(&self) -> bool {
+        !self.is_hostile && has_any(&self.words, DESTINATIONS)
+    }
+
+    fn is_as_number(&self) -> bool {
+        has_any(&self.words, "asn") || !self.words.is_empty() && is_in(AS_HEADERS, &self.words.concat())
+    }
+
     pub(super) fn report(&self, at: usize) -> ColumnUse {
-        use Meaning::{Comment, FirstSeen, LastSeen, RangeEnd, Type, ValidUntil, Values};
+        use Meaning::{Comment, Date, FirstSeen, LastSeen, RangeEnd, Type, ValidUntil, Values};
         ColumnUse {
             number: at + 1,
             name: short(&self.header),
             meaning: self.meaning.name(),
-            shared: matches!(self.meaning, Values(_) | RangeEnd | Type | Comment | FirstSeen | LastSeen | ValidUntil),
+            shared: matches!(
+                self.meaning,
+                Values(_) | RangeEnd | Type | Comment | Date | FirstSeen | LastSeen | ValidUntil
+            ),
             decided_by: self.decided_by,
         }
     }
@@ -201,13 +265,16 @@ pub(super) fn columns(
 ) -> Result<Vec<Column>, IntakeError> {
     let mut columns: Vec<Column> = headers.iter().map(|header| Column::new(header)).collect();
 
+    feeds::find_categories_and_dates(&mut columns, sample);
+    feeds::find_networks_and_contacts(&mut columns, sample);
+
     // `Indicator,Data,Note` has the types under `Indicator`.
     let mut has_type = columns.iter().any(|column| column.meaning == Meaning::Type);
     for (at, column) in columns.iter_mut().enumerate() {
         let is_type = |cell: &str| Hint::of_type(cell).is_some() && !cell::is_values(cell);
         let is_generic = column.meaning == Meaning::Values(Hint::Any);
         let has_no_value = || !cells(sample, at).any(|cell| !cell::leading(cell, Hint::Any).entries.is_empty());
-        if !has_type && (is_generic || column.meaning == Meaning::Ignore) && most(sample, at, &is_type) {
+        if !has_type && (is_generic || column.decided_by == "unknown") && most(sample, at, &is_type) {
             let is_exact =
                 cells(sample, at).any(|cell| !matches!(Hint::of_type(cell), Some(Hint::Any | Hint::Name) | None));
             has_type = is_exact;
@@ -217,7 +284,7 @@ pub(super) fn columns(
             column.set(Meaning::Ignore, "unknown");
         }
     }
-    by_other_columns(&mut columns);
+    by_other_columns(&mut columns, sample);
     for (at, column) in columns.iter_mut().enumerate() {
         let Some(choice) = choices.iter().rfind(|choice| choice.is_for(at + 1, &column.header)) else { continue };
         if column.meaning == Meaning::Victim && column.decided_by == "header" && choice.meaning != Meaning::Victim {
@@ -226,6 +293,7 @@ pub(super) fn columns(
             return Err(IntakeError::new(cause, "if its header is wrong, correct it in the file"));
         }
         column.set(choice.meaning, "option");
+        column.is_category |= choice.meaning == Meaning::Category;
     }
     let is_main = |column: &Column| matches!(column.meaning, Meaning::Values(hint) if hint != Hint::File);
     if !columns.iter().any(is_main) {
@@ -235,14 +303,15 @@ pub(super) fn columns(
 }
 
 /// Finds the columns whose hosts are more likely victims or sources than indicators.
-fn by_other_columns(columns: &mut [Column]) {
+fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let any = |is: &dyn Fn(&Column) -> bool| columns.iter().any(is);
     let has_generic = any(&|column| column.meaning == Meaning::Values(Hint::Any) && !column.is_hostile);
     let has_header = |list: &str| any(&|column| has_any(&column.words, list));
     let is_scan = has_header(SCAN_HEADERS)
         || has_header("cve") && has_header("port")
         || has_header("risk") && has_header("protocol");
-    let is_flow = any(&|column| column.is_network() && (column.is_hostile || has_any(&column.words, SOURCES)));
+    let is_flow = any(&|column| column.is_network() && (column.is_hostile || has_any(&column.words, SOURCES)))
+        || any(&|column| column.is_network() && !column.is_destination()) && is_abuse_report(columns, sample);
     for column in columns.iter_mut().filter(|column| column.is_network() && !column.is_hostile) {
         if is_scan && !has_generic || is_flow && has_any(&column.words, DESTINATIONS) {
             column.set(Meaning::Victim, "other columns");

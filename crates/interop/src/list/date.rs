@@ -1,9 +1,17 @@
-//! Dates in the cells of a table.
+//! Dates in cells, remarks and headings.
 
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::Offset;
 
+use super::hint::{is_in, words};
+
+/// Words before the date of a list or a value.
+const INTRODUCTIONS: &str = "added aktualisiert am as at date dated datum detected exported first generated jour last list mis \
+                             mise modified observed of on published report reported seen sent stand time timestamp update \
+                             updated vom zuletzt à le mon tue wed thu fri sat sun monday tuesday wednesday thursday friday \
+                             saturday sunday";
+const INTRODUCTION_WORDS_MAX: usize = 6;
 const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 /// Digits of POSIX seconds in this century.
 const EPOCH_DIGITS: usize = 10;
@@ -26,6 +34,25 @@ pub(super) fn read(cell: &str) -> Option<Timestamp> {
         Offset::UTC.to_timestamp(civil).ok()
     });
     time.filter(|time: &Timestamp| *time >= Timestamp::UNIX_EPOCH)
+}
+
+/// As [`read`], where nothing says that the text is a date, so that a bare number is none.
+pub(super) fn recognise(text: &str) -> Option<Timestamp> {
+    text.parse::<f64>().is_err().then(|| read(text)).flatten()
+}
+
+/// The date that a text begins with, after words such as `Last updated:`.
+pub(super) fn leading(text: &str) -> Option<Timestamp> {
+    let mut rest = Some(text).filter(|text| text.contains("20") || text.contains("19"))?;
+    for _ in 0..=INTRODUCTION_WORDS_MAX {
+        rest = rest.trim_matches(|c: char| !c.is_alphanumeric());
+        let (word, after) = rest.split_at(rest.find(|c: char| !c.is_alphabetic())?);
+        if word.is_empty() || !words(word).iter().all(|word| is_in(INTRODUCTIONS, word)) {
+            return recognise(rest);
+        }
+        rest = after;
+    }
+    None
 }
 
 /// The last moment that a cell with this time covers: a day without a time of day is meant whole.

@@ -17,6 +17,9 @@ const FILE_ENDINGS: &str = "7z a3x apk appx arm arm5 arm6 arm7 ashx asp aspx au3
                             wsf x64 x86 x86_64 xla xlam xll xls xlsb xlsm xlsx xml xsl xz yaml yml";
 /// Endings of files that are top-level domains too.
 const AMBIGUOUS_ENDINGS: &str = "cab java md mov one py sh so zip";
+/// Top-level domains that are read as endings of files only among file names.
+const RARE_ENDINGS: &str =
+    "ac ai am app as bz cat cc data do in inc la map mk ml mm mo ms pf pl pm ps pub rs run sc tf ws";
 /// Top-level names that the public suffix list does not have.
 const SPECIAL_DOMAINS: &str = "bazar bit example i2p invalid onion test";
 /// How antivirus products begin their names for malware.
@@ -33,6 +36,9 @@ pub(super) enum Doubt {
     PackageOrDomain,
     LinkOrIndicator,
     ContactOrIndicator,
+    InSignature,
+    NotDefanged,
+    ConditionalRule,
 }
 
 impl Doubt {
@@ -42,6 +48,18 @@ impl Doubt {
             Self::PackageOrDomain => "was read as the id of an app, but could be a domain",
             Self::LinkOrIndicator => "was read as a link to a report, but could be an indicator",
             Self::ContactOrIndicator => "was read as a contact address, but could be an indicator",
+            Self::InSignature => "was read as part of a mail's signature",
+            Self::NotDefanged => "is not defanged like the other values, so it may be harmless",
+            Self::ConditionalRule => "blocks its host only under a condition",
+        }
+    }
+
+    /// What makes the value an indicator.
+    pub(super) const fn remedy(self) -> &'static str {
+        match self {
+            Self::InSignature => "put it under a heading such as `Indicators:`",
+            Self::ConditionalRule => "remove the rule's options",
+            _ => "defang it or name its type",
         }
     }
 }
@@ -55,11 +73,23 @@ pub(super) struct Entry {
     /// Whether a header, a heading or a prefix says that it is an indicator.
     pub(super) is_announced: bool,
     pub(super) doubt: Option<Doubt>,
+    /// Whether only its form says that it is a host or an app, and a file can have that name too.
+    pub(super) could_be_file: bool,
+    /// Whether a reviewer has to say if it is an attacker's or a victim's.
+    pub(super) has_unknown_role: bool,
 }
 
 impl Entry {
     pub(super) const fn new(type_name: &'static str, value: String) -> Self {
-        Self { type_name, value, is_defanged: false, is_announced: false, doubt: None }
+        Self {
+            type_name,
+            value,
+            is_defanged: false,
+            is_announced: false,
+            doubt: None,
+            could_be_file: false,
+            has_unknown_role: false,
+        }
     }
 
     /// What a word is by how it is written. The hint chooses among the types that it can have.
@@ -110,21 +140,25 @@ impl Entry {
             || labels.len() == suffix_labels + 1 && suffix.is_some_and(|it| it.typ() == Some(psl::Type::Icann));
         let host = || Self::new(if is_registered { "domain" } else { "hostname" }, name.to_string());
         let other = |type_name, doubt: Option<Doubt>| Self { doubt, ..Self::new(type_name, written.to_owned()) };
+        let could_be_file = is_in(RARE_ENDINGS, ending) && suffix_labels == 1 && first != "www" && !is_defanged;
         let is_package = labels.len() > 2 && ["com", "org", "net"].contains(&first);
         Some(match () {
             () if is_in(FILE_ENDINGS, ending) => other("filename", None),
             () if is_public && (is_defanged && hint != Hint::File || matches!(hint, Hint::Host | Hint::Url)) => host(),
-            () if hint == Hint::File && (!is_public || is_in(AMBIGUOUS_ENDINGS, ending)) => other("filename", None),
-            () if hint == Hint::Type("mobile-application-id") => other("mobile-application-id", None),
-            () if is_package && !is_defanged => {
-                other("mobile-application-id", is_public.then_some(Doubt::PackageOrDomain))
+            () if hint == Hint::File && (!is_public || could_be_file || is_in(AMBIGUOUS_ENDINGS, ending)) => {
+                other("filename", None)
             }
+            () if hint == Hint::Type("mobile-application-id") => other("mobile-application-id", None),
+            () if is_package && !is_defanged => Self {
+                could_be_file: true,
+                ..other("mobile-application-id", is_public.then_some(Doubt::PackageOrDomain))
+            },
             () if is_in(MALWARE_CLASSES, first) && written.starts_with(char::is_uppercase) => other("text", None),
             () if !is_public => return None,
             () if is_in(AMBIGUOUS_ENDINGS, ending) && suffix_labels == 1 && first != "www" && !is_defanged => {
                 other("filename", Some(Doubt::FileOrDomain))
             }
-            () => host(),
+            () => Self { could_be_file, ..host() },
         })
     }
 
@@ -169,6 +203,15 @@ impl Entry {
         matches!(self.type_name, "domain" | "hostname")
     }
 
+    pub(super) fn is_address(&self) -> bool {
+        self.type_name.starts_with("ip-")
+    }
+
+    /// Whether it names a machine, a page or a mailbox.
+    pub(super) fn is_network(&self) -> bool {
+        self.is_host() || self.is_address() || matches!(self.type_name, "url" | "email-src")
+    }
+
     pub(super) fn is_for_detection(&self) -> bool {
         self.doubt.is_none() && !NOT_FOR_DETECTION.contains(&self.type_name) && !self.is_victim()
     }
@@ -187,7 +230,7 @@ impl Entry {
             "text" | "AS" => "target-org",
             _ => "target-machine",
         };
-        Self { type_name, doubt: None, ..self }
+        Self { type_name, doubt: None, could_be_file: false, has_unknown_role: false, ..self }
     }
 }
 

@@ -10,9 +10,11 @@ use super::entry::{Doubt, Entry};
 use super::labels::{Labels, Tag};
 use super::layout::LineOutcome;
 use super::links::{Survey, could_be_contact};
+use super::neighbours::{self, Defanging, TextKind};
 use super::report::{Line, Note, Report};
 use crate::intake::IntakeError;
-use crate::signs::Signs;
+use crate::misp::UNKNOWN_ROLE_TAG;
+use crate::signs::{self, Signs};
 
 /// Indicators of one list: each has up to eight of the values that an object may have.
 const ENTRIES_MAX: usize = 500_000;
@@ -37,6 +39,10 @@ pub(super) struct Row {
     pub(super) first_seen: Option<Timestamp>,
     pub(super) last_seen: Option<Timestamp>,
     pub(super) valid_until: Option<Timestamp>,
+    /// A date that is not said to be the first or the last sighting.
+    pub(super) date: Option<Timestamp>,
+    /// Text that is not shared, and that a person has to read.
+    pub(super) unread: Vec<String>,
 }
 
 impl Row {
@@ -72,6 +78,14 @@ struct Attribute {
 #[derive(Default)]
 pub(super) struct Event {
     pub(super) report: Report,
+    /// What the current text or sheet has besides values.
+    pub(super) kind: TextKind,
+    /// The attributes of each earlier text or sheet.
+    sheets: Vec<(std::ops::Range<usize>, TextKind)>,
+    /// The date above the current line, and the number of attributes before it.
+    date: Option<(Timestamp, usize)>,
+    /// The first attribute that a date below a value can be about.
+    record_start: usize,
     has_values: bool,
     /// Whether a later sheet has begun and had no value yet.
     is_above_sheet: bool,
@@ -134,6 +148,22 @@ impl Event {
         }
     }
 
+    /// Takes in a line with a date. Directly below values it is theirs, unless the text puts its dates first.
+    pub(super) fn date(&mut self, time: Timestamp, follows_value: bool) {
+        if follows_value && self.date.is_none() {
+            self.date_from(self.record_start, time);
+            self.record_start = self.attributes.len();
+        } else {
+            self.date = Some((time, self.attributes.len()));
+        }
+    }
+
+    fn date_from(&mut self, start: usize, time: Timestamp) {
+        for attribute in self.attributes.iter_mut().skip(start) {
+            attribute.seen[1].get_or_insert(time);
+        }
+    }
+
     /// Takes in a line with values.
     pub(super) fn add(&mut self, line: Line, row: Row) -> Result<(), IntakeError> {
         (self.has_values, self.is_above_sheet) = (true, false);
@@ -145,6 +175,15 @@ impl Event {
         let labels = self.labels_of(&row);
         let to_ids = if row.is_benign { Some(false) } else { row.to_ids };
         let reported = self.report.line(line, outcome(&row.entries, to_ids), labels);
+        row.unread.iter().for_each(|text| self.report.unread_cell(line, text));
+        if let Some(entry) = row.entries.iter().find(|entry| entry.has_unknown_role) {
+            let what = "does not say whether its host is an attacker or a victim, so it waits for review";
+            self.report.note(Note::UnknownRole, line, what, &entry.value);
+        }
+        if let Some(entry) = row.entries.first().filter(|_| labels.holds(self.whole) && !self.section.holds(self.whole))
+        {
+            self.report.note(Note::Restriction, line, "may have a restriction, so it waits for review", &entry.value);
+        }
         self.insert(Row { to_ids, ..row }, labels, reported)
     }
 
@@ -167,8 +206,9 @@ impl Event {
     fn labels_of(&mut self, row: &Row) -> Labels {
         let mut labels = self.section;
         labels.add(row.signs);
-        // The hub looks for unclear signs in every comment of an event, and asks about them there.
-        labels.add(Signs { suspected: None, ..row.comment_signs });
+        // The hub looks for unclear signs in every comment of an event, and asks there about those that it finds.
+        let suspected = row.comment_signs.suspected.filter(|tlp| signs::in_text(&row.comment).suspected < Some(*tlp));
+        labels.add(Signs { suspected, ..row.comment_signs });
         labels.distribution = row.distribution;
         for signs in [row.signs, row.comment_signs].into_iter().filter(|signs| signs.is_about_document) {
             self.whole.add(Labels::from(signs).restrictions());
@@ -179,8 +219,10 @@ impl Event {
     fn insert(&mut self, row: Row, labels: Labels, reported: usize) -> Result<(), IntakeError> {
         let to_ids = row.to_ids;
         let comment = if row.is_benign && row.comment.is_empty() { BENIGN } else { &row.comment };
-        // MISP has no field for the end of validity, and its own import from STIX puts it here.
-        let (valid_until, last_seen) = (row.valid_until, row.last_seen.or(row.valid_until));
+        let valid_until = row.valid_until;
+        // A value's age counts from here. MISP has no field for the end of validity, and its own import from STIX puts it here too.
+        let stated = row.last_seen.or(row.date.and(row.date.max(row.first_seen))).or(valid_until);
+        let last_seen = stated.or(row.first_seen).or(self.date.map(|(time, _)| time));
         let is_in_order = row.first_seen.zip(last_seen).is_none_or(|(first, last)| first <= last);
         let seen = if is_in_order { [row.first_seen, last_seen] } else { [None; 2] };
         for entry in row.entries {
@@ -191,6 +233,10 @@ impl Event {
                 earlier.labels.add(row.comment_signs);
                 earlier.to_ids = if to_ids == Some(false) { to_ids } else { earlier.to_ids };
                 earlier.entry.is_announced |= entry.is_announced || entry.is_defanged;
+                earlier.entry.could_be_file &= entry.could_be_file;
+                earlier.entry.has_unknown_role |= entry.has_unknown_role;
+                earlier.entry.doubt =
+                    earlier.entry.doubt.filter(|_| entry.doubt.is_some() || !entry.is_announced && !entry.is_defanged);
                 earlier.seen = [earlier.seen[0].into_iter().chain(seen[0]).min(), earlier.seen[1].max(seen[1])];
                 earlier.valid_until = earlier.valid_until.zip(valid_until).map(|(one, other)| one.max(other));
                 self.repeated += 1;
@@ -220,14 +266,25 @@ impl Event {
 
     pub(super) fn end_paragraph(&mut self) {
         let (positions, labels) = take(&mut self.paragraph);
+        let are_files = neighbours::are_files(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
         for at in positions {
-            self.attributes.get_mut(at).into_iter().for_each(|attribute| attribute.labels.add(labels));
+            let Some(attribute) = self.attributes.get_mut(at) else { continue };
+            attribute.labels.add(labels);
+            if are_files && attribute.entry.could_be_file {
+                attribute.entry.doubt = Some(Doubt::FileOrDomain);
+            }
         }
+        self.record_start = self.attributes.len();
     }
 
     /// Ends a text or a sheet. Its footer counts for the whole list.
     pub(super) fn end_sheet(&mut self) {
         self.end_paragraph();
+        let sheet = self.sheets.last().map_or(0, |(earlier, _)| earlier.end)..self.attributes.len();
+        if let Some((in_footer, _)) = self.date.take().filter(|(_, position)| *position == sheet.end) {
+            self.date_from(sheet.start, in_footer);
+        }
+        self.sheets.push((sheet, take(&mut self.kind)));
         self.whole.add(take(&mut self.pending));
         self.whole.add(take(&mut self.footer).0);
         (self.section, self.is_above_sheet) = (Labels::default(), true);
@@ -240,6 +297,8 @@ impl Event {
             attribute.into_iter().for_each(|attribute| attribute.labels.add(*labels));
         }
         self.settle_doubts();
+        let is_undated = |it: &&Attribute| it.seen[1].is_none() && it.to_ids.unwrap_or(it.entry.is_for_detection());
+        self.report.undated = self.attributes.iter().filter(is_undated).count();
         // A list in which every value has a label is as wide as the widest of them.
         let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
         self.whole.add(Signs { label: widest, tlp: widest, ..Signs::default() });
@@ -249,6 +308,7 @@ impl Event {
         notes.extend(stated.map(|labels| format!("the whole list is restricted: {labels}")));
         let repeated = (self.repeated > 0).then(|| format!("repeated indicators, each shared once: {}", self.repeated));
         notes.extend(repeated);
+        let role_tag = || Tag { name: UNKNOWN_ROLE_TAG.to_owned() };
         let written = self.attributes.into_iter().map(
             |Attribute { entry, to_ids, comment, labels, seen, valid_until, .. }| Written {
                 to_ids: !entry.is_victim() && to_ids.unwrap_or(entry.is_for_detection()),
@@ -259,7 +319,7 @@ impl Event {
                 first_seen: seen[0].map(|time| time.to_string()),
                 last_seen: seen[1].map(|time| time.to_string()),
                 valid_until: valid_until.map(|time| time.to_string()),
-                tags: labels.tags(Some(whole)),
+                tags: labels.tags(Some(whole)).into_iter().chain(entry.has_unknown_role.then(role_tag)).collect(),
             },
         );
         let event = Fields { info: title, published: true, tags: whole.tags(None), attributes: written.collect() };
@@ -269,14 +329,27 @@ impl Event {
     /// Decides on links and contacts, and reports every value that has two readings.
     fn settle_doubts(&mut self) {
         let survey = Survey::of(self.attributes.iter().map(|attribute| &attribute.entry));
-        for (position, Attribute { entry, reported, .. }) in self.attributes.iter_mut().enumerate() {
+        for (position, Attribute { entry, .. }) in self.attributes.iter_mut().enumerate() {
             entry.doubt = entry.doubt.or_else(|| survey.doubt(position, entry));
+        }
+        for (sheet, kind) in take(&mut self.sheets) {
+            let attributes = self.attributes.get_mut(sheet).unwrap_or_default();
+            let defanging = Defanging::of(attributes.iter().map(|attribute| &attribute.entry));
+            for attribute in
+                attributes.iter_mut().filter(|it| it.to_ids.is_none() && defanging.excludes(&it.entry, kind))
+            {
+                attribute.entry.doubt = Some(Doubt::NotDefanged);
+            }
+        }
+        for Attribute { entry, reported, .. } in &mut self.attributes {
             let Some(doubt) = entry.doubt else { continue };
-            if doubt == Doubt::LinkOrIndicator {
-                entry.type_name = "link";
+            match doubt {
+                Doubt::LinkOrIndicator => entry.type_name = "link",
+                Doubt::FileOrDomain => entry.type_name = "filename",
+                _ => {}
             }
             let line = self.report.correct(*reported, LineOutcome::Ambiguous);
-            let what = format!("{}; to have it detected, defang it or name its type", doubt.explain());
+            let what = format!("{}; to have it detected, {}", doubt.explain(), doubt.remedy());
             self.report.note(Note::Ambiguous, line, &what, &entry.value);
         }
     }

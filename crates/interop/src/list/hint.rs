@@ -71,7 +71,7 @@ const NEUTRAL: &str = "address addresses adresse adressen addr name names port p
                        server servers and or of s";
 /// Words for a party other than the attacker, whose values are never indicators.
 const THIRD_PARTY: &str = "recipient recipients empfänger destinataire rcpt reporter analyst author authors contact kontakt \
-                           customer customers kunde kunden internal intern our sensor honeypot owner employee";
+                           customer customers kunde kunden internal intern our sensor honeypot owner employee pgp gpg openpgp";
 const MACHINES: &str = "host hosts machine machines system systems systeme client clients endpoint endpoints workstation \
                         workstations device devices computers rechner accounts users";
 const STATES: &str = "infected compromised vulnerable exposed scanned infizierte kompromittierte verwundbare";
@@ -151,6 +151,15 @@ pub(super) fn has_any(words: &[String], list: &str) -> bool {
 
 pub(super) fn is_hostile(words: &[String]) -> bool {
     has_any(words, HOSTILE)
+}
+
+/// Whether a word says what values are, or whose.
+pub(super) fn is_topic(word: &str) -> bool {
+    [HOSTILE, BENIGN, MACHINES].into_iter().chain(TYPES.map(|(_, list)| list)).any(|list| is_in(list, word))
+}
+
+pub(super) fn is_neutral(word: &str) -> bool {
+    is_in(NEUTRAL, word)
 }
 
 pub(super) fn is_third_party(words: &[String]) -> bool {

@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::signs::{self, Signs};
 
 /// Not a label of TLP, so what has it is held until a reviewer gives one.
-const HELD: &str = "tlp:unreadable";
+pub(super) const HELD: &str = "tlp:unreadable";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Labels {
@@ -17,7 +17,7 @@ pub(super) struct Labels {
 
 #[derive(Serialize)]
 pub(super) struct Tag {
-    name: String,
+    pub(super) name: String,
 }
 
 impl From<Signs> for Labels {
@@ -102,5 +102,5 @@ pub(super) fn in_remark(text: &str) -> Signs {
     // Whether a colour after `TLP` is a label depends on the whole text.
     let is_bare = |part: &&str| signs::colour(part).is_some() && !part.to_ascii_lowercase().contains("tlp");
     let colours = parts.map(str::trim).filter(|part| part.len() < text.len()).filter(is_bare);
-    colours.map(|part| restricting(signs::in_cell(part))).fold(signs::in_cell(text), Signs::and)
+    colours.map(|part| restricting(signs::in_cell(part))).fold(signs::in_list_cell(text), Signs::and)
 }

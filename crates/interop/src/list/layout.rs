@@ -5,7 +5,7 @@ use serde::Serialize;
 /// Runs of lines that one row of [`Layout::line_rows`] names.
 const RUNS_SHOWN_MAX: usize = 40;
 
-/// How a list was read. It has the names of columns and sheets, and no values.
+/// How a list was read. Of its content, it has only the names of columns and sheets, and the text that was not understood.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Layout {
@@ -13,6 +13,22 @@ pub struct Layout {
     pub columns: Vec<ColumnUse>,
     /// Its lines or rows in order, apart from blank ones.
     pub lines: Vec<LineRun>,
+    /// Text that was not understood, and so may restrict the list. A repeated text is listed once.
+    pub unread: Vec<UnreadLine>,
+    /// Further such lines, beyond the thousand that are listed.
+    pub unread_omitted: usize,
+    /// Values for detection without a date, which count as seen when they are published.
+    pub undated: usize,
+}
+
+/// Text of a list that a person has to read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct UnreadLine {
+    /// Where it stands, such as `line 4`.
+    pub place: String,
+    /// The text, with control characters escaped.
+    pub text: String,
 }
 
 /// What became of a column.

@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 
 use super::cell::{self, Values};
-use super::entry::{Entry, is_sink};
+use super::entry::{Doubt, Entry, is_sink};
 use super::event::Row;
 use super::hint::{self, Hint, words};
 use super::labels::in_remark;
+use super::{category, date, prose};
 use crate::signs;
 
 /// Words before the colon of `Command and control IP address: …`.
@@ -17,6 +18,8 @@ const BARE_PREFIX_WORDS_MAX: usize = 3;
 const REMARK_WORDS_MAX: usize = 14;
 /// Words of a remark or a cell that can say whose or what the value is: `victim`, `TLS certificate`.
 pub(super) const ROLE_WORDS_MAX: usize = 4;
+/// Options of an ad-block rule with which it still blocks its host on every site.
+const UNCONDITIONAL_OPTIONS: [&str; 7] = ["3p", "all", "doc", "document", "important", "popup", "third-party"];
 const BULLETS: [char; 9] = ['-', '*', '+', '•', '·', '–', '—', '▪', '>'];
 
 pub(super) fn is_comment(line: &str) -> bool {
@@ -53,6 +56,9 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
     if let Some(row) = ad_block(&line) {
         return Some(row);
     }
+    if is_ad_block_rule(&line) {
+        return None;
+    }
     let (text, remark) = without_remark(&line);
     let mut row = Row::default();
     let values = hosts(text).or_else(|| unprefixed(text, hint)).or_else(|| prefixed(text, hint, &mut row));
@@ -79,12 +85,17 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
     for remark in remarks.iter().map(|remark| remark.trim()).filter(|remark| !remark.is_empty()) {
         let signs = in_remark(remark);
         describe(&mut row, remark);
+        row.date = row.date.or_else(|| date::leading(remark));
+        if row.entries.iter().any(Entry::is_address) && category::is_of_victims(without_brackets(remark)) {
+            row.mark_as_victims();
+        }
         if is_anchored {
             row.comment_signs = row.comment_signs.and(signs);
             row.comment.push_str(if row.comment.is_empty() { "" } else { "; " });
             row.comment.push_str(without_brackets(remark));
         } else {
             row.signs = row.signs.and(signs);
+            row.unread.extend(prose::is_unread_remark(remark).then(|| remark.to_owned()));
         }
     }
     Some(row)
@@ -112,14 +123,35 @@ pub(super) fn describe(row: &mut Row, remark: &str) {
     }
 }
 
-/// `||evil.example^$third-party`. An exception, `@@||good.example^`, is harmless.
+/// Whether a line is a rule of an ad-block list. `shop.example##.banner` only hides a part of that site's pages.
+pub(super) fn is_ad_block_rule(line: &str) -> bool {
+    let is_cosmetic = line.split_once('#').is_some_and(|(sites, rest)| {
+        sites.contains('.')
+            && !sites.contains([' ', '\t', '/'])
+            && rest.trim_start_matches(['@', '?', '$']).starts_with('#')
+    });
+    is_cosmetic || line.trim_start_matches('@').starts_with("||") && line.contains(['^', '$'])
+}
+
+/// `||evil.example^$third-party`. An exception, `@@||good.example^`, is harmless. `$badfilter` cancels a rule.
 fn ad_block(line: &str) -> Option<Row> {
     let rule = line.strip_prefix("@@");
     let pattern = rule.unwrap_or(line).strip_prefix("||").or_else(|| line.strip_prefix("address=/"))?;
     let end = pattern.find(if line.starts_with('a') { &['/'][..] } else { &['^', '$', ' '][..] });
     let (target, options) = pattern.split_at(end.unwrap_or(pattern.len()));
-    let entry = Entry { is_announced: true, ..Entry::of(target, Hint::Host)? };
-    Some(Row { entries: vec![entry], is_benign: rule.is_some(), signs: signs::in_cell(options), ..Row::default() })
+    let conditions = options.split(' ').next().filter(|_| !line.starts_with('a')).unwrap_or_default();
+    let conditions = || conditions.split(['^', '$', ',', '|']).filter(|option| !option.is_empty());
+    let to_ids = conditions().any(|option| option == "badfilter").then_some(false);
+    let is_conditional = conditions().any(|option| !UNCONDITIONAL_OPTIONS.contains(&option));
+    let doubt = (is_conditional && to_ids.is_none() && rule.is_none()).then_some(Doubt::ConditionalRule);
+    let entry = Entry { is_announced: true, doubt, ..Entry::of(target, Hint::Host)? };
+    Some(Row {
+        entries: vec![entry],
+        to_ids,
+        is_benign: rule.is_some(),
+        signs: signs::in_cell(options),
+        ..Row::default()
+    })
 }
 
 /// Whether a line is one of a hosts file. Those for `localhost` have no value.
@@ -183,7 +215,8 @@ fn prefixed<'t>(text: &'t str, outer: Hint, row: &mut Row) -> Option<Values<'t>>
         if is_victim {
             values.entries = values.entries.into_iter().map(Entry::of_victim).collect();
         }
-        row.signs = signs::in_cell(prefix);
+        row.signs = signs::in_list_cell(prefix);
+        row.unread.extend(prose::is_unread_remark(prefix).then(|| prefix.to_owned()));
         row.is_benign = hint::is_benign(&words);
         Some(values)
     })

@@ -19,6 +19,11 @@ pub(super) fn could_be_contact(entry: &Entry) -> bool {
     !entry.is_defanged && (is_site || matches!(entry.type_name, "url" | "link" | "email-src"))
 }
 
+/// Whether a mailbox is one at which a provider takes complaints.
+pub(super) fn is_abuse_contact(mailbox: &str) -> bool {
+    mailbox.split_once('@').is_some_and(|(name, _)| has_any(&words(name), "abuse hostmaster ipadmin noc"))
+}
+
 /// The host and the whole of a plain web address.
 fn plain_url(entry: &Entry) -> Option<(&str, &str)> {
     let rest = entry.value.strip_prefix("https://").or_else(|| entry.value.strip_prefix("http://"))?;
@@ -60,7 +65,9 @@ impl Survey {
     pub(super) fn doubt(&self, position: usize, entry: &Entry) -> Option<Doubt> {
         let is_open = !entry.is_announced && !entry.is_defanged;
         if entry.type_name == "email-src" {
-            let is_contact = is_open && self.are_mailboxes_rare && has_any(&words(&entry.value), CONTACTS);
+            let is_contact = is_open
+                && (is_abuse_contact(&entry.value)
+                    || self.are_mailboxes_rare && has_any(&words(&entry.value), CONTACTS));
             return is_contact.then_some(Doubt::ContactOrIndicator);
         }
         let (host, url) = plain_url(entry)?;

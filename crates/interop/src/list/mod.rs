@@ -3,16 +3,21 @@
 //!
 //! Only values, their comments and their dates go into the event. Everything else stays at home and is read for signs of restriction.
 
+mod amend;
+mod category;
 mod cell;
 mod column;
 mod date;
 mod entry;
 mod event;
+mod handling;
 mod hint;
 mod labels;
 mod layout;
 mod line;
 mod links;
+mod neighbours;
+mod prose;
 mod range;
 mod reader;
 mod record;
@@ -26,8 +31,9 @@ mod workbook;
 
 use std::collections::HashSet;
 
+pub use amend::{ListDate, date_list, hold_list};
 pub use column::ColumnChoice;
-pub use layout::{ColumnUse, Layout, LineOutcome, LineRun};
+pub use layout::{ColumnUse, Layout, LineOutcome, LineRun, UnreadLine};
 pub use rows::{Row, Rows, read_rows};
 pub(crate) use workbook::is_workbook;
 
@@ -114,6 +120,9 @@ fn read_workbook(file: &[u8], name: &str, reader: &mut Reader<'_>) -> Result<Str
     let sheet_names: HashSet<&str> = workbook.sheets.iter().map(|sheet| sheet.name.as_str()).collect();
     reader.event.label_all(Labels::from(signs::in_text(&name.replace('_', " "))).restrictions());
     for Piece { place, text } in &workbook.outside_cells {
+        if !matches!(place, Place::Property(_)) {
+            reader.event.report.text_outside_lines("a comment, page header or footer", text);
+        }
         let (labels, place) = match place {
             // A sheet's name is read with that sheet.
             Place::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use super::cell;
 use super::column::{ColumnChoice, Meaning};
-use super::entry::Entry;
+use super::entry::{Doubt, Entry};
 use super::event::{Event, Reach, Row};
 use super::hint::{self, Hint, words};
 use super::labels::{Labels, restricting};
 use super::layout::LineOutcome;
 use super::line::{self, ROLE_WORDS_MAX, is_comment, key_and_value, without_bullet};
+use super::neighbours::TextKind;
 use super::record::{Separator, is_decoration};
 use super::report::Note;
 use super::section::{self, Section};
 use super::table::{self, Header, Table, TableRow};
+use super::{cell, date, handling, prose};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
 use crate::signs::{self, Signs};
@@ -22,8 +23,8 @@ use crate::signs::{self, Signs};
 pub(super) const LINES_MAX: usize = 2_000_000;
 /// Tables of one list. Finding the columns of each costs as much as reading some hundred rows.
 const TABLES_MAX: usize = 10_000;
-/// A line with more words and no value is prose, and not a mistyped indicator.
-const MISTYPED_WORDS_MAX: usize = 6;
+/// A line with more words is a sentence.
+const PHRASE_WORDS_MAX: usize = 6;
 
 pub(super) struct Reader<'c> {
     pub(super) event: Event,
@@ -33,6 +34,8 @@ pub(super) struct Reader<'c> {
     unused_choices: BTreeSet<usize>,
     lines_left: usize,
     searches_left: usize,
+    /// The name of the text or sheet.
+    name: String,
     section: Section,
     table: Option<Table>,
     /// Whether a heading has ended the table, so that only lines with all of its cells continue it.
@@ -73,6 +76,7 @@ impl<'c> Reader<'c> {
             unused_choices: (0..choices.len()).collect(),
             lines_left: LINES_MAX,
             searches_left: TABLES_MAX,
+            name: String::new(),
             section: Section::default(),
             table: None,
             is_interrupted: false,
@@ -90,7 +94,8 @@ impl<'c> Reader<'c> {
     ) -> Result<(), IntakeError> {
         let lines: Vec<&str> = text.split('\n').take(self.lines_left + 1).collect();
         self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines)?;
-        let signs = signs::by_line(text);
+        let signs = signs::by_line_of_list(text);
+        name.clone_into(&mut self.name);
         (self.section, self.previous) = (Section::default(), Previous::Blank);
         self.event.heading(restricting(signs::in_cell(&name.replace('_', " "))).into(), Reach::Section);
         self.section.name(name);
@@ -124,6 +129,10 @@ impl<'c> Reader<'c> {
             return Ok(1);
         }
         if is_decoration(cursor.line) || cursor.line.starts_with("sep=") && cursor.number == 1 {
+            // Without its space, it also opens a block in AsciiDoc.
+            if cursor.lines.first() == Some(&"-- ") || cursor.line == "--" && self.event.kind == TextKind::Mail {
+                self.begin_signature();
+            }
             if cursor.line.starts_with("|=") {
                 self.end_table();
             }
@@ -138,10 +147,13 @@ impl<'c> Reader<'c> {
             return self.row(cursor);
         }
         let row = if is_comment { None } else { line::read(cursor.line, self.hint()) };
-        if (row.is_none() || self.event.is_empty()) && self.begin_table(cursor, true)? {
+        let may_be_table = !line::is_ad_block_rule(cursor.line);
+        // IntelMQ's `feed.name` looks like a domain.
+        let may_be_header = row.is_none() || self.event.is_empty() || cursor.line.contains("classification.type");
+        if may_be_table && may_be_header && self.begin_table(cursor, true)? {
             return Ok(1);
         }
-        if !is_comment && self.begin_table_without_header(cursor)? {
+        if may_be_table && !is_comment && self.begin_table_without_header(cursor)? {
             return self.row(cursor);
         }
         match row {
@@ -149,6 +161,22 @@ impl<'c> Reader<'c> {
             None => self.text(cursor)?,
         }
         Ok(1)
+    }
+
+    fn begin_signature(&mut self) {
+        self.section.is_signature = true;
+        self.event.kind = TextKind::Mail;
+    }
+
+    /// Adds the values of a line or a row.
+    fn add(&mut self, cursor: Cursor<'_>, mut row: Row) -> Result<(), IntakeError> {
+        if self.section.is_signature {
+            for entry in row.entries.iter_mut().filter(|entry| entry.is_for_detection()) {
+                entry.doubt = Some(Doubt::InSignature);
+            }
+        }
+        self.section.content();
+        self.event.add(self.event.report.at(cursor.number), row)
     }
 
     fn hint(&mut self) -> Hint {
@@ -186,7 +214,7 @@ impl<'c> Reader<'c> {
     fn row(&mut self, cursor: Cursor<'_>) -> Result<usize, IntakeError> {
         let Some(table) = &mut self.table else { return Ok(1) };
         let record = table.separator.record(cursor.lines, cursor.number, table.columns.len())?;
-        let TableRow { mut row, unread } = table.row(&record.cells, self.section.hint(), self.section.is_of_victims());
+        let TableRow { mut row, unread } = table.row(&record.cells, &self.section);
         let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
         let has_only_names =
             row.entries.iter().all(|entry| entry.type_name == "filename" || entry.type_name == "target-org");
@@ -211,21 +239,28 @@ impl<'c> Reader<'c> {
                     self.is_interrupted = false;
                 }
                 _ if unread.is_none() && record.cells.first().is_some_and(|it| Hint::of_type(it).is_some()) => {
-                    self.heading(cursor, signs, Reach::Open, LineOutcome::Text);
+                    self.heading(cursor, signs, Reach::Open, self.outcome_of_text(cursor.line, signs));
                 }
                 [title, ..] if signs::names_victim(title) => {
                     self.section.title(title);
-                    self.heading(cursor, signs, Reach::Section, LineOutcome::Text);
+                    self.heading(cursor, signs, Reach::Section, self.outcome_of_text(cursor.line, signs));
                 }
                 _ => {
                     self.other_lines += 1;
                     self.heading(cursor, signs, Reach::Open, LineOutcome::NotUnderstood);
                 }
             }
+            // The further lines of a quoted cell.
+            for cell in filled.iter().filter(|cell| filled.len() > 1 && cell.contains('\n')) {
+                self.event.report.unread_cell(line, cell);
+            }
             return Ok(record.lines);
         }
         if let Some(cell) = unread {
             self.event.report.note(Note::Partial, line, "has a cell that is not understood and not shared", &cell);
+            if cell.contains(' ') {
+                self.event.report.unread_line(line, &cell);
+            }
         }
         // "Legitimate apps that were modified" can head a table with the column "Malware hash".
         let is_hostile = self.table.iter().flat_map(|table| &table.columns).any(|column| column.is_hostile);
@@ -234,8 +269,7 @@ impl<'c> Reader<'c> {
             // It may be the address in a footer.
             row.entries.iter_mut().for_each(|entry| entry.is_announced = false);
         }
-        self.event.add(line, row)?;
-        self.section.content();
+        self.add(cursor, row)?;
         self.previous = Previous::Row;
         Ok(record.lines)
     }
@@ -253,6 +287,9 @@ impl<'c> Reader<'c> {
         self.spend_search()?;
         let table = Table::new(&header, cursor.lines.get(1..).unwrap_or_default(), self.choices)?;
         self.set_table(table);
+        self.section.is_signature &= header.known < 2;
+        let line = self.event.report.at(cursor.number);
+        header.unread().for_each(|cell| self.event.report.unread_cell(line, cell));
         self.heading(cursor, header.signs(), Reach::Section, LineOutcome::Header);
         self.previous = Previous::Row;
         Ok(true)
@@ -304,8 +341,10 @@ impl<'c> Reader<'c> {
             row.mark_as_victims();
         }
         row.is_benign |= self.section.is_benign;
-        self.event.add(self.event.report.at(cursor.number), row)?;
-        self.section.content();
+        for entry in row.entries.iter_mut().filter(|entry| entry.is_host() || entry.is_address()) {
+            entry.is_announced |= self.section.is_of_attackers;
+        }
+        self.add(cursor, row)?;
         self.previous = if key.is_some() { Previous::Field } else { Previous::Value };
         Ok(())
     }
@@ -314,7 +353,7 @@ impl<'c> Reader<'c> {
     fn text(&mut self, cursor: Cursor<'_>) -> Result<(), IntakeError> {
         // Spreadsheets fill a title row with separators.
         let line = cursor.line.trim_matches([',', ';', '"', '\t', ' ']);
-        let word_count = line.split_whitespace().take(MISTYPED_WORDS_MAX + 1).count();
+        let word_count = line.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
         let mut signs = cursor.signs;
         if word_count <= ROLE_WORDS_MAX && signs.is_empty() && !line.to_ascii_lowercase().contains("tlp") {
             signs = signs::in_cell(line.trim_matches(['#', '/', '!', '=', '*', '-', ':', ' ']));
@@ -325,6 +364,8 @@ impl<'c> Reader<'c> {
         {
             signs = signs.and(signs::in_field(key, value.trim_matches([',', ';', '"', '\t', ' '])));
         }
+        let stated = field.and_then(|(key, value)| handling::in_line(key, value));
+        signs = signs.and(stated.unwrap_or_default());
         let has_value = line.split_whitespace().take(100).any(|word| {
             Entry::of(word, Hint::Any)
                 .is_some_and(|it| it.is_for_detection() && it.type_name != "url" || it.is_defanged)
@@ -336,16 +377,35 @@ impl<'c> Reader<'c> {
         if !is_title {
             self.section.prose(line);
         }
-        let is_text = is_marked
-            || is_known
-            || !signs.is_empty()
-            || !has_value && (word_count > MISTYPED_WORDS_MAX || field.is_some());
         self.other_lines += usize::from(!is_marked && !is_known && signs.is_empty());
-        let outcome = if is_text { LineOutcome::Text } else { LineOutcome::NotUnderstood };
+        let follows_value = matches!(self.previous, Previous::Value | Previous::Field);
+        let time = date::leading(line);
+        let is_lost_value = has_value || is_mistyped && time.is_none() || !line.contains(char::is_alphanumeric);
+        let outcome = match () {
+            () if stated.is_some() && signs.tlp.is_none()
+                || line::is_of_hosts_file(line)
+                || line::is_ad_block_rule(line) =>
+            {
+                LineOutcome::Text
+            }
+            () if is_lost_value && !is_marked && !is_known && signs.is_empty() => LineOutcome::NotUnderstood,
+            () => self.outcome_of_text(line, signs),
+        };
+        // A sentence that begins with a date tells of some event, unless it is the title.
+        if let Some(time) = time.filter(|_| outcome == LineOutcome::Text || cursor.number == 1) {
+            self.event.date(time, follows_value);
+        }
+        if prose::is_closing(line) {
+            self.begin_signature();
+        } else if prose::is_greeting(line) {
+            self.section.is_signature = false;
+            self.event.kind = TextKind::Mail;
+        } else if outcome == LineOutcome::NotUnderstood && word_count > 2 && !is_comment(cursor.line) {
+            self.event.kind = self.event.kind.max(TextKind::Prose);
+        }
         self.heading(cursor, signs, self.reach(cursor, line, signs), outcome);
         self.is_interrupted |= is_title
             && (self.previous == Previous::Blank || is_marked && !is_comment(cursor.line) || section::depth(line) > 1);
-        let follows_value = matches!(self.previous, Previous::Value | Previous::Field);
         self.previous = if follows_value && field.is_some() { Previous::Field } else { Previous::Text };
         match field {
             Some((key, name)) if signs.victim && signs::names_victim(key) => {
@@ -360,8 +420,14 @@ impl<'c> Reader<'c> {
         }
     }
 
+    fn outcome_of_text(&self, line: &str, signs: Signs) -> LineOutcome {
+        // A stamp by itself has had its effect.
+        let is_stamp = signs.suspected.is_some() && signs::is_only_signs(line);
+        if is_stamp || prose::is_understood(line, &self.name) { LineOutcome::Text } else { LineOutcome::NotUnderstood }
+    }
+
     fn reach(&self, cursor: Cursor<'_>, line: &str, signs: Signs) -> Reach {
-        let word_count = line.split_whitespace().take(MISTYPED_WORDS_MAX + 1).count();
+        let word_count = line.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
         let is_section = line.trim_end_matches('*').ends_with(':') || section::depth(line) > 1 && word_count > 2;
         let is_attached = !matches!(self.previous, Previous::Blank | Previous::Text);
         let is_last = cursor.lines.get(1).is_none_or(|next| next.trim().is_empty());
@@ -370,7 +436,7 @@ impl<'c> Reader<'c> {
             () if signs.is_about_document => Reach::List,
             () if is_section => Reach::Section,
             // A sentence can speak of anything.
-            () if signs.label.is_none() && word_count > MISTYPED_WORDS_MAX => Reach::List,
+            () if signs.label.is_none() && word_count > PHRASE_WORDS_MAX => Reach::List,
             () if is_attached && (is_last || is_indented || self.previous == Previous::Field) => Reach::Paragraph,
             () => Reach::Open,
         }
@@ -383,7 +449,7 @@ impl<'c> Reader<'c> {
         }
         let cells = Separator::Character('\t').split(cursor.lines.first().unwrap_or(&""));
         let row = match &mut self.table {
-            Some(table) => Some(table.row(&cells, self.section.hint(), self.section.is_of_victims()).row),
+            Some(table) => Some(table.row(&cells, &self.section).row),
             None => line::read(cursor.line, self.section.hint()),
         };
         match row.filter(|row| !row.entries.is_empty()) {
@@ -394,6 +460,9 @@ impl<'c> Reader<'c> {
             None => {
                 let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, Signs::and);
                 self.section.title(cursor.line);
+                if self.outcome_of_text(cursor.line, signs) == LineOutcome::NotUnderstood {
+                    self.event.report.unread_cell(self.event.report.at(cursor.number), cursor.line);
+                }
                 self.heading(cursor, restricting(signs), Reach::List, LineOutcome::Hidden);
                 Ok(())
             }
@@ -417,6 +486,12 @@ impl<'c> Reader<'c> {
         report.line(line, outcome, labels);
         if outcome == LineOutcome::NotUnderstood {
             report.note(Note::NotUnderstood, line, "is not understood and not shared", cursor.line);
+            // A mistyped address or hash restricts nothing.
+            if cursor.line.contains(|c: char| c.is_alphabetic() && !c.is_ascii_hexdigit() || c == '\u{fffd}')
+                || cursor.line.contains("??")
+            {
+                report.unread_line(line, cursor.line);
+            }
         }
     }
 }

@@ -3,11 +3,16 @@
 use std::collections::HashSet;
 
 use super::labels::Labels;
-use super::layout::{ColumnUse, Layout, LineOutcome, LineRun};
-use crate::labelling::printable;
+use super::layout::{ColumnUse, Layout, LineOutcome, LineRun, UnreadLine};
+use super::prose;
 
 /// Notes of one kind that quote a line. Further lines are listed by number, or only in the layout.
 const QUOTED_MAX: usize = 20;
+/// Characters of a line that a note quotes.
+const QUOTED_CHARS_MAX: usize = 300;
+/// Unread lines that are kept for the publisher, and the characters of each.
+const UNREAD_LINES_MAX: usize = 1_000;
+const UNREAD_CHARS_MAX: usize = 4_000;
 /// Columns of all tables together that are reported.
 const COLUMNS_MAX: usize = 2_000;
 /// Characters of a column's or a sheet's name that are reported.
@@ -27,6 +32,8 @@ pub(super) enum Note {
     NotUnderstood,
     Ambiguous,
     Partial,
+    UnreadCell,
+    UnknownRole,
 }
 
 #[derive(Default)]
@@ -35,12 +42,32 @@ pub(super) struct Report {
     columns: Vec<ColumnUse>,
     known_columns: HashSet<ColumnUse>,
     lines: Vec<(Line, LineOutcome, Labels)>,
-    quoted: [Vec<String>; 4],
+    quoted: [Vec<String>; 6],
+    unread: Vec<UnreadLine>,
+    known_unread: HashSet<String>,
+    unread_omitted: usize,
+    pub(super) undated: usize,
     pub(super) notes: Vec<String>,
 }
 
 pub(super) fn short(name: &str) -> String {
     name.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect()
+}
+
+/// A text as people can read it in any script, without the characters that control a terminal or reorder a line.
+fn legible(text: &str, chars_max: usize) -> String {
+    let mut shown = String::new();
+    let mut chars = text.trim().chars();
+    for c in chars.by_ref().take(chars_max) {
+        match c {
+            '"' | '\'' | '\\' | '\u{300}'..='\u{36f}' => shown.push(c),
+            _ if c.is_whitespace() => shown.push(' '),
+            _ if c.is_alphanumeric() => shown.push(c),
+            _ => shown.extend(c.escape_debug()),
+        }
+    }
+    shown.extend(chars.next().map(|_| " [continues in the file]"));
+    shown
 }
 
 impl Report {
@@ -72,13 +99,55 @@ impl Report {
         })
     }
 
-    pub(super) fn note(&mut self, kind: Note, line: Line, what: &str, quote: &str) {
-        let place = match line.sheet.and_then(|sheet| self.sheets.get(sheet)) {
-            Some(sheet) => format!("row {} of `{sheet}`", line.number),
+    fn place(&self, line: Line) -> String {
+        match line.sheet.and_then(|sheet| self.sheets.get(sheet)) {
+            Some(sheet) => format!("line {} of `{sheet}`", line.number),
             None => format!("line {}", line.number),
-        };
+        }
+    }
+
+    /// Records a line that a person has to read.
+    pub(super) fn unread_line(&mut self, line: Line, text: &str) {
+        self.add_unread(self.place(line), text);
+    }
+
+    /// Records a part of a line that a person has to read, and warns about it.
+    pub(super) fn unread_cell(&mut self, line: Line, text: &str) {
+        if self.add_unread(self.place(line), text) {
+            self.note(Note::UnreadCell, line, "has text that is not understood and not shared", text);
+        }
+    }
+
+    /// Takes in text such as a page footer, and records what of it a person has to read.
+    pub(super) fn text_outside_lines(&mut self, place: &str, text: &str) {
+        for line in text.split(['\n', '\t']).filter(|line| !prose::is_understood(line, "")) {
+            if self.add_unread(place.to_owned(), line) {
+                self.quote(Note::UnreadCell, place, "is not understood and not shared", line);
+            }
+        }
+    }
+
+    /// Returns whether the text is new.
+    fn add_unread(&mut self, place: String, text: &str) -> bool {
+        if self.known_unread.contains(text) {
+            return false;
+        }
+        if self.unread.len() < UNREAD_LINES_MAX {
+            self.known_unread.insert(text.to_owned());
+            self.unread.push(UnreadLine { place, text: legible(text, UNREAD_CHARS_MAX) });
+        } else {
+            self.unread_omitted += 1;
+        }
+        true
+    }
+
+    pub(super) fn note(&mut self, kind: Note, line: Line, what: &str, quote: &str) {
+        self.quote(kind, &self.place(line), what, quote);
+    }
+
+    fn quote(&mut self, kind: Note, place: &str, what: &str, quote: &str) {
         if let Some(notes) = self.quoted.get_mut(kind as usize).filter(|notes| notes.len() < QUOTED_MAX) {
-            notes.push(format!("{place} {what}: `{}`", printable(quote.trim())));
+            notes.push(format!("{place} {what}: `{}`", legible(quote, QUOTED_CHARS_MAX)));
         }
     }
 
@@ -90,7 +159,7 @@ impl Report {
         let is_unknown = |column: &&ColumnUse| column.decided_by == "unknown";
         let name = |column: &ColumnUse| match column.name.as_str() {
             "" => format!("number {}", column.number),
-            name => format!("`{}`", printable(name)),
+            name => format!("`{}`", legible(name, NAME_CHARS_MAX)),
         };
         let names = self.columns.iter().filter(is_unknown).map(name).collect::<Vec<_>>().join(", ");
         let mut notes = std::mem::take(&mut self.notes);
@@ -100,7 +169,9 @@ impl Report {
         let further = self.runs(&skipped.skip(QUOTED_MAX).copied().collect::<Vec<_>>(), |a, b| a + 1 == b);
         let further = further.iter().map(LineRun::place).collect::<Vec<_>>().join(", ");
         notes.extend((!further.is_empty()).then(|| format!("also not understood and not shared: lines {further}")));
-        (Layout { lines: self.runs(&self.lines, |_, _| true), columns: self.columns }, notes)
+        let lines = self.runs(&self.lines, |_, _| true);
+        let Self { columns, unread, unread_omitted, undated, .. } = self;
+        (Layout { columns, lines, unread, unread_omitted, undated }, notes)
     }
 
     fn runs(&self, lines: &[(Line, LineOutcome, Labels)], follows: fn(usize, usize) -> bool) -> Vec<LineRun> {

@@ -1,5 +1,6 @@
 //! What the headings above a line say about its values: their type, that they are harmless, or that they are victims.
 
+use super::category;
 use super::hint::{self, Hint, has_any, words};
 use super::line::{ROLE_WORDS_MAX, is_comment, key_and_value, without_bullet};
 use crate::signs;
@@ -14,6 +15,10 @@ pub(super) struct Section {
     hint: Hint,
     pub(super) is_benign: bool,
     victims: Option<Victims>,
+    /// Whether the heading calls the values the attacker's.
+    pub(super) is_of_attackers: bool,
+    /// Whether a closing formula or `-- ` stands above.
+    pub(super) is_signature: bool,
     /// Whether anything but headings stands below the last heading.
     has_content: bool,
     /// Whether the last line is a sentence that a link completes.
@@ -68,6 +73,12 @@ impl Section {
             self.hint = topic.unwrap_or_default();
         }
         let is_hostile = hint::is_hostile(&words);
+        self.is_of_attackers =
+            category::names_attackers(&words) || self.is_of_attackers && is_subheading && Hint::named(&words).is_some();
+        // A signature can say "Malware analyst" and "Website:".
+        let is_list_heading =
+            is_hostile || topic.is_some() && words.last().is_some_and(|last| last.ends_with('s') && last != "address");
+        self.is_signature &= !(is_list_heading && (line.ends_with(':') || depth > 0));
         self.is_benign = hint::is_benign(&words) || self.is_benign && is_subheading && !is_hostile;
         if let Some(victims) = &mut self.victims {
             let has_subheadings = *victims.has_subheadings.get_or_insert(true);

@@ -1,15 +1,20 @@
 //! Finds the header of a table, and reads its rows.
 
+use cresset_protocol::object::marking::Tlp;
+
 use super::cell::{self, is_blank};
-use super::column::{Column, ColumnChoice, Meaning, columns};
+use super::column::{Column, ColumnChoice, Meaning, columns, is_abuse_report};
 use super::entry::Entry;
 use super::event::Row;
 use super::hint::{self, Hint, is_in, words};
 use super::labels::{in_remark, restricting};
 use super::line::{self, ROLE_WORDS_MAX, is_comment};
 use super::record::{COLUMNS_MAX, SEPARATORS, Separator, is_decoration};
-use super::{date, range};
+use super::section::Section;
+use super::{category, date, handling, prose, range};
+use crate::classification::Source;
 use crate::intake::IntakeError;
+use crate::intelmq::is_dotted_field;
 use crate::signs::{self, Signs};
 
 /// Rows whose content decides on columns, and the lines among which they are looked for.
@@ -22,6 +27,7 @@ const HEADER_BYTES_MAX: usize = 100;
 const UNKNOWN_HEADER_WORDS_MAX: usize = 6;
 /// The name of a victim. Shorter cells are codes, and longer ones are prose.
 const VICTIM_BYTES: std::ops::RangeInclusive<usize> = 4..=200;
+const UNLIMITED_DISTRIBUTIONS: [&str; 4] = ["3", "5", "all communities", "inherit event"];
 const YES: &str = "1 1.0 true yes y x ja j oui sí si wahr vrai tak";
 const NO: &str = "0 0.0 false no n nein non nee nie falsch faux";
 
@@ -41,6 +47,8 @@ pub(super) struct Table {
     pub(super) known: usize,
     /// Which columns have had a filled cell.
     pub(super) filled: Vec<bool>,
+    /// Whether its hosts may be victims unless a row says otherwise.
+    is_abuse_report: bool,
 }
 
 /// A row of a table, and a cell of it that was left out.
@@ -55,6 +63,11 @@ fn rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec
     let rows = lines.take_while(move |line| separator != Separator::Bars || !line.starts_with(['=', '[']));
     rows.map(move |line| if separator.divides(line) { separator.split(line) } else { vec![(*line).to_owned()] })
         .filter(|cells| cells.iter().any(|cell| !cell.is_empty()))
+}
+
+/// The unclear signs in a cell that may be part of a sentence.
+fn in_sentence(cell: &str) -> Signs {
+    Signs { suspected: signs::in_list_cell(cell).suspected, ..Signs::default() }
 }
 
 fn is_sentence(text: &str) -> bool {
@@ -80,6 +93,7 @@ impl Header {
             let is_dotted_name = || Hint::named(&words(cell)).is_some() && !cell.contains(['/', '[']);
             cell.len() <= HEADER_BYTES_MAX
                 && (cell::leading(cell, Hint::Any).entries.is_empty()
+                    || is_dotted_field(cell) && text.contains("source.")
                     || is_dotted_name() && !hint::is_hostile(&words(cell)))
         };
         let has_bars = separator == Separator::Bars;
@@ -114,13 +128,20 @@ impl Header {
         is_header.then_some(Self { separator, known: meanings.len(), names_victims, cells })
     }
 
+    /// Cells that may be a sentence, which its commas made look like a header.
+    pub(super) fn unread(&self) -> impl Iterator<Item = &String> {
+        let is_prose =
+            |cell: &str| prose::is_unread_remark(cell) || cell.split_whitespace().nth(ROLE_WORDS_MAX).is_some();
+        self.cells.iter().filter(move |cell| is_prose(cell) && !prose::is_understood(cell, ""))
+    }
+
     /// What it says about the whole table, as in `Notes (TLP:AMBER)`. The name of a label column says nothing.
     pub(super) fn signs(&self) -> Signs {
         let is_field = |cell: &&String| matches!(Meaning::of(cell), Some(Meaning::Label | Meaning::Distribution));
         self.cells
             .iter()
             .filter(|cell| !is_field(cell))
-            .map(|cell| signs::in_text(cell))
+            .map(|cell| signs::in_text(cell).and(in_sentence(cell)))
             .fold(Signs::default(), Signs::and)
     }
 }
@@ -133,7 +154,12 @@ impl Table {
             .take(SAMPLED_ROWS)
             .collect();
         let columns = columns(&header.cells, &sample, choices)?;
-        Ok(Self { separator: header.separator, filled: vec![false; columns.len()], columns, known: header.known })
+        Ok(Self::of(header.separator, columns, header.known, &sample))
+    }
+
+    fn of(separator: Separator, columns: Vec<Column>, known: usize, sample: &[Vec<String>]) -> Self {
+        let is_abuse_report = is_abuse_report(&columns, sample);
+        Self { separator, filled: vec![false; columns.len()], columns, known, is_abuse_report }
     }
 
     /// The table that begins with the first of these lines and has no header: most lines have its separator, and not only values.
@@ -155,7 +181,7 @@ impl Table {
                 let sample = if divided.is_empty() { &sample } else { &divided };
                 let columns = columns(&vec![String::new(); width], sample, choices)?;
                 let has_values = columns.iter().any(|column| column.meaning.has_values());
-                return Ok(has_values.then(|| Self { separator, filled: vec![false; width], columns, known: 0 }));
+                return Ok(has_values.then(|| Self::of(separator, columns, 0, sample)));
             }
         }
         Ok(None)
@@ -169,37 +195,59 @@ impl Table {
         self.columns.iter().any(|column| !column.header.is_empty())
     }
 
-    /// Reads a row. `outer` is the hint of the heading above the table, and `is_of_victims` whether that names victims.
-    pub(super) fn row(&mut self, cells: &[String], outer: Hint, is_of_victims: bool) -> TableRow {
+    /// Reads a row below the headings of a section.
+    pub(super) fn row(&mut self, cells: &[String], section: &Section) -> TableRow {
+        let has_category = self.columns.iter().any(|column| column.is_category);
+        let source = category::of_row(&self.columns, cells, self.is_abuse_report)
+            .filter(|source| *source != Source::Unknown || has_category || !section.is_of_attackers);
         let (mut row, mut unread, mut victims) = (Row::default(), None, Vec::new());
         let width = self.columns.iter().rposition(|column| !column.header.is_empty()).map_or(COLUMNS_MAX, |at| at + 1);
         // With an unquoted separator in a cell, every later cell is in the wrong column.
         let is_shifted = cells.iter().skip(width.max(self.columns.len())).any(|cell| !cell.is_empty());
-        let filled = || cells.iter().enumerate().filter(|(_, cell)| !is_blank(cell));
+        // "None" under `Sharing` says something.
+        let is_label = |at: usize| self.columns.get(at).is_some_and(|column| column.is_label_field);
+        let filled = || {
+            cells
+                .iter()
+                .enumerate()
+                .filter(|(at, cell)| !is_blank(cell) || is_label(*at) && cell.eq_ignore_ascii_case("none"))
+        };
         let meaning = |at: usize| self.columns.get(at).map_or(Meaning::Ignore, |column| column.meaning);
         let stated = filled().find(|(at, _)| meaning(*at) == Meaning::Type).map_or("", |(_, cell)| cell);
         let (stated, mut remarks) = (Stated::of(stated), Vec::new());
         for (at, cell) in filled() {
             let column = self.columns.get(at);
             let mut signs = match column {
-                Some(column) if column.is_label_field => {
-                    signs::in_field(&column.header, cell).and(signs::in_cell(cell))
+                Some(column) if column.is_category && cell.eq_ignore_ascii_case("c2") => Signs::default(),
+                Some(column) if column.is_label_field && !(is_group_id(&column.header) && is_blank(cell)) => {
+                    handling::read(&column.header, cell)
                 }
                 _ if meaning(at).has_values() || meaning(at) == Meaning::Comment => Signs::default(),
                 _ => in_remark(cell),
             };
+            if column.is_some_and(|column| column.is_quotation) {
+                signs.suspected = signs.suspected.filter(|tlp| *tlp == Tlp::Red);
+            } else if meaning(at) == Meaning::Ignore && signs.is_empty() && prose::is_unread_remark(cell) {
+                row.unread.push(cell.clone());
+            }
             if column.is_some_and(|column| {
                 column.is_label_field && column.header.to_lowercase().contains("distrib") || is_group_id(&column.header)
             }) || meaning(at) == Meaning::Distribution
             {
                 let level = distribution(cell, column.is_some_and(|column| is_group_id(&column.header)));
                 row.distribution = row.distribution.into_iter().chain(level).min();
-                signs = if cell.parse::<u32>().is_ok() { Signs::default() } else { signs };
+                let is_unlimited = UNLIMITED_DISTRIBUTIONS.contains(&cell.to_lowercase().as_str());
+                let is_level = level.is_some() && signs.tlp.is_none() || is_unlimited || cell.parse::<f64>().is_ok();
+                signs = if is_level { Signs::default() } else { signs };
+            }
+            // `Amber (Austria only)` has more than the label says.
+            if is_label(at) && signs.tlp >= Some(Tlp::Amber) && prose::is_unread_remark(cell) {
+                row.unread.push(cell.clone());
             }
             match meaning(at) {
                 Meaning::Values(hint) => {
                     let end = cells.get(at + 1).filter(|end| meaning(at + 1) == Meaning::RangeEnd && !is_blank(end));
-                    let (mut entries, rest) = values(cell, end, hint, stated, outer);
+                    let (mut entries, rest) = values(cell, end, hint, stated, section.hint());
                     if entries.is_empty() && stated.exact != Some(Hint::Reference) {
                         unread = Some(cell.clone());
                     }
@@ -210,7 +258,12 @@ impl Table {
                         }
                         _ => in_remark(&rest),
                     });
-                    if is_of_victims && !column.is_some_and(|column| column.is_hostile) {
+                    row.unread.extend((!entries.is_empty() && prose::is_unread_remark(&rest)).then(|| rest.clone()));
+                    if let Some((source, column)) = source.zip(column) {
+                        let apply = |entry| category::apply(source, column, entry, self.is_abuse_report);
+                        entries = entries.into_iter().map(apply).collect();
+                    }
+                    if section.is_of_victims() && !column.is_some_and(|column| column.is_hostile) {
                         entries = entries.into_iter().map(Entry::of_victim).collect();
                     }
                     row.entries.extend(entries);
@@ -230,16 +283,26 @@ impl Table {
                 Meaning::Victim if flag(cell) == Some(true) && !cell.starts_with('1') => {
                     remarks.push("victim".to_owned())
                 }
+                // An infected host talks to a sinkhole, or to a server that another row may list.
+                Meaning::Victim
+                    if source == Some(Source::Victim)
+                        && !row.entries.is_empty()
+                        && column.is_some_and(Column::is_destination) => {}
                 Meaning::Victim => victims.extend(victim(cell)),
-                Meaning::FirstSeen | Meaning::LastSeen | Meaning::ValidUntil => match date::read(cell) {
-                    None if cell.contains(|c: char| c.is_ascii_digit()) => unread = unread.or(Some(cell.clone())),
-                    time if meaning(at) == Meaning::FirstSeen => row.first_seen = time,
-                    time if meaning(at) == Meaning::ValidUntil => {
-                        row.valid_until = time.map(|time| date::end(cell, time))
+                Meaning::Date | Meaning::FirstSeen | Meaning::LastSeen | Meaning::ValidUntil => {
+                    match date::read(cell) {
+                        // The time of day, beside a column with the day.
+                        None if cell.chars().all(|c| c.is_ascii_digit() || c == ':') && cell.contains(':') => {}
+                        None if cell.contains(|c: char| c.is_ascii_digit()) => row.unread.push(cell.clone()),
+                        time if meaning(at) == Meaning::Date => row.date = row.date.max(time),
+                        time if meaning(at) == Meaning::FirstSeen => row.first_seen = time,
+                        time if meaning(at) == Meaning::ValidUntil => {
+                            row.valid_until = time.map(|time| date::end(cell, time))
+                        }
+                        time => row.last_seen = row.last_seen.into_iter().chain(time).min(),
                     }
-                    time => row.last_seen = row.last_seen.into_iter().chain(time).min(),
-                },
-                Meaning::Type | Meaning::Ignore | Meaning::Label
+                }
+                Meaning::Category | Meaning::Type | Meaning::Ignore | Meaning::Label
                     if cell.split_whitespace().nth(ROLE_WORDS_MAX).is_none() =>
                 {
                     // MISP's category for victims.
@@ -261,6 +324,9 @@ impl Table {
         if stated.is_third_party || is_shifted && self.has(Meaning::Victim) {
             row.mark_as_victims();
         }
+        if source == Some(Source::Informational) {
+            row.to_ids.get_or_insert(false);
+        }
         row.entries.extend(victims);
         if !row.entries.is_empty() {
             filled().for_each(|(at, _)| self.filled.get_mut(at).into_iter().for_each(|filled| *filled = true));
@@ -274,15 +340,20 @@ impl Table {
         let is_words = !cells.iter().any(|cell| cell.contains(|c: char| c == '.' || c.is_ascii_digit()));
         let is_label = |at: usize| self.columns.get(at).is_some_and(|column| column.is_label_field);
         match filled.as_slice() {
-            [(_, cell)] => signs::in_cell(cell),
+            [(_, cell)] => signs::in_list_cell(cell),
             [(_, key), (at, value)] if is_words || !is_label(*at) => {
-                let pair =
-                    if signs::field_kind(key).is_some() { signs::in_field(key, value) } else { signs::in_cell(key) };
-                pair.and(signs::in_cell(value))
+                let pair = if signs::field_kind(key).is_some() {
+                    signs::in_field(key, value)
+                } else {
+                    signs::in_list_cell(key)
+                };
+                pair.and(signs::in_list_cell(value)).and(handling::in_line(key, value).unwrap_or_default())
             }
             _ => {
                 let counted = filled.iter().filter(|(at, _)| is_words || !is_label(*at));
-                let all = counted.map(|(_, cell)| signs::in_text(cell)).fold(Signs::default(), Signs::and);
+                let all = counted
+                    .map(|(_, cell)| signs::in_text(cell).and(in_sentence(cell)))
+                    .fold(Signs::default(), Signs::and);
                 restricting(all)
             }
         }
@@ -362,9 +433,9 @@ fn is_group_id(header: &str) -> bool {
 /// MISP's level, if it limits. The number of a sharing group means nothing outside its server.
 fn distribution(cell: &str, is_group_id: bool) -> Option<u8> {
     match cell.to_lowercase().trim_end_matches(".0") {
-        "0" if is_group_id => None,
+        "0" | "none" if is_group_id => None,
         _ if is_group_id => Some(0),
-        "3" | "5" | "all communities" | "inherit event" => None,
+        level if UNLIMITED_DISTRIBUTIONS.contains(&level) => None,
         "2" | "connected communities" => Some(2),
         "1" | "this community only" => Some(1),
         "your organisation only" | "your organization only" | "sharing group" => Some(0),

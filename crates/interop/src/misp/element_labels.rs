@@ -8,7 +8,7 @@ use crate::json::{Kind, Value};
 use crate::labelling::{Stated, without_case_and_spaces};
 use crate::misp::foreign::{EventIdentity, Foreign};
 use crate::misp::labels::{self, is_true, tag_names};
-use crate::misp::roles::{is_flagged_account, role_of, with_stated};
+use crate::misp::roles::{UNKNOWN_ROLE_TAG, is_flagged_account, role_of, with_stated};
 use crate::misp::schema::Model;
 use crate::misp::victims::Attacked;
 
@@ -92,6 +92,8 @@ fn attribute_role(attribute: &Value<'_>, around: &Around<'_>) -> IdentifierRole 
     } else {
         role_of(&category, &type_name)
     };
+    let is_open = tag_names(attribute).any(|tag| tag == UNKNOWN_ROLE_TAG);
+    let by_type = if is_open { by_type.max(IdentifierRole::Unknown) } else { by_type };
     let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&without_case_and_spaces(&tag))).max();
     with_stated(by_type.max(around.attacked.role_of_attribute(around.element, attribute)), stated)
 }

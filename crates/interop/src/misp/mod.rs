@@ -46,6 +46,7 @@ pub use distribution::Distribution;
 pub use group_ids::resolve_groups;
 pub(crate) use labels::tags_beside_tlp;
 pub use labels::{MispLabels, Receiver, SAYABLE, write_labels};
+pub(crate) use roles::UNKNOWN_ROLE_TAG;
 pub(crate) use types::{default_category, known_type};
 
 /// Media type of MISP events.

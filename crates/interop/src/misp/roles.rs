@@ -3,6 +3,9 @@
 
 use cresset_protocol::object::marking::IdentifierRole;
 
+/// Says that the source leaves the role open. It is not in the namespace `cresset`, whose unknown tags earlier releases hold.
+pub(crate) const UNKNOWN_ROLE_TAG: &str = "source:identifier=\"unknown\"";
+
 /// Role of an attribute's identifier.
 pub(super) fn role_of(category: &str, type_name: &str) -> IdentifierRole {
     if category == "Targeting data" || type_name.starts_with("target-") {

@@ -29,9 +29,11 @@ pub(super) struct Found {
 }
 
 /// Reads the label that begins with the name of its scheme.
-pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool) -> Option<Found> {
+pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: bool) -> Option<Found> {
     let Some((colour, end)) = colour_after(text, scheme.end) else {
-        let signs = if is_pap { None } else { without_colour(Context::of(text, scheme.clone())) };
+        let context = Context::of(text, scheme.clone());
+        let unreadable = || is_unreadable(context, is_in_list).then(|| Signs::suspecting(Tlp::Red));
+        let signs = if is_pap { None } else { without_colour(context).or_else(unreadable) };
         return signs.map(|signs| Found { signs, end: scheme.end, defined: None, is_marking: true });
     };
     let context = Context::of(text, scheme.start..end);
@@ -63,7 +65,11 @@ fn colour_after(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
         if [". ", ", ", "\n\n"].iter().any(|end| slice(near, at..word.start).contains(end)) {
             return None;
         }
+        // A wide colour in the next line does not replace an illegible one.
+        let gap = slice(near, at..word.start);
+        let skips_symbols = gap.split_once('\n').is_some_and(|(rest, _)| rest.contains(['?', '*']) && rest != ":**");
         match colour_at(near, &word) {
+            Some((Tlp::Clear | Tlp::Green, _)) if skips_symbols => return None,
             None if is(slice(near, word.clone()), Cue::Filler) => at = word.end,
             colour => return colour,
         }
@@ -89,6 +95,19 @@ fn without_colour(context: Context<'_>) -> Option<Signs> {
     let is_whole = value.ends_clause() && !value.is_glued() || value.term.bytes().all(|byte| byte.is_ascii_digit());
     let is_label = is_whole && !value.after.starts_with(':') && !is(value.term, Cue::Nothing);
     (is_label && !context.is_in_url()).then(|| Signs::suspecting(Tlp::Red))
+}
+
+/// `TLP:` before characters of another script or code page, and in a list before any words.
+fn is_unreadable(context: Context<'_>, is_in_list: bool) -> bool {
+    let Some(value) = context.after.trim_start_matches([' ', '*']).strip_prefix(':') else { return false };
+    let Some(first) = value.split([' ', '\t', ',', ';', '"', '|']).find(|token| !token.is_empty()) else {
+        return false;
+    };
+    let is_blank = first == "-" || value.contains(is_letter) && words(value).all(|word| is(word, Cue::Nothing));
+    let is_explained = first.contains("://") || first.eq_ignore_ascii_case("traffic");
+    // Folding turns symbols and other scripts into asterisks.
+    let is_garbled = context.term == "TLP" && (!first.is_ascii() || first.contains(['?', '*']));
+    (is_in_list || is_garbled) && !is_blank && !is_explained && !context.is_in_url()
 }
 
 /// "This is not TLP:RED", "no longer TLP:AMBER".

@@ -11,6 +11,7 @@ mod findings;
 mod labels;
 mod names;
 mod pass;
+mod quotation;
 mod stamps;
 #[cfg(test)]
 mod tests;
@@ -23,8 +24,9 @@ use cresset_protocol::object::marking::{Pap, Tlp};
 pub use names::{FieldKind, colour, field_kind, names_victim};
 pub(crate) use pass::FIELD;
 pub use pass::{Fingerprint, Verdict, fingerprint, restrict};
-pub(crate) use text::is_only_signs;
+pub(crate) use quotation::names_quotation;
 pub use text::{by_line, in_cell, in_field, in_text};
+pub(crate) use text::{by_line_of_list, in_list_cell, is_only_signs, without_signs};
 
 use crate::labelling::Label;
 

@@ -11,8 +11,8 @@ use super::words::{has_identifier, is_in_capitals, is_letter, words};
 /// Words after a request that may say whom it is about.
 const AUDIENCE_WORDS_MAX: usize = 5;
 
-/// Reads a request or a stamp. `is_whole` says that the text has nothing else.
-pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool) -> Option<Signs> {
+/// Reads a request or a stamp. `is_whole` says that the text has nothing else. In a list, one counts anywhere in a sentence.
+pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool, is_in_list: bool) -> Option<Signs> {
     let is_phrase = words(context.term).nth(1).is_some();
     let is_quoted = context.before.ends_with(['"', '\'']) && context.after.starts_with(['"', '\'']);
     if context.is_in_url() || is_searched_for(context) || !is_phrase && (is_quoted || context.is_glued()) {
@@ -48,9 +48,24 @@ pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool) -> Option<S
         _ => return None,
     };
     let is_about_public = words(context.sentence_after()).take(AUDIENCE_WORDS_MAX).any(|word| is(word, Cue::Public));
-    let tlp = if is_about_public && continues { Tlp::Green } else { tlp };
+    let is_in_sentence = is_in_list && !counts && !is_statement && restricts_in_sentence(term, context, is_phrase);
+    let tlp =
+        if is_about_public && (continues || is_in_sentence && !ends && tlp < Tlp::Red) { Tlp::Green } else { tlp };
     let is_about_document = subject == Some(Subject::Document) || context.is_followed_by_document();
-    (counts || is_statement).then(|| Signs { is_about_document, ..Signs::suspecting(tlp) })
+    (counts || is_statement || is_in_sentence).then(|| Signs { is_about_document, ..Signs::suspecting(tlp) })
+}
+
+/// Not "steals confidential data", and not "the families do not share code".
+fn restricts_in_sentence(term: Term, context: Context<'_>, is_phrase: bool) -> bool {
+    let previous = words(context.clause_before()).next_back();
+    let object = match term {
+        Term::Request(_) => context.next_word(),
+        _ => previous,
+    };
+    let is_predicate = previous.is_some_and(|word| is(word, Cue::Link) && word != "a" && word != "and")
+        || context.ends_clause() && !context.after.starts_with(',');
+    let is_specific = is_phrase || term != Term::Stamp(Tlp::Amber);
+    (is_specific || is_predicate) && !context.is_glued() && !object.is_some_and(|word| is(word, Cue::Unrelated))
 }
 
 /// Whether it is in a string that a YARA rule searches for, such as a line of a ransom note.
@@ -87,7 +102,9 @@ pub(super) fn introduces_victim(context: Context<'_>, below: &str) -> bool {
     // Reports list the countries and sectors of "victims", and name the organisation of a "victim".
     let is_one =
         ["victim", "opfer", "betroffener", "victime"].iter().any(|word| word.eq_ignore_ascii_case(context.term));
-    let is_name = is_one && words(value).next().is_some_and(|word| word.starts_with(|c: char| c.is_ascii_uppercase()));
+    let is_name = is_one
+        && !words(value).all(|word| is(word, Cue::Generic))
+        && words(value).next().is_some_and(|word| word.starts_with(|c: char| c.is_ascii_uppercase()));
     let is_heading = words(name.split('(').next().unwrap_or_default()).all(|word| is(word, Cue::Subject));
     is_heading
         && names_victim(&[context.clause_before(), context.term].concat())

@@ -9,8 +9,8 @@ use super::context::Context;
 use super::labels::{self, LEGEND_COLOURS_MIN};
 use super::names::{FieldKind, colour, field_kind, of_flag, of_value};
 use super::vocabulary::{Cue, Term, colour_at, is, term_at};
-use super::words::{fold, is_in_capitals, is_letter, next_word, slice};
-use super::{Signs, stamps};
+use super::words::{fold, has_identifier, is_in_capitals, is_letter, next_word, slice};
+use super::{Signs, quotation, stamps};
 
 /// Bytes after a label that its entry in a legend may take.
 const ENTRY_BYTES_MAX: usize = 700;
@@ -19,18 +19,36 @@ const LEGEND_SIGNS_MAX: usize = 4096;
 /// Bytes of the line below a heading that are read with it.
 const BELOW_BYTES_MAX: usize = 120;
 
+/// Where a text stands.
+#[derive(Clone, Copy, Default)]
+struct Setting {
+    /// A colour in brackets restricts by itself.
+    is_cell: bool,
+    /// The prose of a list is about its values, unlike that of an advisory: "This API is for internal use only".
+    is_in_list: bool,
+}
+
 /// The signs in a text of any length.
 pub fn in_text(text: &str) -> Signs {
     let mut all = Signs::default();
-    scan(&fold(text), false, &mut |_, signs| all = all.and(signs));
+    scan(&fold(text), Setting::default(), &mut |_, signs| all = all.and(signs));
     all
 }
 
 /// The signs of each line that has any, by its number from 0. Unlike [`in_text`] on each line, it sees a legend of several lines.
 pub fn by_line(text: &str) -> BTreeMap<usize, Signs> {
+    lines_with_signs(text, Setting::default())
+}
+
+/// As [`by_line`], and a restriction counts anywhere in a sentence.
+pub(crate) fn by_line_of_list(text: &str) -> BTreeMap<usize, Signs> {
+    lines_with_signs(text, Setting { is_cell: false, is_in_list: true })
+}
+
+fn lines_with_signs(text: &str, setting: Setting) -> BTreeMap<usize, Signs> {
     let (text, mut lines) = (fold(text), BTreeMap::<usize, Signs>::new());
     let (mut position, mut line) = (0, 0);
-    scan(&text, false, &mut |at, signs| {
+    scan(&text, setting, &mut |at, signs| {
         // What was set aside comes last, again from the start.
         if at < position {
             (position, line) = (0, 0);
@@ -43,9 +61,18 @@ pub fn by_line(text: &str) -> BTreeMap<usize, Signs> {
 
 /// The signs in a cell of a table or a line of a list, where a colour restricts by itself: `ROT`, `host.example (red)`.
 pub fn in_cell(text: &str) -> Signs {
+    cell_signs(text, false)
+}
+
+/// As [`in_cell`], and a restriction counts anywhere in a sentence.
+pub(crate) fn in_list_cell(text: &str) -> Signs {
+    cell_signs(text, true)
+}
+
+fn cell_signs(text: &str, is_in_list: bool) -> Signs {
     let alone = colour(text).filter(|colour| stamps::restricts_alone(*colour, text.trim()));
     let mut all = alone.map(Signs::stating).unwrap_or_default();
-    scan(&fold(text), true, &mut |_, signs| all = all.and(signs));
+    scan(&fold(text), Setting { is_cell: true, is_in_list }, &mut |_, signs| all = all.and(signs));
     all
 }
 
@@ -68,6 +95,22 @@ pub(crate) fn is_only_signs(text: &str) -> bool {
         };
     }
     at > 0
+}
+
+/// The folded words of a text that are not part of a label, a request or a stamp.
+pub(crate) fn without_signs(text: &str) -> String {
+    let text = fold(text);
+    let mut others = Vec::new();
+    let mut at = 0;
+    while let Some(word) = next_word(&text, at) {
+        // Words such as "internal" are signs only by themselves.
+        let term = term_at(&text, &word).filter(|(term, _)| !matches!(term, Term::WeakStamp(_) | Term::Victim));
+        at = term.map_or(word.end, |(_, end)| end);
+        let word = slice(&text, word);
+        let is_glue = [Cue::Filler, Cue::Conjunction, Cue::This, Cue::Document].iter().any(|cue| is(word, *cue));
+        others.extend((term.is_none() && !is_glue).then_some(word));
+    }
+    others.join(" ")
 }
 
 /// Signs that belong to a legend, if the text turns out to define enough colours.
@@ -98,7 +141,7 @@ impl Legend {
 }
 
 /// Reports each sign in a folded text with its position.
-fn scan(text: &str, is_cell: bool, report: &mut dyn FnMut(usize, Signs)) {
+fn scan(text: &str, setting: Setting, report: &mut dyn FnMut(usize, Signs)) {
     let (mut legend, mut at) = (Legend::default(), 0);
     while let Some(word) = next_word(text, at) {
         at = word.end;
@@ -107,12 +150,12 @@ fn scan(text: &str, is_cell: bool, report: &mut dyn FnMut(usize, Signs)) {
             Term::Tlp | Term::Pap | Term::Joined => {
                 let scheme = word.start..if term == Term::Joined { word.start + "tlp".len() } else { end };
                 let is_pap = slice(text, word.clone()).starts_with(['p', 'P']);
-                let Some(found) = labels::read(text, scheme, is_pap) else { continue };
+                let Some(found) = labels::read(text, scheme, is_pap, setting.is_in_list) else { continue };
                 at = at.max(found.end);
                 (found.signs, found.defined, found.is_marking)
             }
             _ => {
-                let Some(signs) = without_label(text, term, word.start..end, is_cell) else { continue };
+                let Some(signs) = without_label(text, term, word.start..end, setting) else { continue };
                 at = end;
                 (signs, None, signs.is_about_document || signs.victim)
             }
@@ -135,13 +178,17 @@ fn scan(text: &str, is_cell: bool, report: &mut dyn FnMut(usize, Signs)) {
     }
 }
 
-fn without_label(text: &str, term: Term, range: Range<usize>, is_cell: bool) -> Option<Signs> {
+fn without_label(text: &str, term: Term, range: Range<usize>, setting: Setting) -> Option<Signs> {
     match term {
         Term::Colour(_) => {
             let (colour, end) = colour_at(text, &range)?;
             let context = Context::of(text, range.start..end);
+            // "Fake invoice (red)" may only describe the invoice.
+            let may_describe =
+                !is_in_capitals(context.term) && context.before.contains(is_letter) && !has_identifier(context.before);
             match stamps::is_bracketed(context) && stamps::restricts_alone(colour, context.term) {
-                true if is_cell => Some(Signs::stating(colour)),
+                true if setting.is_cell && may_describe => Some(Signs::suspecting(colour)),
+                true if setting.is_cell => Some(Signs::stating(colour)),
                 true if is_in_capitals(context.term) => Some(Signs::suspecting(colour)),
                 _ => None,
             }
@@ -153,7 +200,13 @@ fn without_label(text: &str, term: Term, range: Range<usize>, is_cell: bool) -> 
             stamps::introduces_victim(Context::of(text, range), below)
                 .then(|| Signs { victim: true, ..Signs::default() })
         }
-        _ => stamps::read(term, Context::of(text, range.clone()), text.len() <= range.len() + 2),
+        _ => {
+            let context = Context::of(text, range.clone());
+            let is_field = context.before.len() + range.len() + context.after.len() == text.len();
+            // A classification mark holds even in a lure, which may be a stolen document.
+            stamps::read(term, context, text.len() <= range.len() + 2, setting.is_in_list)
+                .filter(|_| term == Term::Stamp(Tlp::Red) || !quotation::is_quoted_lure(context, is_field))
+        }
     }
     .filter(|signs| !signs.is_empty())
 }

@@ -163,10 +163,25 @@ pub(super) enum Cue {
     No,
     /// A field without a value.
     Nothing,
+    /// What an attacker sends or shows.
+    Lure,
+    /// Makes a `Medium` the attacker's.
+    Fake,
+    /// What carries a text.
+    Medium,
+    /// The text of a `Medium`.
+    Wording,
+    MailSubject,
+    Says,
+    Your,
+    /// A kind of victim, which identifies nobody.
+    Generic,
+    /// After a request or before a stamp: it is about something other than the text in hand.
+    Unrelated,
 }
 
 #[rustfmt::skip] // A table.
-const CUES: [(Cue, &str); 20] = [
+const CUES: [(Cue, &str); 29] = [
     (Cue::Filler, "1 2 0 v1 v2 is level label labels marking markings classification class colour color code value status \
         tag name rating protocol policy b strong span td th ниво úroveň stupeň niveau Stufe Einstufung Farbe Kennzeichnung \
         επίπεδο nivel tase taso couleur leibhéal razina oznaka szint livello lygis līmenis livell poziom raven stopnja nivå"),
@@ -212,6 +227,18 @@ const CUES: [(Cue, &str); 20] = [
     (Cue::Yes, "true yes y 1 ja oui si"),
     (Cue::No, "false no never none forbidden prohibited nein non nee nie"),
     (Cue::Nothing, "n a na none null nil false unknown"),
+    (Cue::Lure, "lure lures decoy bait Köder leurre señuelo esca przynęta"),
+    (Cue::Fake, "fake phishing smishing spoofed scam ransom malspam gefälschte gefälschtes faux fausse falso falsa fałszywa"),
+    (Cue::Medium, "page portal site website login window popup html sms mail email attachment note Seite"),
+    (Cue::Wording, "title titled text body banner watermark theme Titel titre texte título tytuł"),
+    (Cue::MailSubject, "subject subjects Betreff objet sujet asunto oggetto assunto onderwerp temat předmět predmet ämne emne \
+        aihe tárgy subiect θέμα тема Seitentitel"),
+    (Cue::Says, "says saying reads shows displays claims sagt zeigt affiche"),
+    (Cue::Your, "your Ihr Ihre Ihren dein votre uw twój"),
+    (Cue::Generic, "windows linux macos mac android ios iphone chrome outlook office mobile home online banking corporate \
+        user users customers consumers employees gamers developers systems servers devices routers government financial \
+        energy healthcare sector banks hospitals companies various multiple unknown and Nutzer Benutzer utilisateurs"),
+    (Cue::Unrelated, "code infrastructure similarities password passwords credentials prawa práva"),
 ];
 
 /// Longer words are in no list.

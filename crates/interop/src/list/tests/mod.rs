@@ -1,6 +1,8 @@
+mod reports;
 mod restrictions;
 mod spreadsheets;
 mod values;
+mod wording;
 
 use cresset_test_support::growth::assert_linear;
 use serde_json::Value;
@@ -129,8 +131,11 @@ fn csv_is_read_however_a_spreadsheet_saves_it() {
             "domain b.example tlp:unreadable",
         ];
         assert_eq!((tags.as_str(), attributes), ("", expected.map(str::to_owned).to_vec()));
-        let expected =
-            ["columns that are not shared: `Owner`", "line 8 is not understood and not shared: `IP;see mail;;;red`"];
+        let expected = [
+            "columns that are not shared: `Owner`",
+            "line 10 may have a restriction, so it waits for review: `b.example`",
+            "line 8 is not understood and not shared: `IP;see mail;;;red`",
+        ];
         assert!(notes.ends_with(&expected.map(str::to_owned)), "{notes:?}");
     }
 }

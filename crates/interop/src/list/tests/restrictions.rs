@@ -84,13 +84,10 @@ fn victims_stay_national() {
     check(&[
         ("Victim IP,Attacker IP\n198.51.100.1,203.0.113.1\n", "ip-dst 203.0.113.1; ~target-machine 198.51.100.1"),
         ("Victim IP    Attacker IP\n198.51.100.1  203.0.113.1\n", "ip-dst 203.0.113.1; ~target-machine 198.51.100.1"),
-        (
-            "time,src_ip,dst_ip\n2026-12-01,203.0.113.1,198.51.100.1\n",
-            "ip-src 203.0.113.1; ~target-machine 198.51.100.1",
-        ),
+        ("port,src_ip,dst_ip\n22,203.0.113.1,198.51.100.1\n", "ip-src 203.0.113.1; ~target-machine 198.51.100.1"),
         ("dst_ip,dst_port\n203.0.113.1,443\n", "ip-dst 203.0.113.1"),
         (
-            "timestamp,ip,port,hostname,asn,geo\n2026-12-01 00:00:01,198.51.100.1,3389,rdp.a.example,64500,AT\n",
+            "ip,port,hostname,asn,geo\n198.51.100.1,3389,rdp.a.example,64500,AT\n",
             "~target-machine 198.51.100.1; ~target-machine rdp.a.example",
         ),
         (

@@ -49,7 +49,8 @@ fn tables_are_read_as_vendors_write_them() {
     check_with_hash(&[
         (
             "# \"first_seen_utc\",\"md5_hash\",\"reporter\",\"file_name\"\n\"2026-12-01 10:00:00\", \"#md5\", \"someone\", \"a.exe\"\n",
-            "md5 #md5 first_seen=2026-12-01T10:00:00Z; ~filename a.exe first_seen=2026-12-01T10:00:00Z",
+            "md5 #md5 first_seen=2026-12-01T10:00:00Z last_seen=2026-12-01T10:00:00Z; \
+             ~filename a.exe first_seen=2026-12-01T10:00:00Z last_seen=2026-12-01T10:00:00Z",
         ),
         (
             "#domain,ioc\na.example b.example,Possible C2\nc.example,Possible C2\n",
@@ -73,7 +74,7 @@ fn tables_are_read_as_vendors_write_them() {
             "IOC,Valid From,Valid Until\na.example,2020-01-01T01:00:00+01:00,31.01.2020\nb.example,01/02/2020,\nc.example,43831,\n",
             "domain a.example first_seen=2020-01-01T00:00:00Z last_seen=2020-01-31T23:59:59Z valid_until=2020-01-31T23:59:59Z; \
              domain b.example; \
-             domain c.example first_seen=2020-01-01T00:00:00Z",
+             domain c.example first_seen=2020-01-01T00:00:00Z last_seen=2020-01-01T00:00:00Z",
         ),
     ]);
 }

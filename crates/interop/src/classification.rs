@@ -1,0 +1,81 @@
+//! The categories of abuse reports, and whose host each of them is about. IntelMQ events and the rows of lists share them.
+
+use cresset_protocol::object::marking::IdentifierRole;
+
+/// What the reported host is: in IntelMQ `source.*`, by `classification.type` (Reference Security Incident Taxonomy).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// A machine that attacks others.
+    Attacker,
+    /// A server or name that victims are led to.
+    Infrastructure,
+    /// Public infrastructure and unlawful content: shared, but no reason to block.
+    Informational,
+    /// A system that is infected, compromised or vulnerable.
+    Victim,
+    /// The classification does not say.
+    Unknown,
+}
+
+impl Source {
+    /// `None` for a type that IntelMQ does not have.
+    pub(crate) fn of(classification: &str) -> Option<Self> {
+        Some(match classification {
+            "brute-force" | "ddos" | "dos" | "exploit" | "ids-alert" | "sabotage" | "scanner" | "sniffing" | "spam" => {
+                Self::Attacker
+            }
+            "blacklist" | "c2-server" | "dga-domain" | "malware" | "malware-configuration" => Self::Infrastructure,
+            "malware-distribution" | "masquerade" | "phishing" | "social-engineering" => Self::Infrastructure,
+            "copyright" | "harmful-speech" | "proxy" | "tor" | "violence" => Self::Informational,
+            "application-compromise" | "burglary" | "data-leak" | "data-loss" | "ddos-amplifier" => Self::Victim,
+            "infected-system" | "information-disclosure" | "misconfiguration" | "outage" => Self::Victim,
+            "potentially-unwanted-accessible" | "privileged-account-compromise" | "system-compromise" => Self::Victim,
+            "unauthorised-information-access" | "unauthorised-information-modification" => Self::Victim,
+            "unauthorized-use-of-resources" | "unprivileged-account-compromise" => Self::Victim,
+            "vulnerable-system" | "weak-crypto" => Self::Victim,
+            "other" | "test" | "undetermined" => Self::Unknown,
+            // The names of IntelMQ 2, which IntelMQ 3 still reads.
+            "c&c" | "c2server" | "dga domain" | "malware configuration" => Self::Infrastructure,
+            "ids alert" => Self::Attacker,
+            "backdoor" | "botnet drone" | "compromised" | "defacement" | "infected system" | "leak" => Self::Victim,
+            "ransomware" | "vulnerable client" | "vulnerable service" => Self::Victim,
+            "unknown" => Self::Unknown,
+            _ => return None,
+        })
+    }
+
+    /// Also the categories of n6, Team Cymru, Shadowserver and similar feeds, in any case and with any separators.
+    pub(crate) fn of_category(category: &str) -> Option<Self> {
+        let name = category.trim().to_lowercase().replace([' ', '_'], "-");
+        Some(match name.as_str() {
+            "bruteforce" | "darknet" | "dos-attacker" | "honeypot" | "scanners" | "scanning" | "server-exploit" => {
+                Self::Attacker
+            }
+            "blocklist" | "botnet-cc" | "c2" | "cnc" | "command-and-control" | "controller" | "fraud" => {
+                Self::Infrastructure
+            }
+            "malurl" | "malware-action" | "malware-download" | "malwareurl" | "phish" => Self::Infrastructure,
+            "sandbox-url" | "scam" | "spam-url" => Self::Infrastructure,
+            "amplifier" | "bot" | "bots" | "ddos-target" | "deface" | "dos-victim" | "drone" | "hacked" => Self::Victim,
+            "compromised-account" | "compromised-host" | "infected" | "infected-host" | "infection" => Self::Victim,
+            "malware-infection" | "open-resolver" | "openrelay" | "openresolver" | "openresolvers" => Self::Victim,
+            "vulnerable" | "zombie" => Self::Victim,
+            // The URL of a web inject can be that of the attacked bank.
+            "dns-query" | "flow" | "flow-anomaly" | "webinject" => Self::Unknown,
+            _ => return Self::of(&name).or_else(|| Self::of(&name.replace('-', " "))),
+        })
+    }
+
+    /// Whether an event is about the machine at `source.ip`, whatever names it has.
+    pub(crate) const fn is_machine(self) -> bool {
+        matches!(self, Self::Attacker | Self::Victim)
+    }
+
+    pub(crate) const fn role(self) -> IdentifierRole {
+        match self {
+            Self::Attacker | Self::Infrastructure | Self::Informational => IdentifierRole::Attacker,
+            Self::Victim => IdentifierRole::Victim,
+            Self::Unknown => IdentifierRole::Unknown,
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Recognises abuse reports and public feeds, and the columns that are typical of them.
+
+use super::{Column, Meaning, SCAN_HEADERS, SOURCES, cells, most};
+use crate::list::hint::{self, Hint, has_any};
+use crate::list::{category, cell, date, handling, links};
+
+/// Dates under these headers are not sightings.
+const OTHER_DATES: &str = "after before birth compilation compile compiled creation deadline due end expiration expires expiry \
+                           issued registered registration until valid whois";
+
+/// Whether a table looks like the reports that a CERT gets about the hosts of its own country.
+pub(in crate::list) fn is_abuse_report(columns: &[Column], sample: &[Vec<String>]) -> bool {
+    let has_header = |list: &str| columns.iter().any(|column| has_any(&column.words, list));
+    let has_cells = |is: &dyn Fn(&str) -> bool| (0..columns.len()).any(|at| most(sample, at, is));
+    let is_as_number = |cell: &str| {
+        let number = cell.strip_prefix("AS").and_then(|rest| rest.split_whitespace().next());
+        number.is_some_and(|number| number.parse::<u32>().is_ok())
+    };
+    let has_as_numbers = columns.iter().any(Column::is_as_number) || has_cells(&is_as_number);
+    let networks = || columns.iter().filter(|column| column.is_network() || column.meaning == Meaning::Victim);
+    let is_sinkhole_log = has_header("malware botnet family")
+        && networks().any(Column::is_destination)
+        && networks().any(|column| !column.is_destination());
+    let lists_victims = |(at, column): (usize, &Column)| {
+        column.is_category && cells(sample, at).any(|cell| category::is_of_victims(cell))
+    };
+    let is_n6 = has_header("category") && has_header("fqdn") && has_header("ip address");
+    let is_intelmq =
+        columns.iter().any(|column| column.header.starts_with("source.") || column.words == ["classification", "type"]);
+    is_n6
+        || is_intelmq
+        || columns.iter().enumerate().any(lists_victims)
+        || (has_as_numbers || is_sinkhole_log || has_header("bot sinkhole") || has_header(SCAN_HEADERS))
+            && has_cells(&cell::is_address)
+}
+
+/// Finds categories and dates under other headers, or under none.
+pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<String>]) {
+    let has_category = columns.iter().any(|column| column.is_category);
+    let has_date =
+        columns.iter().any(|it| matches!(it.meaning, Meaning::Date | Meaning::FirstSeen | Meaning::LastSeen));
+    for (at, column) in columns.iter_mut().enumerate() {
+        let is_unknown = column.decided_by == "unknown";
+        let is_category = |cell: &str| category::read(cell).is_some() && !cell::is_values(cell);
+        if column.is_label_field {
+            column.is_category = handling::may_classify_threats(&column.words)
+                && cells(sample, at).any(|cell| handling::is_threat(cell));
+        } else if !has_category && (is_unknown || column.meaning == Meaning::Type) {
+            // A `source` or `feed` called "honeypot" says who saw the host.
+            let is_origin = has_any(&column.words, "source feed origin sensor");
+            column.is_category =
+                most(sample, at, &|cell| if is_origin { category::is_of_victims(cell) } else { is_category(cell) });
+        }
+        // `Data` is the date in several languages.
+        let may_be_date = (is_unknown || column.words == ["data"]) && !has_date && !has_any(&column.words, OTHER_DATES);
+        if may_be_date && most(sample, at, &|cell| date::recognise(cell).is_some()) {
+            column.set(Meaning::Date, "content");
+        }
+    }
+}
+
+/// Finds ranges under `Start` and `End`, and the columns that only describe a network: its prefix length and its provider's mailbox.
+pub(super) fn find_networks_and_contacts(columns: &mut [Column], sample: &[Vec<String>]) {
+    let has_addresses = |at: usize| most(sample, at, &cell::is_address);
+    if !(0..columns.len()).any(has_addresses) {
+        return;
+    }
+    for at in 0..columns.len() {
+        if let Some([start, end]) = columns.get_mut(at..at + 2)
+            && has_any(&start.words, "start begin first")
+            && has_any(&end.words, "end stop last")
+            && start.decided_by == "unknown"
+            && !hint::is_third_party(&start.words)
+            && has_addresses(at)
+            && has_addresses(at + 1)
+        {
+            start.set(Meaning::Values(Hint::Address), "content");
+            end.set(Meaning::RangeEnd, "content");
+        }
+    }
+    let is_network = |it: &Column| {
+        it.meaning == Meaning::RangeEnd
+            || it.is_as_number()
+            || has_any(&it.words, "cidr netblock network prefix subnet")
+    };
+    let lists_networks = columns.iter().any(is_network);
+    for (at, column) in columns.iter_mut().enumerate().filter(|(_, column)| !column.is_hostile) {
+        let describes = match column.meaning {
+            Meaning::Values(Hint::Address) => {
+                most(sample, at, &|cell| cell.trim_start_matches('/').parse::<u8>().is_ok())
+            }
+            Meaning::Values(Hint::Mailbox) if lists_networks && column.words == ["email"] => true,
+            Meaning::Values(Hint::Mailbox) | Meaning::Ignore => {
+                !has_any(&column.words, SOURCES) && most(sample, at, &links::is_abuse_contact)
+            }
+            _ => false,
+        };
+        if describes {
+            column.set(Meaning::Ignore, "content");
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Values that the values around them make doubtful: a plain name in a defanged text, and a domain among file names.
+
+use super::entry::Entry;
+use super::links::could_be_contact;
+
+/// Plain values that a mail can mention in passing.
+const MENTIONS_MAX: usize = 3;
+
+/// What stands around the values of a text.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum TextKind {
+    /// Only headings. Such lists are often joined from several sources, of which only some defang.
+    #[default]
+    List,
+    Prose,
+    Mail,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    defanged: usize,
+    plain: usize,
+}
+
+/// How far the author of a text defangs. Many defang names and no addresses.
+#[derive(Default)]
+pub(super) struct Defanging {
+    names: Counts,
+    addresses: Counts,
+}
+
+impl Defanging {
+    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e Entry>) -> Self {
+        let mut all = Self::default();
+        for entry in entries.filter(|entry| entry.is_network()) {
+            let counts = if entry.is_address() { &mut all.addresses } else { &mut all.names };
+            counts.defanged += usize::from(entry.is_defanged);
+            counts.plain += usize::from(is_plain(entry));
+        }
+        all
+    }
+
+    /// Whether the author would have defanged this value if it were an indicator.
+    pub(super) fn excludes(&self, entry: &Entry, kind: TextKind) -> bool {
+        let alike = if entry.is_address() { self.addresses } else { self.names };
+        let is_exception = alike.plain <= alike.defanged;
+        let defanged = self.names.defanged + self.addresses.defanged;
+        is_plain(entry)
+            && match kind {
+                TextKind::List => is_exception && entry.is_host() && could_be_contact(entry),
+                TextKind::Prose => is_exception,
+                TextKind::Mail => is_exception || defanged > 0 && alike.plain <= MENTIONS_MAX,
+            }
+    }
+}
+
+/// Hardly anybody defangs networks and IPv6 addresses.
+fn is_plain(entry: &Entry) -> bool {
+    let is_exempt = entry.is_address() && entry.value.contains([':', '/']);
+    entry.is_network() && entry.doubt.is_none() && !entry.is_defanged && !entry.is_announced && !is_exempt
+}
+
+/// Whether a paragraph lists files, so that `dropper.pl` is one too.
+pub(super) fn are_files<'e>(entries: impl Iterator<Item = &'e Entry> + Clone) -> bool {
+    let count = |is: fn(&Entry) -> bool| entries.clone().filter(|entry| is(entry)).count();
+    let files = count(|entry| entry.type_name == "filename");
+    let hosts = count(|entry| entry.is_network() && !entry.could_be_file);
+    files >= 2 && files > 2 * hosts && 2 * files >= count(|entry| entry.could_be_file)
+}

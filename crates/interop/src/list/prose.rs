@@ -1,0 +1,139 @@
+//! Tells titles, usual headings and the formulas of a mail from prose, which a person has to read.
+//!
+//! No word list knows every way to restrict a list. A line therefore passes only if it is recognised as harmless.
+
+use super::entry::Entry;
+use super::hint::{self, Hint, has_any, is_in, words};
+use super::line::key_and_value;
+use crate::signs;
+
+/// Longer lines are prose.
+const HEADING_BYTES_MAX: usize = 200;
+/// Unknown words that a part of a heading may have, as the name of a campaign or of malware.
+const NAME_WORDS_MAX: usize = 2;
+/// What titles and headings are about, besides the types of values.
+const TOPICS: &str = "activity adblock advisory analysis appendix apt attack attacks blacklist blocklist botnet campaign \
+                      campaigns campagne compromise contents decoy downloader exploit feed fraud implant incident infection \
+                      infrastructure kampagne list liste loader lure malspam notes operation overview ransomware rat report \
+                      scam scanner scanners scripts smishing spam stealer summary threat traffic trojan wallets wave welle";
+/// Words that say nothing by themselves.
+const GLUE: &str = "a additional an as at by compromised control daily de der des du et fake for from in infected known kw last \
+                    new observed on other page recent second seen stage suspicious table the today und used vom von week weekly \
+                    with woche utc gmt january february march april may june july august september october november december \
+                    jan feb mar apr jun jul aug sep oct nov dec monday tuesday wednesday thursday friday saturday sunday";
+/// Keys of lines that describe the list or a value.
+const PROPERTIES: &str = "actor author campaign confidence count date datum description entries expires family generated \
+                          homepage malware modified name port protocol quelle seen severity size source stand tags threat \
+                          title type updated version";
+/// Words that are typical of a restriction. They only keep a line from passing as a heading.
+const LIMITING: &str = "alleen ask behörden bitte cleared closed donot draft embargo embargoed endast except eyes garder intern \
+                        internal interne keep kein keine kun limited member members merci national nda never nicht nie niet no \
+                        nodis non not nur only orcon partner partners pas permission please pouze private propin proprietary \
+                        releasable restricted secret sensitive seulement solo tylko uniquement unpublished until vain within \
+                        you your";
+/// Beginnings of adjectives that would otherwise pass as a name: "Vertrauliche Domains".
+const LIMITING_STEMS: [&str; 10] =
+    ["classifi", "confiden", "fortrol", "geheim", "intern", "konfiden", "poufn", "riserv", "vertrau", "vertrouw"];
+/// Without their spaces.
+const GREETINGS: &str = "bonjour dearall dearcolleagues dearteam goodafternoon goodmorning gutentag hallo hallozusammen hello \
+                         helloall helloteam hi hiall hiteam hola sehrgeehrtedamenundherren dzieńdobry dobrýden buongiorno";
+const CLOSINGS: &str = "allthebest best bestwishes cheers manythanks sincerely sincerelyyours thanks thanksinadvance \
+                        thankyou yoursfaithfully yourssincerely yourstruly danke vielendank lg mfg bienàvous merci \
+                        суважение поздрави spozdravem spozdravom mvh μεεκτίμηση atentamente lugupidamisega lemeas \
+                        spoštovanjem sspoštovanjem üdvözlettel tisztelettel pagarbiai arcieņu tislijiet pozdrawiam \
+                        zpoważaniem atenciosamente custimă curespect";
+/// Words that end a short closing formula.
+const CLOSING_ENDS: &str = "regards rgds gruß gruss grüße grüßen grüsse grüssen gruesse gruessen cordialement salutations \
+                            saludo saludos saluti groet groeten hilsen hälsningar hälsning terveisin cumprimentos pozdrav \
+                            pozdrowienia";
+const CLOSING_WORDS_MAX: usize = 4;
+
+/// Whether a line opens a mail.
+pub(super) fn is_greeting(line: &str) -> bool {
+    let joined = words(line).concat();
+    !joined.is_empty() && is_in(GREETINGS, &joined)
+}
+
+/// Whether a line closes a mail, also with a name or a second language after it.
+pub(super) fn is_closing(line: &str) -> bool {
+    let (formula, rest) = line.split_once([',', '/', '|']).unwrap_or((line, ""));
+    let words = words(formula);
+    let is_formula = |last: &String| is_in(CLOSING_ENDS, last) || is_in(CLOSINGS, &words.concat());
+    // Not "Thanks, here they are:".
+    let is_name = !rest.trim_start().starts_with(char::is_lowercase) && !line.ends_with(':');
+    line.starts_with(char::is_alphabetic)
+        && is_name
+        && words.len() <= CLOSING_WORDS_MAX
+        && words.last().is_some_and(is_formula)
+}
+
+/// Whether a text has a word that is typical of a restriction.
+pub(super) fn may_restrict(text: &str) -> bool {
+    let plain = text.split_whitespace().filter(|token| !token.trim_end_matches('.').contains(['.', '/', '\\', '@']));
+    plain
+        .flat_map(|token| token.split(|c: char| !c.is_alphanumeric()))
+        .any(|word| !word.is_empty() && is_in(LIMITING, &word.to_lowercase()))
+}
+
+/// Whether a cell or a remark that is not shared has to be shown. Most hold names and codes, which would bury the question.
+pub(super) fn is_unread_remark(text: &str) -> bool {
+    text.contains(' ') && text.contains(char::is_lowercase) && may_restrict(text) && !hint::is_benign(&words(text))
+}
+
+/// Whether a line without indicators is a title, a usual heading, a label or a formula. `name` is that of its file.
+pub(super) fn is_understood(line: &str, name: &str) -> bool {
+    if line.len() > HEADING_BYTES_MAX {
+        return false;
+    }
+    if is_greeting(line)
+        || is_closing(line) && !line.trim_end_matches(',').contains([',', '/', '|']) && !may_restrict(line)
+    {
+        return true;
+    }
+    let tokens: Vec<&str> = line.split_whitespace().filter(|token| Entry::of(token, Hint::Any).is_none()).collect();
+    let text = tokens.join(" ");
+    let is_property = |key: &str| words(key).last().is_some_and(|last| is_in(PROPERTIES, last));
+    let (key, rest) = key_and_value(&text).filter(|(key, _)| is_property(key)).unwrap_or(("", &text));
+    let mut parts = rest.split([',', ';', '(', ')', '[', ']', '|', '–', '—']).flat_map(|part| part.split(" - "));
+    // The name of the malware is often all of a title.
+    let is_name = |part: &str| matches!(words(part).as_slice(), [word] if words(name).contains(word));
+    is_heading(key, true)
+        && parts.next().is_none_or(|first| is_heading(first, !key.is_empty() || is_name(first)))
+        && parts.all(|part| is_heading(part, false))
+}
+
+/// Whether a phrase has only known words, or a topic and a name.
+fn is_heading(phrase: &str, has_topic: bool) -> bool {
+    // Without a sign, words such as "secret" have not been acted on.
+    let has_sign = !signs::in_cell(phrase).is_empty();
+    let has_other_script = phrase.chars().any(|c| c > '\u{52f}' && c.is_alphabetic() || c == '\u{fffd}');
+    let text = if has_sign { signs::without_signs(phrase) } else { phrase.to_owned() };
+    if has_other_script || may_restrict(&text) {
+        return false;
+    }
+    let is_topic = |word: &String| is_in(TOPICS, word) || hint::is_topic(word) || signs::names_victim(word);
+    let is_known = |word: &String| {
+        word.starts_with(|c: char| c.is_ascii_digit())
+            || is_in(GLUE, word)
+            || is_in(PROPERTIES, word)
+            || hint::is_neutral(word)
+            || is_topic(word)
+    };
+    let unknown: Vec<&str> = text.split([' ', '_']).filter(|token| !words(token).iter().all(is_known)).collect();
+    // "Indicators for Austria" may say who is to get them.
+    let all = words(&text);
+    let names_audience = has_any(&all, "for") && !has_any(&all, "ioc iocs");
+    let is_stamp = |token: &str| {
+        LIMITING_STEMS.iter().any(|stem| token.to_lowercase().starts_with(stem))
+            || !signs::in_cell(&token.to_uppercase()).is_empty()
+    };
+    let is_name = |token: &&str| {
+        token.is_ascii() && !is_stamp(token) && (unknown.len() == 1 || token.contains(char::is_uppercase))
+    };
+    unknown.is_empty()
+        || (has_topic || all.iter().any(is_topic))
+            && unknown.len() <= NAME_WORDS_MAX
+            && unknown.iter().all(is_name)
+            && !names_audience
+            && !phrase.trim_end().ends_with(['.', '!', '?'])
+}
