@@ -2,6 +2,7 @@
 
 mod browser;
 mod connections;
+mod lists;
 mod objects;
 mod provider;
 mod roles;

@@ -1,15 +1,16 @@
 //! The files and folders that `cresset publish` is given. All of them are checked before any is sent.
 
+use std::borrow::Cow;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use cresset_hub::inputs::Inputs;
-use cresset_hub::publish::file::import_with_columns;
+use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_columns};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{Context, IntakeError};
-use cresset_interop::{About, ColumnChoice, Formats, Layout, WithLayout, intake, misp};
+use cresset_interop::{About, ColumnChoice, Formats, Layout, ListDate, WithLayout, hold_list, intake, misp};
 
 use crate::{CommandError, files, folder, inputs};
 
@@ -28,9 +29,17 @@ pub struct FileOptions {
     /// With --format file: release a file that the hub cannot read for labels, such as an archive, a scan or an encrypted document. Read it yourself first.
     #[arg(long, requires = "format")]
     pub(crate) not_inspected: bool,
-    /// Say what a column of a list means, by its header or number: indicator, type, comment, label, victim, detection, benign, reference, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain. Repeatable. Never overrides a sign of restriction.
+    /// Say what a column of a list means, by its header or number: indicator, type, comment, label, victim, detection, benign, reference, category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain. Repeatable. Never overrides a sign of restriction.
     #[arg(long = "column", value_name = "NAME=MEANING", value_parser = column)]
     pub(crate) columns: Vec<String>,
+    /// When the values of a list were seen, for those without a date (2026-03-04, 2026-03-04T12:00:00Z) [default: now].
+    #[arg(long, value_name = "DATE", value_parser = seen)]
+    pub(crate) seen: Option<String>,
+}
+
+/// Checks `--seen`, and keeps its text for the commands that are suggested.
+fn seen(text: &str) -> Result<String, String> {
+    text.parse::<ListDate>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
 }
 
 /// Checks a `--column`, and keeps its text for the commands that are suggested.
@@ -61,6 +70,8 @@ pub struct Document {
     pub(super) layout: Option<Layout>,
     /// What the list beside it names.
     inputs: Option<Inputs>,
+    /// Whether it waits for a review because of its unread text.
+    is_held: bool,
     takes_sequence: bool,
     bytes: usize,
     /// Its text, unless it is read again when its turn comes.
@@ -68,6 +79,11 @@ pub struct Document {
 }
 
 impl Document {
+    /// Whether it is a list with text that the hub does not understand.
+    pub(super) fn has_unread_text(&self) -> bool {
+        self.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
+    }
+
     pub(super) fn is_misp(&self) -> bool {
         self.format == "misp"
     }
@@ -119,11 +135,23 @@ impl Documents {
 
     fn import(&self, file: Vec<u8>, path: &Path) -> Result<WithLayout<'_>, IntakeError> {
         let columns = self.options.columns.iter().map(|text| text.parse()).collect::<Result<Vec<ColumnChoice>, _>>()?;
-        let (mut imported, layout) = import_with_columns(&self.formats, file, about(&self.options, path), &columns)?;
+        let (mut imported, mut layout) =
+            import_with_columns(&self.formats, file, about(&self.options, path), &columns)?;
         if self.options.not_inspected {
             imported.document = accept_uninspected(&imported.document)?;
         }
+        if let Some(seen) = &self.options.seen {
+            imported.document = apply_date(&imported.document, layout.as_mut(), seen)?;
+        }
         Ok((imported, layout))
+    }
+
+    /// Makes the lists with text that the hub does not understand wait for a review.
+    pub(super) fn hold_unread(&mut self) {
+        for document in self.files.iter_mut().filter(|document| document.has_unread_text()) {
+            document.is_held = true;
+            document.notes.push(UNREAD_TEXT_HELD.to_owned());
+        }
     }
 
     /// All files as the one request that a plan covers.
@@ -175,12 +203,26 @@ impl Documents {
                 let cause = format!("with this file the plan would cover more than {DOCUMENT_BYTES_MAX} bytes");
                 return Err(CommandError::input(path, cause, "plan fewer files at a time"));
             }
-            match &document.text {
-                Some(text) => body.extend(text),
+            let text = match &document.text {
+                Some(text) => Cow::Borrowed(text),
                 None => {
                     let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
-                    body.extend(imported.map_err(|error| refused(path, &error))?.0.document);
+                    let (imported, layout) = imported.map_err(|error| refused(path, &error))?;
+                    // The publisher has decided about the text of the first reading.
+                    if layout != document.layout {
+                        return Err(CommandError::input(
+                            path,
+                            "it changed while it was being published",
+                            "publish it again",
+                        ));
+                    }
+                    Cow::Owned(imported.document)
                 }
+            };
+            if document.is_held {
+                body.extend(hold_list(&text).map_err(|error| refused(path, &error))?);
+            } else {
+                body.extend_from_slice(&text);
             }
         }
         Ok(body)
@@ -228,6 +270,7 @@ fn checked(path: &Path, (imported, layout): WithLayout<'_>) -> Result<Document, 
         notes: imported.notes,
         layout,
         inputs: None,
+        is_held: false,
         takes_sequence: format.takes_sequence(),
         bytes: imported.document.len(),
         text: Some(imported.document),

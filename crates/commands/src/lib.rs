@@ -53,6 +53,7 @@ pub mod static_log;
 pub mod subject;
 pub mod taxii;
 pub mod transfer;
+mod unread;
 pub mod withdraw;
 
 pub use self::error::CommandError;

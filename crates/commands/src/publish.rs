@@ -8,6 +8,7 @@ use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::ErrorCode;
 use cresset_api::holds::UndoRequest;
 use cresset_api::publish::{ConfirmWithdrawalsRequest, ReassessRequest};
+use cresset_hub::config::UnreadText;
 use cresset_hub::duration;
 use cresset_hub::inputs::Inputs;
 use cresset_hub::publish::response::{HoldAnswer, LeafState, PublishAnswer, Reassessment};
@@ -18,7 +19,7 @@ use serde::Serialize;
 
 use crate::documents::{Documents, FileOptions, LaneArgument};
 use crate::output::publish::FileOutcome;
-use crate::{CommandError, ExitCode, Outcome, Output, files, inputs, output, policy};
+use crate::{CommandError, ExitCode, Outcome, Output, files, inputs, output, policy, unread};
 
 /// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
@@ -33,6 +34,9 @@ pub struct PublishArguments {
     pub file: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) options: FileOptions,
+    /// For a list with text that the hub does not understand: ask (hold without a terminal), hold it for review, or warn and publish [default: as configured, else ask at a terminal and warn without one].
+    #[arg(long, value_name = "ask|hold|warn")]
+    pub(crate) unread_text: Option<UnreadText>,
     /// TLP for objects that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
     #[arg(long, value_name = "TLP")]
     pub(crate) label: Option<String>,
@@ -95,7 +99,8 @@ pub enum PublishCommand {
     Reassess(ReassessRequest),
 }
 
-pub fn run(client: &Client, arguments: &PublishArguments, output: Output) -> Outcome {
+/// `configured` is `[publish] unread_text`.
+pub fn run(client: &Client, arguments: &PublishArguments, configured: Option<UnreadText>, output: Output) -> Outcome {
     match &arguments.command {
         Some(PublishCommand::Waiting) => output.finish(&client.get("/v1/holds")?, output::holds::holds),
         Some(PublishCommand::Undo(request)) => {
@@ -109,7 +114,7 @@ pub fn run(client: &Client, arguments: &PublishArguments, output: Output) -> Out
             output.print(&result, output::affected::reassessed);
             Ok(if result.failed.is_empty() { ExitCode::Ok } else { ExitCode::Failure })
         }
-        None => publish(client, arguments, output),
+        None => publish(client, arguments, configured, output),
     }
 }
 
@@ -126,7 +131,7 @@ struct Report {
     files: Vec<FileOutcome>,
 }
 
-fn publish(client: &Client, arguments: &PublishArguments, output: Output) -> Outcome {
+fn publish(client: &Client, arguments: &PublishArguments, configured: Option<UnreadText>, output: Output) -> Outcome {
     let mut documents = Documents::check(&arguments.file, &arguments.options)?;
     let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
     let policies = arguments.policy.as_deref().map(Source::read).transpose()?;
@@ -135,6 +140,9 @@ fn publish(client: &Client, arguments: &PublishArguments, output: Output) -> Out
     let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
     let is_only_file = documents.files.len() == 1 && documents.failed.is_empty();
     let inputs = inputs::of_arguments(&arguments.derived_from)?;
+    if unread::must_hold(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
+        documents.hold_unread();
+    }
     let sender = Sender { client, arguments, documents: &documents, plan, policies, inputs };
     if is_all_or_nothing && batches.len() > 1 && !arguments.dry_run {
         // The hub checks a request as a whole; across requests it takes a dry run.
@@ -305,7 +313,9 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
     let given = [("--format", &arguments.options.format), ("--title", &arguments.options.title)];
     words.extend(given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
     words.extend(arguments.options.columns.iter().map(|column| format!("--column {}", quoted(column))));
+    words.extend(arguments.options.seen.iter().map(|seen| format!("--seen {}", quoted(seen))));
     if suggested.starts_with("cresset publish ") {
+        words.extend(arguments.unread_text.map(|mode| format!("--unread-text {mode:?}").to_lowercase()));
         let given = [
             ("--label", &arguments.label),
             ("--distribution", &arguments.distribution),

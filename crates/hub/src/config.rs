@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use cresset_protocol::membership::endpoint::DEFAULT_NETWORK;
 use cresset_token::KeyStoreConfig;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::duration;
 
@@ -201,6 +201,35 @@ pub struct Publish {
     pub quality: Demands,
     /// Retention classes by name: how long every holder may keep what is published under one.
     pub retention: BTreeMap<String, Period>,
+    /// What happens to a list with text that the hub does not understand. If absent, a person is asked and a script is warned.
+    pub unread_text: Option<UnreadText>,
+}
+
+/// What happens to a list with text that the hub does not understand.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum UnreadText {
+    /// The publisher reads the text and decides.
+    Ask,
+    /// The list waits for a review.
+    Hold,
+    /// The list is published, and warnings name the lines.
+    Warn,
+}
+
+impl UnreadText {
+    /// Whether the list waits for a review if nobody is there to ask.
+    pub fn holds_unattended(self) -> bool {
+        self != Self::Warn
+    }
+}
+
+impl std::str::FromStr for UnreadText {
+    type Err = serde::de::value::Error;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Self::deserialize(serde::de::value::StrDeserializer::new(text))
+    }
 }
 
 /// A retention period in seconds, written like `90d` or `12h`.

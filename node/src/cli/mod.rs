@@ -258,7 +258,10 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Run(arguments) => return run::run(config, as_owner(config)?, arguments),
         Command::Migrate(arguments) => return migrate::run(&as_owner(config)?, arguments, output),
         Command::Signer => return signer::run(),
-        Command::Publish(arguments) => publish::run(&client(config)?, arguments, output),
+        Command::Publish(arguments) => {
+            let config = Config::load(config)?;
+            publish::run(&Client::new(&config.api.socket), arguments, config.hub.publish.unread_text, output)
+        }
         Command::Alert(command) => alert::run(&client(config)?, command, output),
         Command::Attachment(command) => cresset_commands::attachment::run(&client(config)?, command, output),
         Command::Withdraw(arguments) => withdraw::withdraw(&client(config)?, arguments, output),

@@ -85,8 +85,13 @@ fn layout(layout: &Layout) -> String {
         rows.iter().for_each(|(name, fate)| table.row([name, fate]));
         if rows.is_empty() { String::new() } else { format!("  {title}\n{}", table.render()) }
     };
+    let undated = match layout.undated {
+        0 => String::new(),
+        count => format!("  Values without a date count as seen today (state it with --seen DATE): {count}\n"),
+    };
     section("Columns (correct one with --column NAME=MEANING)", layout.column_rows())
         + &section("Lines", layout.line_rows())
+        + &undated
 }
 
 /// One line under several objects.

@@ -6,7 +6,7 @@ use cresset_api::plans::PlanQuery;
 use cresset_api::review::AnswerRequest;
 use cresset_control::plans::Plans;
 use cresset_hub::access::{Reader, Visibility};
-use cresset_hub::config::SecondPerson;
+use cresset_hub::config::{SecondPerson, UnreadText};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::publish::request::{Lane, PublishQuery};
@@ -95,6 +95,7 @@ impl Planner {
             is_author_only,
             approvals: state.approved_by.iter().map(|by| act(by.uid, UnixSeconds(by.at))).collect(),
             outdated: state.outdated,
+            asks_about_text: self.asks_about_text(&plan),
             layout: plan.input.layout.clone(),
             objects,
         }))
@@ -124,8 +125,13 @@ impl Planner {
         method: SignInMethod,
         id: u64,
         digest: &str,
+        is_text_read: bool,
     ) -> Result<Released, ServiceError> {
         let plan = self.confirmed(reader, id, digest)?;
+        if self.asks_about_text(&plan) && !is_text_read {
+            return Err(ServiceError::usage("the list has text that the hub does not understand")
+                .hint("read it and confirm that it allows this release, or discard the plan"));
+        }
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         self.check_two_people(method, &plan.plan)?;
         // Taken out first, so that a double click releases it once.
@@ -138,11 +144,20 @@ impl Planner {
         }
     }
 
+    fn asks_about_text(&self, plan: &PendingPlan) -> bool {
+        matches!(self.documents.publisher.unread_text, None | Some(UnreadText::Ask))
+            && plan.input.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
+    }
+
     fn input(&self, reader: &Reader<'_>, source: Source) -> Result<Input, ServiceError> {
         match source {
-            Source::File { content, title, columns, is_unchanged, not_inspected } => {
+            Source::File { content, title, columns, is_unchanged, not_inspected, seen } => {
                 let format = (is_unchanged || not_inspected).then(|| "file".to_owned());
                 let mut query = PublishQuery { format, title, columns, not_inspected, ..PublishQuery::default() };
+                query.seen = seen;
+                // The plan's page asks, so the import need not hold the list.
+                let asks = self.documents.publisher.unread_text == Some(UnreadText::Ask);
+                query.unread_text = asks.then_some(UnreadText::Warn);
                 let (document, notes, layout) =
                     block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
                 Ok(Input { origin: Origin::Upload(user(reader)), document, query, may_widen: true, notes, layout })

@@ -24,6 +24,8 @@ pub(crate) enum Source {
         not_inspected: bool,
         /// What columns of a list mean: `NAME=MEANING`, separated by `;`.
         columns: Option<String>,
+        /// The date of a list's values that have none.
+        seen: Option<String>,
     },
     /// A MISP event that the hub has made from other objects.
     Derived {
@@ -86,6 +88,8 @@ pub(crate) struct Plan {
     pub(crate) outdated: Option<String>,
     /// The objects of its document.
     pub(crate) objects: Vec<PlannedObject>,
+    /// Whether its release needs the confirmation that unread text restricts nothing.
+    pub(crate) asks_about_text: bool,
     /// What became of each column and line of a list.
     pub(crate) layout: Option<cresset_interop::Layout>,
 }

@@ -33,7 +33,10 @@ enum Action {
     Plan(Source, Terms),
     /// With the digest that was confirmed.
     Approve(String),
-    Release(String),
+    Release {
+        digest: String,
+        is_text_read: bool,
+    },
 }
 
 enum Done {
@@ -122,7 +125,9 @@ impl Action {
             ("plan", WaitingKind::Contribution) => draft(Source::Contribution(id), form),
             ("plan", WaitingKind::Plan) => draft(Source::Plan(id), form),
             ("approve", WaitingKind::Plan) => Self::Approve(digest(form)),
-            ("release", WaitingKind::Plan) => Self::Release(digest(form)),
+            ("release", WaitingKind::Plan) => {
+                Self::Release { digest: digest(form), is_text_read: form.has("text_read", "yes") }
+            }
             _ => return Err(PageError::bad_request("That cannot be done with this item.")),
         })
     }
@@ -148,10 +153,12 @@ impl Action {
             Self::Approve(digest) => {
                 releases.approve(reader, method, id, &digest).map(|()| Done::See(kind.path(id)))?
             }
-            Self::Release(digest) => match releases.release(reader, method, id, &digest)? {
-                Released { hold: Some((number, _)), .. } => Done::See(WaitingKind::Hold.path(number)),
-                released => Done::Released(released),
-            },
+            Self::Release { digest, is_text_read } => {
+                match releases.release(reader, method, id, &digest, is_text_read)? {
+                    Released { hold: Some((number, _)), .. } => Done::See(WaitingKind::Hold.path(number)),
+                    released => Done::Released(released),
+                }
+            }
         })
     }
 }

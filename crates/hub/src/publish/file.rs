@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::IntakeError;
-use cresset_interop::{About, ColumnChoice, Formats, Imported, Layout, WithLayout};
+use cresset_interop::{About, ColumnChoice, Formats, Imported, Layout, WithLayout, date_list, hold_list};
 use cresset_policy::detectors::refuse_classified;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
@@ -14,8 +14,12 @@ use super::request::PublishQuery;
 use super::response::PublishAnswer;
 use super::submit::take_front;
 use super::{PublishError, Publisher};
+use crate::config::UnreadText;
 use crate::error::ServiceError;
 use crate::inputs::Inputs;
+
+/// The warning about a list that is held for its text.
+pub const UNREAD_TEXT_HELD: &str = "the list waits for review, because text that is not understood may restrict it";
 
 /// [`Formats::import`], which also refuses a list with a classification mark in a line that does not become part of its event.
 pub fn import<'f>(formats: &'f Formats, file: Vec<u8>, about: About<'_>) -> Result<Imported<'f>, IntakeError> {
@@ -39,6 +43,13 @@ pub fn import_with_columns<'f>(
             .map_err(|error| IntakeError::new(error.to_string(), "use a network that is approved for it"))?;
     }
     Ok((imported, layout))
+}
+
+/// Gives the publisher's date to the values of an imported list that have none.
+pub fn apply_date(document: &[u8], layout: Option<&mut Layout>, seen: &str) -> Result<Vec<u8>, IntakeError> {
+    let layout = layout.ok_or_else(|| IntakeError::new("only a list takes a date", "leave out `--seen`"))?;
+    layout.undated = 0;
+    date_list(document, seen.parse()?)
 }
 
 impl Publisher {
@@ -79,7 +90,19 @@ impl Publisher {
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>, Option<Layout>), ServiceError> {
         let is_accepted = std::mem::take(&mut query.not_inspected);
-        let (document, notes, layout) = self.convert(file, query).await?;
+        let (mut document, mut notes, mut layout) = self.convert(file, query).await?;
+        if let Some(seen) = query.seen.take() {
+            let dated = self.blocking(move |_| {
+                let document = apply_date(&document, layout.as_mut(), &seen).map_err(PublishError::Intake)?;
+                Ok((document, layout))
+            });
+            (document, layout) = dated.await?;
+        }
+        let holds = query.unread_text.take().or(self.unread_text).is_some_and(UnreadText::holds_unattended);
+        if holds && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
+            document = self.blocking(move |_| Ok(hold_list(&document).map_err(PublishError::Intake)?)).await?;
+            notes.push(UNREAD_TEXT_HELD.to_owned());
+        }
         if !is_accepted {
             return Ok((document, notes, layout));
         }

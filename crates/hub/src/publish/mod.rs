@@ -110,6 +110,8 @@ pub struct Publisher {
     pub benign: Arc<Benign>,
     /// Publishes on hold.
     pub holds: Holds,
+    /// `[publish] unread_text`.
+    pub unread_text: Option<crate::config::UnreadText>,
     /// `[publish.retention]`.
     pub(crate) retention_classes: BTreeMap<String, Period>,
     /// Objects that are being published right now.

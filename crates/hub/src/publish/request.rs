@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::UnreadText;
 use crate::inputs::Inputs;
 
-/// `POST /v1/publish?media_type=&format=&title=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&format=&title=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&unread_text=&seen=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PublishQuery {
@@ -41,6 +42,12 @@ pub struct PublishQuery {
     /// Let the values into this hub's offer for private matching, and store the objects even if no other hub gets them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub matchable: bool,
+    /// For `publish_file`: what happens to a list with text that the hub does not understand. If absent, as configured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unread_text: Option<UnreadText>,
+    /// For `publish_file`: the date of a list's values that have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seen: Option<String>,
     /// What each object of the document is derived from; this hub withdraws it when one of them is withdrawn. If absent, a new version
     /// keeps the inputs of the earlier one.
     #[serde(skip_serializing_if = "Option::is_none")]

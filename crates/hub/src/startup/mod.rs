@@ -299,6 +299,7 @@ impl Services {
             first_contact: first_contact.clone(),
             detectors,
             checks,
+            unread_text: config.publish.unread_text,
             retention_classes: config.publish.retention.clone(),
             holds: Default::default(),
             under_way: Default::default(),

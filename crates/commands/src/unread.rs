@@ -1,0 +1,78 @@
+//! The one question of `cresset publish` about text in lists that the hub does not understand.
+
+use std::io::{self, BufRead, IsTerminal, Write};
+
+use cresset_hub::config::UnreadText;
+use cresset_hub::text::clean;
+
+use crate::documents::Document;
+
+/// Whether the lists with such text wait for a review. A dry run shows the text in its warnings and asks nothing.
+pub(crate) fn must_hold(files: &[Document], mode: Option<UnreadText>, dry_run: bool) -> bool {
+    let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
+    let agrees = || dry_run || ask(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);
+    files.iter().any(Document::has_unread_text) && decide(mode, is_terminal, agrees)
+}
+
+fn decide(mode: Option<UnreadText>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
+    match mode {
+        None | Some(UnreadText::Ask) if is_terminal => !agrees(),
+        mode => mode.is_some_and(UnreadText::holds_unattended),
+    }
+}
+
+fn ask(files: &[Document], input: &mut dyn BufRead, output: &mut dyn Write) -> io::Result<bool> {
+    writeln!(output, "The hub does not understand this text. It is not shared, but it may restrict the values.")?;
+    for file in files.iter().filter(|file| file.has_unread_text()) {
+        let Some(layout) = &file.layout else { continue };
+        writeln!(output, "\n{}", clean(&file.path.to_string_lossy()))?;
+        for line in &layout.unread {
+            writeln!(output, "  {}: {}", clean(&line.place), line.text)?;
+        }
+        if layout.unread_omitted > 0 {
+            writeln!(output, "  and {} more lines: read them in the file", layout.unread_omitted)?;
+        }
+    }
+    write!(output, "\nPublish these files? Otherwise they wait for a review. [y/N] ")?;
+    output.flush()?;
+    let mut answer = String::new();
+    input.read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::documents::{Documents, FileOptions};
+
+    #[test]
+    fn only_a_terminal_is_asked_and_a_script_is_warned_by_default() {
+        let modes = [None, Some(UnreadText::Ask), Some(UnreadText::Hold), Some(UnreadText::Warn)];
+        assert_eq!(modes.map(|mode| decide(mode, false, || panic!("asked"))), [false, true, true, false]);
+        assert_eq!(modes.map(|mode| decide(mode, true, || true)), [false, false, true, false]);
+        assert_eq!(modes.map(|mode| decide(mode, true, || false)), [true, true, true, false]);
+    }
+
+    #[test]
+    fn one_question_covers_all_files_and_only_those_with_prose_are_held() {
+        let folder = tempfile::tempdir().unwrap();
+        let lists =
+            [("a.txt", "Для службового користування"), ("b.txt", "Unntatt offentlighet"), ("c.txt", "Domains:")];
+        let paths = lists.map(|(name, line)| {
+            let path = folder.path().join(name);
+            std::fs::write(&path, format!("{line}\nbad[.]example\n")).unwrap();
+            path
+        });
+        let mut documents = Documents::check(&paths, &FileOptions::default()).unwrap();
+        for (answer, agrees) in [("Y\n", true), ("\n", false), ("", false), ("maybe\n", false)] {
+            let mut shown = Vec::new();
+            assert_eq!(ask(&documents.files, &mut answer.as_bytes(), &mut shown).unwrap(), agrees);
+            let shown = String::from_utf8(shown).unwrap();
+            assert_eq!(lists.map(|(_, line)| shown.contains(line)), [true, true, false]);
+            assert_eq!(shown.matches("[y/N]").count(), 1);
+        }
+        documents.hold_unread();
+        let body = |at: usize| String::from_utf8(documents.body(Vec::new(), at..at + 1).unwrap()).unwrap();
+        assert_eq!([0, 1, 2].map(|at| body(at).contains("tlp:unreadable")), [true, true, false]);
+    }
+}
