@@ -1,6 +1,7 @@
 //! Audiences: the hubs that were granted the key of a view, against the hubs that its decision table gives it to.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::rc::Rc;
 
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, KeyGrantShare, Relay};
@@ -102,9 +103,12 @@ impl Audiences {
     }
 
     /// Checks what is left. Returns the recipients of every view, and how many audiences were as decided.
-    pub(crate) fn finish(&mut self, findings: &mut Findings) -> (Recipients, u64) {
+    pub(crate) fn finish(&mut self, period: &Range<u64>, findings: &mut Findings) -> (Recipients, u64) {
         for view in std::mem::take(&mut self.before_grant) {
-            self.check(&view, findings);
+            // Outside the audited period, a grant may be missing.
+            if period.contains(&view.index) || self.grants.contains_key(&view.audience) {
+                self.check(&view, findings);
+            }
         }
         (std::mem::take(&mut self.recipients), self.confirmed)
     }

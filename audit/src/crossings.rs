@@ -45,7 +45,15 @@ pub(crate) fn check(
 fn ledger(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>) -> Ledger {
     let take = |(log, replay): (&LogId, &mut LogReplay)| {
         let (hub, records) = (replay.owner.as_ref()?.hub, std::mem::take(&mut replay.records.transfers));
-        Some((*log, LogTransfers { hub, is_audited: cx.is_audited(log), records }))
+        Some((
+            *log,
+            LogTransfers {
+                hub,
+                is_audited: cx.is_audited(log),
+                period: replay.records.selection.period.clone(),
+                records,
+            },
+        ))
     };
     let logs: BTreeMap<LogId, LogTransfers> = replays.iter_mut().filter_map(take).collect();
     let mut named: BTreeSet<ConsortiumId> = cx.agreements.entries().map(|partner| partner.consortium).collect();
@@ -143,6 +151,7 @@ impl Sending {
                     Some(ceiling) if import.tlp <= ceiling => continue,
                     Some(ceiling) => format!("it is {}, above the sender's ceiling, {ceiling}", import.tlp),
                     None if self.shows_all_before(import) => "no Transfer record there lists it".to_owned(),
+                    None if import.latest < importer.period.start || import.leaf >= importer.period.end => continue,
                     None => {
                         unmatched.push(import.leaf);
                         continue;

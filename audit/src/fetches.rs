@@ -56,6 +56,7 @@ fn fault(replay: &LogReplay, fetch: &Fetch, standing: Option<Standing>) -> Optio
         (Some(Standing::Given), _) => None,
         (Some(Standing::Withdrawn), true) => Some((Verdict::Invalid, "it was withdrawn before")),
         (Some(Standing::NotGiven) | None, true) => Some((Verdict::Invalid, "no RELEASE before gives it to that hub")),
+        (_, false) if !replay.records.selection.period.contains(&fetch.leaf) => None,
         (_, false) => Some((
             Verdict::Incomplete,
             "no RELEASE that is shown permits that: ask for the records from the time of its release on",

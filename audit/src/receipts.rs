@@ -28,7 +28,7 @@ pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, 
                 None if receipt.accepted && sender.records.unopened_count == 0 => {
                     "this leaf is not a view of any RELEASE"
                 }
-                None if receipt.accepted && is_left_out(cx, sender, &owner.hub, receipt) => {
+                None | Some(None) if receipt.accepted && is_left_out(cx, sender, &owner.hub, receipt) => {
                     let what =
                         format!("{} logged it as received, and its record was left out of the bundle", owner.domain);
                     findings.of_leaf(Verdict::Incomplete, &receipt.log, receipt.index, what);

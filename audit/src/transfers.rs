@@ -122,6 +122,8 @@ pub(crate) struct LogTransfers {
     pub(crate) hub: HubId,
     /// Whether the verdict vouches that no record of it is missing.
     pub(crate) is_audited: bool,
+    /// The leaves of the audited period.
+    pub(crate) period: std::ops::Range<u64>,
     pub(crate) records: TransferRecords,
 }
 

@@ -42,6 +42,8 @@ class Logs:
         earlier = [other.records.attachments for other in own if split_origin(other.origin)[1] < generation]
         for index, fetch, is_all_shown in log.records.attachments.unexplained:
             verdict = Verdict.INVALID if is_all_shown and not log.manifest.prologue else Verdict.INCOMPLETE
+            if verdict == Verdict.INCOMPLETE and index not in log.selection.period:
+                continue
             with self.findings.step(log.at(index), log.id):
                 permitted = any(attachments.permits(fetch) for attachments in earlier)
                 require(permitted, "no RELEASE that is shown and not withdrawn permits this Fetch", verdict)
@@ -174,7 +176,7 @@ def _may_receive(log: Replica, receiver: Replica, statement: Received) -> bool:
 def _is_left_out(log: Replica, receiver: Replica, statement: Received, request: Request) -> bool:
     """Whether a receipt shows that a scoped bundle omits a record that the auditor asked for."""
     index, selection = statement.target.index, log.selection
-    if index in log.records.recipients or statement.outcome not in (ADMITTED, HELD):
+    if log.records.recipients.get(index) is not None or statement.outcome not in (ADMITTED, HELD):
         return False
     post_dated = (
         index >= selection.period.stop and request.covers(statement.time) and statement.time >= (request.since or 0)

@@ -68,7 +68,8 @@ class PrivateRecords:
             return
         for release in self.releases.values():
             with log.findings.step(log.at(release.index), log.id):
-                require(release.published >= release.share.views, "a view has no PUBLISH leaf", Verdict.INCOMPLETE)
+                if release.published < release.share.views:
+                    self._not_shown(release.index, "a view has no PUBLISH leaf")
         if log.records.close and log.records.close.destruction is not None:
             with log.findings.step(log.origin, log.id):
                 slots.check_departure(log.records.statements, log.records.close.destruction == 1, not self.has_gap)
@@ -105,7 +106,12 @@ class PrivateRecords:
                     self.attachments.unexplained.append((entry.index, fetch, not self.has_absent))
             case Kind.SLOT if entry.audit is not None:
                 self.log.records.statements += slots.statements(cbor.read(Slot, share), entry.audit)
-        require(entry.audit is not None, "the audit part is not shown", Verdict.INCOMPLETE)
+        if entry.audit is None:
+            self._not_shown(entry.index, "the audit part is not shown")
+
+    def _not_shown(self, index: int, what: str) -> None:
+        """A private record may be missing if the leaf that needs it is outside the audited period."""
+        require(index not in self.log.selection.period, what, Verdict.INCOMPLETE)
 
     def _check_absent(self, entry: Entry) -> None:
         erased, kind = entry.index in self.log.records.erased, entry.leaf.kind
@@ -132,6 +138,8 @@ class PrivateRecords:
         self.current = self.releases[entry.leaf.commitment] = release = Released(entry.index, share, Given(share.views))
         self.attachments.releases[share.uuid].append(release.given)
         roster = decisions.check_share(self.log, entry, share)
+        if entry.audit is None and entry.index not in self.log.selection.period:
+            return
         release.views = decisions.permitted_views(self.log, entry, share, roster, self.bundles)
         release.given.hubs = frozenset().union(*(view.hubs for view in release.views))
 
@@ -144,8 +152,10 @@ class PrivateRecords:
         audit = cbor.parse(PublishAudit, entry.audit)
         release = self.releases.get(audit.release)
         if release is None or release.published >= release.share.views:
-            verdict = Verdict.INCOMPLETE if self.has_absent else Verdict.INVALID
-            raise Fault("no RELEASE that is shown before this view leaves room for it", verdict)
+            what = "no RELEASE that is shown before this view leaves room for it"
+            require(self.has_absent, what)
+            self._not_shown(entry.index, what)
+            return
         require((share.uuid, share.version) == (release.share.uuid, release.share.version), "another object's RELEASE")
         release.given.may_be_attachment &= share.media_type == attachments.MEDIA_TYPE
         whole = label_of(audit.strictest)
@@ -167,7 +177,9 @@ class PrivateRecords:
         header = _header(entry)
         if header.kind != AUDIENCE or header.audience is None:
             raise Fault("the header is not that of a view for an audience")
-        require(header.audience in self.grants, "the KEYGRANT of this view is not shown", Verdict.INCOMPLETE)
+        if header.audience not in self.grants:
+            self._not_shown(entry.index, "the KEYGRANT of this view is not shown")
+            return
         view = next((view for view in candidates if view.hubs == self.grants[header.audience]), None)
         if view is None:
             raise Fault("the audience is not the set of hubs that was decided on")

@@ -15,7 +15,6 @@ use crate::context::Gathered;
 use crate::facts::Table;
 use crate::matching::Message;
 use crate::release::judge;
-use crate::verdict::Verdict;
 use crate::views::OpenRelease;
 use crate::words::{chain, format_name, plain};
 
@@ -38,7 +37,10 @@ impl Records<'_, '_> {
         let (roster, policies) = (self.cx.chain.as_ref(), &self.cx.policies);
         let judged = judge(LeafIndex(at.index), at.leaf, share, audit, origin.as_ref(), roster, policies);
         for (verdict, what) in judged.faults {
-            gathered.findings.of_leaf(verdict, &self.log, at.index, plain(&what));
+            match audit {
+                Some(_) => gathered.findings.of_leaf(verdict, &self.log, at.index, plain(&what)),
+                None => self.not_shown(at.index, gathered, &what),
+            }
         }
         match judged.decisions {
             Some(count) => {
@@ -90,7 +92,7 @@ impl Records<'_, '_> {
         let Some(audit) = audit else {
             self.unopened_view(at, gathered);
             let what = "the audit part of this PUBLISH, which names its RELEASE, is not shown";
-            return gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
+            return self.not_shown(at.index, gathered, what);
         };
         let audit = match PublishAudit::decode(audit) {
             Ok(audit) => audit,
@@ -98,12 +100,11 @@ impl Records<'_, '_> {
         };
         let Some(release) = self.releases.get_mut(&audit.release) else {
             // The RELEASE may be one of the leaves without opening: then this is no proof of anything.
-            let (verdict, what) = if self.is_all_shown() {
-                (Verdict::Invalid, "no RELEASE before it permits this PUBLISH")
+            return if self.is_all_shown() {
+                self.invalid(at, gathered, "no RELEASE before it permits this PUBLISH".to_owned())
             } else {
-                (Verdict::Incomplete, "the RELEASE of this PUBLISH is not shown")
+                self.not_shown(at.index, gathered, "the RELEASE of this PUBLISH is not shown")
             };
-            return gathered.findings.of_leaf(verdict, &self.log, at.index, what);
         };
         self.out.facts.view(release.index.0, at.index, Some((marking.tlp, format.as_str())), message);
         self.out.attachments.note_view((share.uuid, release.index.0), at.index, Some(share.media_type.as_str()));
@@ -166,7 +167,8 @@ impl Records<'_, '_> {
 
     /// Reports views that never came, and checks those that stand before their key grant.
     pub(super) fn finish_views(&mut self, gathered: &mut Gathered) {
-        (self.out.recipients, self.out.counts.audiences_confirmed) = self.audiences.finish(&mut gathered.findings);
+        (self.out.recipients, self.out.counts.audiences_confirmed) =
+            self.audiences.finish(&self.out.selection.period, &mut gathered.findings);
         if !self.shown {
             return;
         }
@@ -174,7 +176,7 @@ impl Records<'_, '_> {
         open.sort_unstable();
         for (index, outstanding) in open.into_iter().filter(|(_, outstanding)| *outstanding > 0) {
             let what = format!("{outstanding} released views have no PUBLISH leaf in the log");
-            gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
+            self.not_shown(index, gathered, &what);
         }
     }
 

@@ -296,6 +296,13 @@ impl<'a, 'c> Records<'a, 'c> {
         gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
     }
 
+    /// Reports that a private record is missing, unless the leaf that needs it is outside the audited period.
+    fn not_shown(&self, index: u64, gathered: &mut Gathered, what: &str) {
+        if self.out.selection.period.contains(&index) {
+            gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
+        }
+    }
+
     fn account_for_openings(&mut self, gathered: &mut Gathered) {
         let account = self.openings.account();
         self.out.counts.erased = account.erased;
@@ -376,7 +383,7 @@ impl<'a, 'c> Records<'a, 'c> {
         // The three kinds above that need their audit part say so themselves.
         if audit.is_none() && !matches!(kind, RecordKind::Publish | RecordKind::Release | RecordKind::Slot) {
             let what = format!("the audit part of this {kind:?} record is not shown");
-            gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
+            self.not_shown(at.index, gathered, &what);
         }
         Ok(Some(kind))
     }

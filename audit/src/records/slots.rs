@@ -37,7 +37,7 @@ impl Records<'_, '_> {
         };
         let Some(audit) = audit else {
             let what = "the statements of this slot are not shown";
-            return gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
+            return self.not_shown(at.index, gathered, what);
         };
         let rebuilt = SlotAudit::decode(audit).and_then(|part| Ok((part.slot(share.start)?, part)));
         let (slot, part) = match rebuilt {

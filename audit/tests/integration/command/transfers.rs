@@ -9,8 +9,8 @@ use cresset_protocol::object::marking::Tlp;
 use super::months::{EE, FI, Run};
 use crate::support::bridge::{BRIDGE, Bridge};
 use crate::support::second::compare_command;
-use crate::support::traffic::Traffic;
-use crate::support::write_archive;
+use crate::support::traffic::{Traffic, sign};
+use crate::support::{reseal, write_archive};
 
 /// Bundles on disk: those of both bridges, of the north's Finland and of the south's Estonia, and the north's roster file.
 fn write(bridge: &mut Bridge) -> tempfile::TempDir {
@@ -112,6 +112,40 @@ fn an_import_without_its_transfer_record_is_invalid() {
     run(later.path(), &bridge.south, "transfers south.tar --partner-bundle north-fi.tar").expect(12, &["sending hub"]);
     let reverse = "transfers north.tar --partner-bundle south.tar";
     run(later.path(), &bridge.north, reverse).expect(40, &["of partner `south`: it was imported from this consortium"]);
+}
+
+#[test]
+fn a_lost_disk_spoils_only_the_period_in_which_it_was_lost() {
+    let mut bridge = Bridge::build();
+    // The Transfer record of this import is lost with the disk, and so is every audit part so far.
+    let shared = bridge.share(FI, Tlp::Green);
+    let proof = bridge.proof_without_a_record(&shared);
+    bridge.import(BRIDGE, shared.object, Tlp::Green, &proof);
+    bridge.share(BRIDGE, Tlp::Green);
+    let before = [bridge.north.export(BRIDGE), bridge.export_south(BRIDGE)];
+    let loss = bridge.north.now;
+    bridge.set_clocks(loss + 100);
+    bridge.cross(Tlp::Green);
+    bridge.heartbeat();
+
+    let directory = tempfile::tempdir().unwrap();
+    for (name, side) in [("north.tar", &bridge.north), ("south.tar", &bridge.south)] {
+        let mut bundle = side.export(BRIDGE);
+        bundle.0.retain(|path, _| !path.contains("/audit/") || before.iter().all(|old| !old.0.contains_key(path)));
+        reseal(&mut bundle);
+        sign(&mut bundle, &side.story.logs[BRIDGE], Default::default(), &[]);
+        write_archive(&bundle, &directory.path().join(name));
+    }
+    std::fs::write(directory.path().join("north.cbor"), bridge.north_roster_file()).unwrap();
+    for (auditor, line, finding) in [
+        (&bridge.north, "replay north.tar", "the audit part of this PUBLISH"),
+        (&bridge.south, "replay south.tar --partner-roster north.cbor", "the audit part of this PUBLISH"),
+        (&bridge.south, "transfers south.tar --partner-bundle north.tar", "INCOMPLETE"),
+    ] {
+        let since = |time: u64| run(directory.path(), auditor, &format!("{line} --since {time}"));
+        since(loss).expect(12, &[finding]);
+        since(loss + 50).expect(0, &[]);
+    }
 }
 
 #[test]
