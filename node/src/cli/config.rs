@@ -7,6 +7,7 @@ use cresset_commands::exit_code::ExitCode;
 use cresset_commands::output::table::Table;
 use cresset_commands::output::{Output, bytes};
 use cresset_gateway::outbound::{Egress, Remote, read_secret};
+use cresset_hub::config::BackendKind;
 use cresset_policy::detectors::Detectors;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_token::KeyStoreConfig;
@@ -25,7 +26,7 @@ pub(crate) enum ConfigCommand {
 struct Checked {
     config: String,
     settings: Vec<(&'static str, String)>,
-    /// Connectors that will fail. The hub starts without them.
+    /// Connectors that will fail, and what a failover would lose. The hub starts all the same.
     warnings: Vec<String>,
 }
 
@@ -56,6 +57,7 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     let mut warnings = subject_claims(&config);
     warnings.extend(sources(&config, &mut settings));
     warnings.extend(transfers(&config, &mut settings)?);
+    warnings.extend(local_attachments(config.hub.storage.backend, &config.attachments_dir(), &config.hub.data_dir));
     let checked = Checked { config: path.display().to_string(), settings, warnings };
     output.print(&checked, |checked| {
         let mut table = Table::new(2);
@@ -64,6 +66,17 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
         format!("{} is valid. Effective settings:\n{}", checked.config, table.render())
     });
     Ok(ExitCode::Ok)
+}
+
+/// The content of attachments is not in PostgreSQL, and each machine has its own data directory.
+fn local_attachments(backend: BackendKind, attachments: &Path, data_dir: &Path) -> Option<String> {
+    (backend == BackendKind::Postgres && attachments.starts_with(data_dir)).then(|| {
+        format!(
+            "attachments are in {}, so a standby on another machine would lack their content; set `[attachments] directory` to a \
+             directory that all hub machines share",
+            attachments.display()
+        )
+    })
 }
 
 fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String)> {
@@ -180,4 +193,17 @@ fn place(keys: &KeyStoreConfig) -> String {
 fn or_none<'a>(list: impl IntoIterator<Item = &'a String>) -> String {
     let list: Vec<&str> = list.into_iter().map(String::as_str).collect();
     if list.is_empty() { "none".to_owned() } else { list.join(", ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hub_on_postgresql_is_told_to_share_its_attachments() {
+        let warning = |backend, directory| local_attachments(backend, Path::new(directory), Path::new("/data"));
+        assert!(warning(BackendKind::Postgres, "/data/attachments").unwrap().contains("[attachments] directory"));
+        assert_eq!(warning(BackendKind::Postgres, "/shared"), None);
+        assert_eq!(warning(BackendKind::Embedded, "/data/attachments"), None);
+    }
 }
