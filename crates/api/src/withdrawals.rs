@@ -74,6 +74,9 @@ pub struct WithdrawAnswer {
     /// Those of them that are not sent the withdrawal.
     #[serde(default)]
     pub undelivered: Vec<Undelivered>,
+    /// A restore has lost the record of a release, so further hubs may have been given it.
+    #[serde(default)]
+    pub recipients_incomplete: bool,
     /// It had been withdrawn before.
     pub repeated: bool,
     /// Until it is signed, other hubs do not learn of it.
@@ -111,6 +114,9 @@ pub struct OwnWithdrawal {
     pub here: Option<CopyStatus>,
     /// Recipients first.
     pub hubs: Vec<HubReceipt>,
+    /// A restore has lost the record of a release, so further hubs may have been given it.
+    #[serde(default)]
+    pub recipients_incomplete: bool,
 }
 
 /// What another hub has reported.

@@ -78,7 +78,7 @@ pub async fn backup(State(Disk { store, log, attachments, .. }): State<Disk>, bo
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
     let made = blocking(move || {
-        Ok(backup::back_up(&store, log.data_dir.software_keys(), attachments.directory(), &directory, log.now())?)
+        Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now())?)
     });
     Ok(Json(made.await?))
 }

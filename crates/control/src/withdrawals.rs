@@ -111,6 +111,7 @@ impl Recalls {
             versions: done.versions,
             recipients: done.hubs.iter().map(|hub| self.name(hub).0).collect(),
             undelivered: self.withdrawals.undelivered(&uuid)?,
+            recipients_incomplete: done.may_lack_hubs,
             repeated: done.is_repeated,
             signed: done.is_signed,
             here: self.own_copy(&uuid)?,
@@ -213,6 +214,7 @@ impl Recalls {
             versions: recall.versions(),
             here: self.own_copy(&recall.uuid)?,
             hubs,
+            recipients_incomplete: recall.may_lack_hubs(),
         })
     }
 

@@ -8,7 +8,7 @@
 //! | [`datasets`] | What features keep, and how it is erased and restored |
 //! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
-//! | [`state`] | The data directory and the clock |
+//! | [`state`] | The data directory, the journal and the clock |
 //! | [`membership`] | Roster, suspensions, revocation list |
 //! | [`log`] | Appending to the local log |
 //! | [`policy`] | The policy bundles in force |

@@ -1,6 +1,6 @@
 //! Small values by name, such as the position of a connector.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::db::Db;
 use crate::error::Result;
@@ -10,23 +10,38 @@ use crate::schema::Cf;
 mod numbers;
 mod stash;
 
+type Observer = Box<dyn Fn(&str) + Send + Sync>;
+
 /// Small values by name. Those under `private/` are encrypted.
 pub struct Cursors {
     pub(crate) db: Arc<Db>,
     pub(crate) keys: Arc<Keys>,
+    pub(crate) observer: OnceLock<Observer>,
 }
 
 impl Cursors {
+    /// Calls `observer` with the name of each value that a caller sets or removes, after the commit and before that caller returns. It
+    /// may use the store. Only the first observer counts.
+    pub fn on_change(&self, observer: impl Fn(&str) + Send + Sync + 'static) {
+        self.observer.get_or_init(|| Box::new(observer));
+    }
+
+    pub(crate) fn notify(&self, name: &str) {
+        if let Some(observer) = self.observer.get() {
+            observer(name);
+        }
+    }
+
     /// Sets a progress mark. Not synced: work after a mark is repeatable. Marks whose name starts with `private/` are encrypted.
     pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
         let mut batch = self.db.batch();
         batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?);
-        batch.commit_unsynced()
+        batch.commit_unsynced().inspect(|()| self.notify(name))
     }
 
     /// Deletes a progress mark. Not synced.
     pub fn remove_cursor(&self, name: &str) -> Result<()> {
-        self.db.write_unsynced(|batch| batch.delete(Cf::Cursor, name))
+        self.db.write_unsynced(|batch| batch.delete(Cf::Cursor, name)).inspect(|()| self.notify(name))
     }
 
     /// A progress mark.
@@ -60,12 +75,16 @@ impl Cursors {
     /// Sets progress marks, and removes those without a value, in one synced batch.
     pub fn change_cursors(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<()> {
         let mut batch = self.db.batch();
+        let mut names = Vec::new();
         for (name, value) in changes {
             match value {
                 Some(value) => batch.put(Cf::Cursor, &name, self.keys.seal_row(Cf::Cursor, &name, &value)?),
                 None => batch.delete(Cf::Cursor, &name),
             }
+            names.push(name);
         }
-        batch.commit()
+        batch.commit()?;
+        names.iter().for_each(|name| self.notify(name));
+        Ok(())
     }
 }

@@ -72,7 +72,7 @@ impl Store {
             Arc::new(Objects { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog: catalog.clone() });
         Ok(Self {
             envelopes: Arc::new(Envelopes { db: db.clone(), logs: logs.clone(), keys: keys.clone() }),
-            cursors: Arc::new(Cursors { db: db.clone(), keys: keys.clone() }),
+            cursors: Arc::new(Cursors { db: db.clone(), keys: keys.clone(), observer: OnceLock::new() }),
             queues: Arc::new(Queues {
                 db: db.clone(),
                 logs: logs.clone(),

@@ -48,6 +48,7 @@ impl Store {
         statements::add(&mut batch, update.statements)?;
         batch.commit()?;
         drop(commit);
+        update.cursors.iter().for_each(|(name, _)| self.cursors.notify(name));
         for key in erased.iter().filter(|_| erased.len() <= COMPACTED_AT_ONCE_MAX) {
             self.db.compact(Cf::Payload, key.as_ref());
             self.db.compact(Cf::Object, key.as_ref());

@@ -10,13 +10,14 @@ use cresset_api::disk::{BackupAnswer, BackupRequest};
 use cresset_commands::CommandError;
 use cresset_commands::files::absolute;
 use cresset_commands::output::{Output, disk};
-use cresset_control::disk::backup::{answer, back_up, restore_warnings};
+use cresset_control::disk::backup::{answer, back_up, journal_warning, restore_warnings};
 use cresset_gateway::accounts::learn_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
 use cresset_hub::state::backend::Backend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::folder::Folder;
+use cresset_hub::state::journal;
 use cresset_hub::state::shared_keys::SharedKeys;
 use cresset_hub::state::software_keys::SoftwareKeys;
 use cresset_hub::suppression::learn_from_backups;
@@ -60,7 +61,7 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
         Err(ClientError::Unreachable { .. }) => {
             super::refuse_root(config)?;
             let store = open(&config.hub)?;
-            back_up(&store, &SoftwareKeys::new(&config.hub), &config.attachments_dir(), &directory, system_clock()())?
+            back_up(&store, &DataDir::new(&config.hub), &config.attachments_dir(), &directory, system_clock()())?
         }
         made => made.map_err(ClientError::with_write_hint)?,
     };
@@ -95,7 +96,10 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     // The backup is verified first, because preparing the target moves surviving data keys out of PostgreSQL.
     let staged = Staged::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
     let lease = prepare_target(&config.hub)?;
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(journal_warning(&config.hub.fence_dir()));
+    if let Err(error) = journal::restore(&directory, &config.hub.fence_dir(), &config.hub.data_dir) {
+        warnings.push(format!("orders given after this backup may be undone; repeat them: {error}"));
+    }
     if let Some(keys) = SoftwareKeys::of_backup(|name| staged.folder(name)).snapshot(staged.manifest().created)? {
         if !home.software_keys().has_place_for(&keys) {
             warnings.push("the backup has wrapped keys for which the configuration names no `software_keys`; they are not restored".into());

@@ -9,6 +9,7 @@ use cresset_commands::exit_code::ExitCode;
 use cresset_commands::files;
 use cresset_commands::output::Output;
 use cresset_commands::output::table::Table;
+use cresset_control::disk::backup::journal_warning;
 use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;
 use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
@@ -75,7 +76,9 @@ pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output)
         return ask(&*keys, &file, arguments, path, output);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
-    let recovered = runtime.block_on(recover(config, keys, &file, arguments))?;
+    let lost_journal = journal_warning(&config.hub.fence_dir());
+    let mut recovered = runtime.block_on(recover(config, keys, &file, arguments))?;
+    recovered.warnings.extend(lost_journal);
     runtime.shutdown_timeout(THREADS_DEADLINE);
     output.print(&recovered, text);
     let is_whole = recovered.openings.missing.is_empty() && recovered.envelopes.missing == 0;
@@ -189,5 +192,6 @@ fn text(done: &Recovered) -> String {
     }
     let Envelopes { back, missing } = done.envelopes;
     table.row(["published views", &format!("{back} back, {missing} that no connected hub keeps")]);
+    done.warnings.iter().for_each(|warning| table.row(["warning", warning]));
     format!("{}\nNext: `cresset run`. Objects of other hubs come back by themselves.\n", table.render())
 }

@@ -206,11 +206,9 @@ async fn live(
     signals: &mut Signals,
     reopen_pause: Duration,
 ) -> Result<End, NodeError> {
-    let accounts = Arc::new(Accounts::open_as_writer(backend.national(&config.hub), &config.hub.fence_dir())?);
-
     let authority = config.timestamp_authority()?;
     let mut node = Node::start(config, backend.clone(), keys).await?;
-    let (gateways, https) = match open_gateways(config, &node, accounts) {
+    let (gateways, https) = match open_gateways(config, &node) {
         Ok(opened) => opened,
         Err(error) => {
             node.stop().await;
@@ -298,12 +296,9 @@ fn domain(gateways: &Gateways) -> String {
 type Https = (Listener, Option<TokenVerifier>);
 
 /// Builds the gateways, and binds the HTTPS address if there is one.
-fn open_gateways(
-    config: &Config,
-    node: &Node,
-    accounts: Arc<Accounts>,
-) -> Result<(Gateways, Option<Https>), NodeError> {
-    let folder = node.services.backend.national(&config.hub);
+fn open_gateways(config: &Config, node: &Node) -> Result<(Gateways, Option<Https>), NodeError> {
+    let folder = node.services.accounts_folder.clone();
+    let accounts = Arc::new(Accounts::open_as_writer(folder.clone(), &config.hub.fence_dir())?);
     let gateways = Gateways::open(node, accounts, folder.clone(), &config.national, config.connectors())?
         .with_connectors(node, config)
         .with_csaf(config.csaf_provider.clone(), config.csaf.clone());

@@ -15,8 +15,15 @@ pub fn withdrawn(answer: &WithdrawAnswer) -> String {
     let WithdrawAnswer { object, class, .. } = answer;
     let verb = if answer.repeated { "was withdrawn before" } else { "is withdrawn" };
     let mut table = Table::new(2);
-    let recipients = if answer.recipients.is_empty() { "no other hub".to_owned() } else { answer.recipients.join(" ") };
+    let nobody = if answer.recipients_incomplete { "unknown" } else { "no other hub" };
+    let recipients = if answer.recipients.is_empty() { nobody.to_owned() } else { answer.recipients.join(" ") };
     table.row(["given to", &recipients]);
+    if answer.recipients_incomplete {
+        table.row([
+            "note",
+            "a restore lost the record of its release; if it had TLP:RED parts, call the hubs that got them",
+        ]);
+    }
     table.row(["this hub", &answer.here.as_ref().map_or_else(String::new, sentence)]);
     answer.undelivered.iter().for_each(|hub| table.row(["NOT SENT to", &hub.to_string()]));
     let unsigned =
@@ -55,7 +62,8 @@ pub fn one(answer: &WithdrawalsAnswer) -> String {
             None => table.row(["this hub", "owner", "kept", "a later version is in force"]),
         }
         for hub in &own.hubs {
-            let role = if hub.recipient { "recipient" } else { "relay" };
+            let other = if own.recipients_incomplete { "unknown" } else { "relay" };
+            let role = if hub.recipient { "recipient" } else { other };
             let age = hub.reported.filter(|_| !hub.connected).map(|at| format!("; unreachable, last heard {}", time(at)));
             let detail = match hub.undelivered {
                 Some(reason) => reason.advice().to_owned(),
@@ -117,7 +125,8 @@ fn summary(own: &OwnWithdrawal) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     own.hubs.iter().filter(|hub| hub.recipient).for_each(|hub| *counts.entry(state(hub)).or_default() += 1);
     let counts: Vec<String> = counts.into_iter().map(|(state, count)| format!("{count} {state}")).collect();
-    if counts.is_empty() { "none".to_owned() } else { counts.join(", ") }
+    let nobody = if own.recipients_incomplete { "unknown" } else { "none" };
+    if counts.is_empty() { nobody.to_owned() } else { counts.join(", ") }
 }
 
 fn state(hub: &HubReceipt) -> &str {

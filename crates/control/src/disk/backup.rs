@@ -4,7 +4,8 @@ use std::path::Path;
 
 use cresset_api::disk::BackupAnswer;
 use cresset_hub::catalog::unreadable;
-use cresset_hub::state::software_keys::SoftwareKeys;
+use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::state::journal;
 use cresset_hub::suppression::copy_to_backups;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::backup::{Backup, BackupManifest, Restored, other_key_copies};
@@ -36,7 +37,7 @@ fn set_last_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
 /// Writes a backup of everything but the fence.
 pub fn back_up(
     store: &Store,
-    software_keys: &SoftwareKeys,
+    data_dir: &DataDir,
     attachments: &Path,
     directory: &Path,
     now: UnixSeconds,
@@ -44,7 +45,7 @@ pub fn back_up(
     let name = name_at(now);
     let paths = FOLDERS.map(|folder| (folder, store.path().with_file_name(folder)));
     let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
-    folders.extend(software_keys.folders());
+    folders.extend(data_dir.software_keys().folders());
     // A store that takes no writes must still be backed up. If it matters, the copying of attachments fails with the same cause.
     let _ = cresset_attachments::backup::remember(store, directory);
     let Backup { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
@@ -61,6 +62,9 @@ pub fn back_up(
     if let Err(error) = copy_to_backups(store, directory) {
         warnings.push(format!("a restore of an earlier backup would not learn what was erased since: {error}"));
     }
+    if let Err(error) = journal::back_up(data_dir.fence_dir(), directory) {
+        warnings.push(format!("a restore of an earlier backup may undo the orders given since: {error}"));
+    }
     let loss = unreadable::summary(store.unreadable());
     warnings.extend(loss.map(|loss| format!("{loss}, in this backup too; keep the earlier backups")));
     warnings.extend(other_key_copies(directory, &name)?.iter().map(|copy| {
@@ -73,6 +77,19 @@ pub fn back_up(
     let copied = copied?;
     let made = answer(directory, &name, &manifest, new_bytes + copied.new_bytes);
     Ok(BackupAnswer { warnings, files: made.files + copied.files, bytes: made.bytes + copied.bytes, ..made })
+}
+
+/// What the operator must repeat if the journal is lost. Ask before the hub starts, which begins a new one.
+pub fn journal_warning(fence_dir: &Path) -> Option<String> {
+    (!journal::has_survived(fence_dir)).then(|| {
+        format!(
+            "the journal in {} is missing or incomplete, so orders given after the newest backup may be undone. Withdrawals, rosters \
+             and suspensions come back if another hub has received them. Repeat every other change made with `account`, `benign`, \
+             `blocklist`, `crl`, `leave`, `legal-hold`, `match`, `peer`, `policy`, `release`, `sites` or `subject`, and to subscriptions. \
+             To keep the journal next time, put `[log] fence_dir` on another disk",
+            fence_dir.display()
+        )
+    })
 }
 
 /// What a restore did not bring back, and what it may have brought back against the operator's will.
@@ -93,10 +110,15 @@ pub fn restore_warnings(restored: &Restored, data_dir: &Path) -> Vec<String> {
                 .to_owned(),
         );
     }
+    warnings.push(
+        "what waited for a person at the time of the backup waits again: repeat any later `review drop`, `review answer`, \
+         `contribution refuse` and `withdrawals confirm`"
+            .to_owned(),
+    );
     if restored.data_keys {
         warnings.push(
-            "orders given after the backup are undone: block hubs and drop objects again. Disable accounts and replace keys again, unless \
-             this machine's fence directory or the newest backup knows of it. Publishes on hold do not go out"
+            "the data keys are those of the backup: repeat any later `contacts state`, `contacts erase` and `match refresh`. \
+             Publishes on hold do not go out"
                 .to_owned(),
         );
     }

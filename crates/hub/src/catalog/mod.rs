@@ -14,6 +14,7 @@ mod origins;
 pub mod ownership;
 pub(crate) mod partner_rosters;
 mod rare;
+mod recovered;
 pub mod stored_view;
 mod summary;
 mod terms;

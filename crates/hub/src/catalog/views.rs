@@ -1,6 +1,7 @@
 //! The leaves through which an own version went out, and who got each.
 
 use std::collections::BTreeSet;
+use std::ops::Not;
 
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, ObjectVersion};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
@@ -12,8 +13,8 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use minicbor::{Decode, Encode};
 
-use super::Catalog;
 use super::ownership::release_table;
+use super::{Catalog, recovered};
 
 /// A leaf that WITHDRAW and ERASE name.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -26,12 +27,15 @@ pub(crate) struct View {
     /// Behind a PRIVATE leaf.
     #[n(2)]
     pub(crate) is_direct: bool,
-    /// Its recipients; empty also if the record of the release is lost.
+    /// Its recipients, as far as they are known.
     #[n(3)]
     pub(crate) hubs: BTreeSet<HubId>,
     /// `None` for the RELEASE leaf of a version that went to nobody.
     #[n(4)]
     pub(crate) envelope: Option<HeaderDigest>,
+    /// The record of its release is lost, so the version may have had further views and recipients.
+    #[cbor(n(5), skip_if = "Not::not")]
+    pub(crate) is_release_lost: bool,
 }
 
 /// The units of an own copy as its decision table numbers them. The container comes first, which in an imported view it need not.
@@ -49,6 +53,8 @@ impl Catalog {
     pub(crate) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<View>, StoreError> {
         let (mut views, mut seen) = (Vec::new(), BTreeSet::new());
         for record in records {
+            let release = if record.header.is_some() { recovered::at_release(&self.store, record)? } else { None };
+            let record = release.as_ref().unwrap_or(record);
             views.extend(self.views_of(record)?.into_iter().filter(|view| seen.insert(view.leaf)));
         }
         Ok(views)
@@ -63,11 +69,13 @@ impl Catalog {
             is_direct: leaf.kind != LeafKind::Publish,
             hubs: hubs.into_iter().collect(),
             envelope: (index != at || record.header.is_some()).then_some(HeaderDigest(leaf.binding.0)),
+            is_release_lost: record.header.is_some(),
         };
         let release = self.store.logs.opening(&log, at)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
         let count = release.map_or(0, |release| u64::from(release.views));
         if count == 0 {
-            return Ok(vec![view(at, &self.store.logs.entry(&log, at)?.leaf, Vec::new())]);
+            let hubs = recovered::audience(&self.store, &record.object)?.into_iter().filter(|hub| *hub != self.me);
+            return Ok(vec![view(at, &self.store.logs.entry(&log, at)?.leaf, hubs.collect())]);
         }
         // The views follow in the order of their recipients, each perhaps after the grant of its key.
         let table = release_table(self, record)?;

@@ -18,6 +18,7 @@ use super::Lifecycle;
 use crate::lifecycle::own_envelopes;
 use crate::log::status::{self, Envelopes};
 use crate::log::{erasures, opening_backup};
+use crate::policy::PolicyError;
 
 /// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
@@ -48,6 +49,8 @@ pub struct Recovered {
     pub openings: Openings,
     /// Envelopes of published views.
     pub envelopes: Envelopes,
+    /// Restrictions that did not come back, and what to do about them.
+    pub warnings: Vec<String>,
 }
 
 /// Waits until the log is back and can be signed, then recovers envelopes and openings. `say` receives progress
@@ -76,7 +79,14 @@ pub async fn run(
     say("looking for backups of private openings");
     let openings = openings(lifecycle, recovery).await?;
     let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
-    Ok(Recovered { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes })
+    let mut warnings = Vec::new();
+    if let Some(PolicyError::NationalMissing(digest)) = lifecycle.publisher.policy.fault() {
+        warnings.push(format!(
+            "the national policy {digest} is lost. Until you adopt it again, the hub releases nothing, and accounts read under the \
+             policy before it"
+        ));
+    }
+    Ok(Recovered { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
 }
 
 /// A PRIVATE leaf that may bind a backup; only the hubs that keep it know.

@@ -33,6 +33,7 @@ pub use change::{run, settle, share};
 pub use distribution::{ImportError, import, serve};
 pub(crate) use outdated::log_is_back;
 pub use outdated::take_back;
+pub(crate) use selection::reinstate_bundles;
 pub use selection::stored;
 
 /// The policy in force.

@@ -66,7 +66,7 @@ pub fn adopt(
         return Ok(Ordered::SecondWord(until));
     }
     // Store it before the log names it.
-    policy.store.policies.put_policy(&bundle.digest(), &bytes)?;
+    selection::store_national(&policy.store, &bundle.digest(), &bytes)?;
     log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), word.at)?;
     Ok(Ordered::Done(bundle))
 }

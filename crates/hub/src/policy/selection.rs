@@ -9,6 +9,9 @@ use super::history::{self, Change, Generations};
 use crate::membership::Membership;
 use crate::policy::error::PolicyError;
 
+/// Copies of the national bundles, as rows that the journal covers. The log only names them, and no other hub has them.
+const NATIONAL: &str = "policy/national/";
+
 /// The layers above the baseline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Selection {
@@ -93,12 +96,33 @@ pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<
     let changes = history::changes(store, log).unwrap_or_default();
     let digests = changes.last().map(|change| change.bundles.as_slice()).unwrap_or_default();
     let above = digests.iter().skip(1).filter_map(|digest| stored(store, digest).ok().flatten());
-    let bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
+    let mut bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
+    // If the newest national bundle was lost with the disk, the one before it restricts readers more than none does.
+    let highest =
+        changes.iter().rev().map_while(Change::highest).find_map(|digest| stored(store, digest).ok().flatten());
+    let earlier = highest.filter(|bundle| bundle.layer == Layer::National && !bundles.contains(bundle));
+    bundles.extend(earlier);
     let consortium = bundles.iter().find(|bundle| bundle.layer == Layer::Consortium).map(PolicyBundle::digest);
     match Engine::with_bundles(&bundles) {
         Ok(engine) => Ok((engine, consortium)),
         Err(_) => Ok((Engine::baseline()?, None)),
     }
+}
+
+/// Stores a national bundle so that it survives a restore.
+pub(super) fn store_national(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<(), StoreError> {
+    store.cursors.set_cursor(&format!("{NATIONAL}{digest}"), bytes)?;
+    store.policies.put_policy(digest, bytes)
+}
+
+/// Stores the national bundles that have come back from the journal.
+pub(crate) fn reinstate_bundles(store: &Store) -> Result<(), StoreError> {
+    for (_, bytes) in store.cursors.cursors_from(NATIONAL, "", usize::MAX)? {
+        if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
+            store.policies.put_policy(&bundle.digest(), &bytes)?;
+        }
+    }
+    Ok(())
 }
 
 /// A stored bundle.

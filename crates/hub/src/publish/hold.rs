@@ -127,6 +127,9 @@ pub fn planned(service: &Publisher, number: QueueNumber) -> Result<Option<(PlanF
     Ok(packed.and_then(|packed| unpack(&packed).map(|(plan, document)| (plan, document.to_vec()))))
 }
 
+/// The journal covers this row, so the hub notices a restore from before a cancellation, and calls [`stop_restored`].
+const LAST_CANCELLED: &str = "hold/last-cancelled";
+
 /// Cancels a publish before it is released.
 pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
     let Some(_turn) = service.holds.turn.try_lock() else { return Err(HoldError::GoingOut) };
@@ -138,6 +141,7 @@ pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, Hol
         return Err(HoldError::GoingOut);
     }
     service.store.queues.remove(Queue::Hold, &[number])?;
+    service.store.cursors.set_cursor(LAST_CANCELLED, &codec::encode(&(number.0, held.due)))?;
     Ok(held)
 }
 
@@ -165,7 +169,7 @@ pub(crate) fn withhold(
     Ok(())
 }
 
-/// Stops the publishes that came back with the data keys of a backup: they may have been cancelled since.
+/// Stops the publishes that came back with a backup: they may have been cancelled since.
 pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), StoreError> {
     const REASON: &str =
         "it came back with a backup and may have been cancelled since; publish it again if it is still wanted";

@@ -6,12 +6,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use crate::catalog::Catalog;
-use crate::catalog::ownership::release_table;
+use crate::catalog::ownership::{release_table, was_kept_at_home};
 use crate::catalog::views::in_planned_order;
 
 /// The hubs that were given a unit of the last version in `earlier` which now has another marking, and is withheld from them. `units`
@@ -65,6 +66,36 @@ fn of_release(
         changed.iter().any(|(was, class)| classes.contains(was) && is_withheld(hub, class))
     };
     Ok(given.into_iter().filter(is_too_wide).map(|(hub, _)| hub).collect())
+}
+
+/// Whether a version that no peer could give back puts a new restriction on a unit of one that went to nobody.
+pub(crate) fn restricts_unshared(
+    catalog: &Catalog,
+    old: &ObjectRecord,
+    new: &ObjectRecord,
+) -> Result<bool, StoreError> {
+    if !was_kept_at_home(catalog, old)? || catalog.views_of(new)?.iter().any(|view| !view.is_direct) {
+        return Ok(false);
+    }
+    let mut before = BTreeMap::<u64, Vec<Marking>>::new();
+    if let Some(view) = catalog.open_if_readable(&old.object)? {
+        for unit in view.units().iter() {
+            let markings = before.entry(identity(&unit)).or_default();
+            if !markings.contains(&unit.marking) {
+                markings.push(unit.marking.clone());
+            }
+        }
+    }
+    let is_restricted = |unit: &Unit| {
+        let markings = before.get(&identity(unit));
+        markings.is_some_and(|markings| markings.iter().all(|was| adds_restriction(was, &unit.marking)))
+    };
+    Ok(catalog.open_if_readable(&new.object)?.is_some_and(|view| view.units().iter().any(|unit| is_restricted(&unit))))
+}
+
+/// Giving a label to what had none restricts only if it is stricter than the default.
+fn adds_restriction(old: &Marking, new: &Marking) -> bool {
+    if old.tlp_is_default && !new.tlp_is_default { new.tlp > old.tlp } else { !old.at_least_as_strict_as(new) }
 }
 
 /// The classes of units that each recipient got.

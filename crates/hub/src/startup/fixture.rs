@@ -153,9 +153,18 @@ impl TestHub {
 
     /// Stops the hub and starts it again on the same files.
     pub async fn restart(self) -> Self {
+        let hub = self.restart_after(|| ()).await;
+        until_signed(&hub.services.log).await;
+        hub
+    }
+
+    /// The same with a change to its files in between. It does not wait for the log, which may need peers then.
+    pub async fn restart_after(self, change: impl FnOnce()) -> Self {
         let formats = self.services.catalog.formats.clone();
         self.services.stop().await;
-        Self::run(self.consortium, formats).await
+        change();
+        let consortium = self.consortium;
+        Self { services: start_unsigned(&consortium.config, consortium.clock(), formats).await, consortium }
     }
 
     /// Accepts a roster file, as if a peer had sent it.
@@ -170,6 +179,12 @@ impl TestHub {
 }
 
 async fn start_services(config: &HubConfig, clock: Clock, formats: Formats) -> Services {
+    let services = start_unsigned(config, clock, formats).await;
+    until_signed(&services.log).await;
+    services
+}
+
+async fn start_unsigned(config: &HubConfig, clock: Clock, formats: Formats) -> Services {
     let setup = Setup {
         backend: crate::state::backend::Backend::Embedded,
         keys: cresset_token::open(&config.keys).unwrap(),
@@ -179,9 +194,7 @@ async fn start_services(config: &HubConfig, clock: Clock, formats: Formats) -> S
         checks: Checks::load(&config.publish).unwrap(),
         drafts: Arc::new(NoDrafts),
     };
-    let services = Services::start(config, setup).await.unwrap();
-    until_signed(&services.log).await;
-    services
+    Services::start(config, setup).await.unwrap()
 }
 
 impl Deref for TestHub {

@@ -50,6 +50,8 @@ use crate::sites::Sites;
 use crate::state::backend::Backend;
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key, wrapping_key};
+use crate::state::folder::Folder;
+use crate::state::journal::{Journal, JournalError};
 use crate::state::shared_keys::SharedKeys;
 use crate::state::stamp::Stamp;
 use crate::subject::{Ledger, Subjects};
@@ -101,6 +103,8 @@ pub struct Services {
     pub backend: Backend,
     /// The database, past all policy: for the node and the control API, and never for a feature.
     pub store: Arc<Store>,
+    /// The folder of the accounts. The journal sees only what is written through this value.
+    pub accounts_folder: Folder,
     /// The local log.
     pub log: Arc<LocalLog>,
     /// The policy in force.
@@ -153,11 +157,20 @@ impl Services {
             ensure_wrapping_key(&*keys, &wrapping_key()?)?;
             data_dir.rewrap(&*keys)?;
         }
-        let credentials = Credentials::read(data_dir, &*keys, &setup.clock)?;
+        let mut credentials = Credentials::read(data_dir.clone(), &*keys, &setup.clock)?;
         let snapshot = credentials.membership.snapshot();
         succession::adopt(&credentials.data_dir, &snapshot.roster, &credentials.me)?;
         let manifest = credentials.data_dir.manifest()?;
         let store = store::open(config, &setup.backend, &*keys, snapshot.consortium(), &manifest)?;
+        let accounts_folder = setup.backend.national(config);
+        let folders = [("national", accounts_folder.clone()), ("roster", data_dir.roster_folder().clone())];
+        let secret = data_dir.pseudonym_key(&*keys)?;
+        if Journal::new(&config.fence_dir(), &secret, folders.into(), setup.clock.clone())?.attach(&store)? {
+            hold::stop_restored(&store)?;
+            // Blocks and revocations may have come back.
+            credentials = Credentials::read(data_dir, &*keys, &setup.clock)?;
+        }
+        policy::reinstate_bundles(&store)?;
         let server = Arc::new(StoreServer::default());
         let network = credentials.connect(config, &keys, &setup.clock, server.clone())?;
         // From here on, an error must free the ports for the next attempt.
@@ -171,6 +184,7 @@ impl Services {
         log.state.begin(log.now());
         publisher.suppressions.load()?;
         erasures::apply(log)?;
+        let unapplied = recalls.hide_unapplied()?;
         subjects.apply_ledger();
         ingest::resume_deferred(ingest)?;
         store.after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
@@ -225,6 +239,10 @@ impl Services {
         );
         tasks.job("search index", on(catalog, Catalog::index_remaining));
         tasks.job("earlier refusals", on(ingest, ingest::revisit_refusals));
+        tasks.job(
+            "journaled withdrawals",
+            on(recalls, move |service| withdrawal::finish_unapplied(service, unapplied.clone())),
+        );
         tasks.job("log recovery", on(lifecycle, pull::run));
         tasks.job("leaving", on(lifecycle, leaving::run));
         if let Some(shared_keys) = shared_keys {
@@ -235,7 +253,7 @@ impl Services {
         // The first response should already know what is unreadable.
         let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
         catch_up::before_serving(sync, Duration::from_secs(config.withdrawal.start_wait)).await;
-        Ok(Self { tasks, ..services })
+        Ok(Self { accounts_folder, tasks, ..services })
     }
 
     /// The services over a [`Backend::Replica`], for a process that only serves reads. It starts no task, connects to no hub and has no
@@ -351,6 +369,7 @@ impl Services {
         });
         let (status, replication) = watch::channel(ReplicationStatus::default());
         let services = Self {
+            accounts_folder: backend.national(config),
             backend,
             store: log.store.clone(),
             log,
@@ -435,6 +454,9 @@ pub enum StartError {
     /// The hub's files.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
+    /// The journal.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
     /// The token.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),

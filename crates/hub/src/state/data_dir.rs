@@ -2,6 +2,8 @@
 //!
 //! Written by enrolment, read at start. Every write is atomic and synced; secrets are wrapped by the token first.
 
+use std::path::{Path, PathBuf};
+
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::at_rest::DataKey;
 use cresset_protocol::codec::{self, Canonical};
@@ -63,6 +65,7 @@ pub struct DataDir {
     roster: Folder,
     keys: Folder,
     software_keys: SoftwareKeys,
+    fence_dir: PathBuf,
 }
 
 /// A hub's certificates.
@@ -82,12 +85,27 @@ impl DataDir {
 
     /// The files where a back end keeps them.
     pub fn on(backend: &Backend, config: &HubConfig) -> Self {
-        Self { roster: backend.roster(config), keys: backend.keys(config), software_keys: SoftwareKeys::new(config) }
+        Self {
+            roster: backend.roster(config),
+            keys: backend.keys(config),
+            software_keys: SoftwareKeys::new(config),
+            fence_dir: config.fence_dir(),
+        }
     }
 
     /// Where the wrapped ML-DSA keys of a token without ML-DSA are.
     pub const fn software_keys(&self) -> &SoftwareKeys {
         &self.software_keys
+    }
+
+    /// The directory of the fence and the journal on this machine.
+    pub fn fence_dir(&self) -> &Path {
+        &self.fence_dir
+    }
+
+    /// The folder of the roster and of operators' orders.
+    pub(crate) const fn roster_folder(&self) -> &Folder {
+        &self.roster
     }
 
     /// Creates the folders, readable by the hub's user only.

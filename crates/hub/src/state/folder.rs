@@ -5,7 +5,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use cresset_protocol::codec;
 use cresset_provenance::postgres::Files;
@@ -17,6 +17,8 @@ use super::error::DataDirError;
 /// The store encrypts cursors that begin with `private/`.
 const SECRET_ROWS: &str = "private/file/";
 
+type Observer = Box<dyn Fn(&str) + Send + Sync>;
+
 /// A folder of the data directory. State that another machine needs in order to take over must be kept through it.
 #[derive(Clone)]
 pub struct Folder {
@@ -25,11 +27,17 @@ pub struct Folder {
     shared: Option<(Files, &'static str)>,
     /// Encrypts secrets in PostgreSQL.
     store: Option<Arc<Store>>,
+    observer: Arc<OnceLock<Observer>>,
 }
 
 impl Folder {
-    pub(super) const fn new(path: PathBuf, shared: Option<(Files, &'static str)>) -> Self {
-        Self { path, shared, store: None }
+    pub(super) fn new(path: PathBuf, shared: Option<(Files, &'static str)>) -> Self {
+        Self { path, shared, store: None, observer: Arc::default() }
+    }
+
+    /// Calls `observer` with the name of each file that is written through this value or one of its clones.
+    pub(super) fn on_write(&self, observer: impl Fn(&str) + Send + Sync + 'static) {
+        self.observer.get_or_init(|| Box::new(observer));
     }
 
     /// Lets the hub's store encrypt the folder's secrets while they are in PostgreSQL.
@@ -127,9 +135,13 @@ impl Folder {
     /// Creates or replaces a file.
     pub fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
         match &self.shared {
-            Some((files, folder)) => Ok(files.put(&format!("{folder}/{name}"), bytes)?),
-            None => write(&self.path(name), bytes),
+            Some((files, folder)) => files.put(&format!("{folder}/{name}"), bytes)?,
+            None => write(&self.path(name), bytes)?,
         }
+        if let Some(observer) = self.observer.get() {
+            observer(name);
+        }
+        Ok(())
     }
 
     /// Deletes a file if it exists.

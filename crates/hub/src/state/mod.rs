@@ -5,6 +5,7 @@ pub mod clock;
 pub mod data_dir;
 mod error;
 pub mod folder;
+pub mod journal;
 pub mod orders;
 mod past_suspensions;
 pub mod shared_keys;

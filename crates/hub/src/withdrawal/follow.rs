@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{Binding, ConsortiumId, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::{LeafRef, Statement};
@@ -15,7 +15,7 @@ use cresset_provenance::{Store, StoreError};
 
 use super::class::asks_more;
 use super::mass::Recent;
-use super::{Case, Class, Withdrawals, direct};
+use super::{Case, Class, Withdrawals, direct, unshared};
 use crate::counted_lock::CountedLock;
 use crate::log::erasures::FOLLOWED;
 use crate::{review, suppression};
@@ -68,9 +68,13 @@ impl Withdrawals {
             return self.follow_again_from(log, LeafIndex(size)).map(|()| false);
         }
         let entries = self.store.logs.entries(log, followed..size.min(followed + LEAVES_PER_ROUND))?;
+        let leaves = (followed..).map(LeafIndex).zip(entries.iter().map(|entry| &entry.leaf));
+        let private =
+            leaves.filter(|(_, leaf)| origin.id == self.log.me && leaf.kind == LeafKind::Private && leaf.flags.urgent);
+        let own_targets = unshared::targets(&self.store, log, private, origin.logs.iter().map(|log| log.id))?;
         let (mut found, mut reasons) = (Vec::new(), Vec::new());
         for (index, entry) in (followed..).map(LeafIndex).zip(&entries) {
-            if let Some(withdrawal) = self.withdrawal_in(origin, &entry.leaf)?
+            if let Some(withdrawal) = self.withdrawal_in(origin, &entry.leaf, &own_targets)?
                 && !self.store.logs.is_behind_fork(log, index)?
             {
                 found.push(withdrawal);
@@ -96,7 +100,12 @@ impl Withdrawals {
     }
 
     /// What a leaf withdraws. A hub can withdraw only from its own logs.
-    fn withdrawal_in(&self, origin: &HubEntry, leaf: &Leaf) -> Result<Option<Found>, StoreError> {
+    fn withdrawal_in(
+        &self,
+        origin: &HubEntry,
+        leaf: &Leaf,
+        own_targets: &BTreeMap<Binding, unshared::Target>,
+    ) -> Result<Option<Found>, StoreError> {
         let at = leaf.time.min(self.log.now());
         match (leaf.kind, leaf.flags.withdraw) {
             (LeafKind::Withdraw, Some(class)) => {
@@ -113,9 +122,11 @@ impl Withdrawals {
                 Ok(None)
             }
             (LeafKind::Private, _) if leaf.flags.urgent => {
-                let target = direct::target(&self.store, &leaf.binding)?;
+                let target =
+                    direct::target(&self.store, &leaf.binding)?.map(|(log, index, class)| (log, index, class.0));
+                let target = target.or_else(|| own_targets.get(&leaf.binding).copied());
                 let target = target.filter(|(log, ..)| origin.logs.iter().any(|own| own.id == *log));
-                Ok(target.map(|(log, index, class)| Found { log, index, class: class.0, at, needs_person: false }))
+                Ok(target.map(|(log, index, class)| Found { log, index, class, at, needs_person: false }))
             }
             _ => Ok(None),
         }

@@ -2,7 +2,7 @@
 //! (`protocol-spec/13-withdrawal.md`).
 //!
 //! The logs are the source of truth. Everything here can be derived from them again, which is how a hub that was away or
-//! restored from a backup complies.
+//! restored from a backup complies. Own withdrawals are also in the journal, which needs no peer.
 
 mod cascade;
 mod case;
@@ -11,6 +11,7 @@ mod destruction;
 mod direct;
 mod follow;
 mod imported;
+mod journaled;
 mod legal_hold;
 mod mass;
 mod order;
@@ -21,6 +22,7 @@ mod suppress;
 pub(crate) mod tests;
 mod too_wide;
 mod undelivered;
+mod unshared;
 
 use std::sync::Arc;
 
@@ -39,6 +41,7 @@ pub use class::{CLASSES, Class, asks_more, class_name, parse_class};
 pub use destruction::{Destruction, Selection, destroy_when_due};
 pub(crate) use direct::expect_direct;
 pub(crate) use imported::make_way;
+pub(crate) use journaled::finish_unapplied;
 pub use legal_hold::LegalHold;
 pub use order::{Order, Withdrawn};
 pub use recall::{HubOutcome, Recall, Report};

@@ -50,6 +50,8 @@ pub struct Withdrawn {
     pub versions: usize,
     /// The hubs that were given one of them.
     pub hubs: BTreeSet<HubId>,
+    /// The record of a release was lost with the disk, so there may be more hubs.
+    pub may_lack_hubs: bool,
     /// All of it had been withdrawn before.
     pub is_repeated: bool,
     /// Whether the withdrawal is signed, so that other hubs learn of it. Otherwise it is stored, and signed as soon as possible.
@@ -105,9 +107,10 @@ impl Withdrawals {
         let views = self.publisher.catalog.views_of_all(&records)?;
         let signed = self.withdraw_views(order, &views, &records)?;
         let versions = records.iter().map(|record| record.object.version).collect::<BTreeSet<_>>().len();
+        let may_lack_hubs = views.iter().any(|view| view.is_release_lost);
         let hubs = views.into_iter().flat_map(|view| view.hubs).collect();
         let is_signed = signed.unwrap_or_else(|| self.log.writer.status().gate_open);
-        Ok(Withdrawn { versions, hubs, is_repeated: signed.is_none(), is_signed })
+        Ok(Withdrawn { versions, hubs, may_lack_hubs, is_repeated: signed.is_none(), is_signed })
     }
 
     /// Says of imported copies that are about to be withdrawn whether their version may come back. What is gone for good stays so.
@@ -130,17 +133,26 @@ impl Withdrawals {
         own: &[ObjectRecord],
     ) -> Result<Option<bool>, ServiceError> {
         let _ordering = self.ordering.read();
-        let (views, mut is_signed) = (self.not_yet_recalled(order, views.to_vec())?, None);
-        for views in views.chunks(LEAVES_PER_APPEND) {
-            is_signed = Some(self.append(|| views.iter().map(|view| self.withdraw_leaf(order, view)).collect())?);
-        }
+        let views = self.not_yet_recalled(order, views.to_vec())?;
+        let is_signed = self.log_withdrawal(order, &views)?;
+        let stored = is_signed.map(|_| self.store_order(order, &views, own)).transpose()?;
         // The register comes last: what it has, a replay of the log leaves alone.
         self.hide_own(own, order.class, self.log.now(), false)?;
         self.note_recall(order, &views, self.log.now())?;
+        stored.map_or(Ok(()), |name| self.mark_applied(&name))?;
         Ok(is_signed)
     }
 
-    fn not_yet_recalled(&self, order: &Order, mut views: Vec<View>) -> Result<Vec<View>, StoreError> {
+    /// Appends a leaf for each view. Returns whether they are signed; `None` without views.
+    pub(super) fn log_withdrawal(&self, order: &Order, views: &[View]) -> Result<Option<bool>, ServiceError> {
+        let mut is_signed = None;
+        for views in views.chunks(LEAVES_PER_APPEND) {
+            is_signed = Some(self.append(|| views.iter().map(|view| self.withdraw_leaf(order, view)).collect())?);
+        }
+        Ok(is_signed)
+    }
+
+    pub(super) fn not_yet_recalled(&self, order: &Order, mut views: Vec<View>) -> Result<Vec<View>, StoreError> {
         if let Some(recall) = self.recall(&order.uuid)? {
             views.retain(|view| !recall.covers(&view.leaf, order.class));
         }
@@ -204,20 +216,26 @@ impl Withdrawals {
             let mut views = self.publisher.catalog.views_of_all(&records)?;
             views.retain(|view| leaves.contains(&(view.leaf.log, view.leaf.index)));
             let views = self.not_yet_recalled(&order, views)?;
-            let Some(last) = views.iter().map(|view| view.version).max() else { continue };
-            let (covered, later): (Vec<_>, Vec<_>) =
-                records.into_iter().partition(|record| record.object.version <= last);
-            // A stricter version withdraws with this class too, and then the own copies stay. The log does not say which it was.
-            let is_doubtful = order.class == Class::SourceProtection;
-            if !is_doubtful || later.iter().all(|record| record.standing != ObjectStatus::Own) {
-                self.hide_own(&covered, order.class, at, is_doubtful)?;
-            }
+            self.hide_covered(&order, &views, at)?;
             self.note_recall(&order, &views, at)?;
         }
         self.open_cases_for(self.log.me, 0, unknown)
     }
 
-    fn hide_own(
+    /// Hides the own copies up to the newest version of these withdrawn views.
+    pub(super) fn hide_covered(&self, order: &Order, views: &[View], at: UnixSeconds) -> Result<(), StoreError> {
+        let Some(last) = views.iter().map(|view| view.version).max() else { return Ok(()) };
+        let records = own_versions(&self.publisher.catalog, &order.uuid)?;
+        let (covered, later): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.object.version <= last);
+        // A stricter version withdraws with this class too, and then the own copies stay. The log does not say which it was.
+        let is_doubtful = order.class == Class::SourceProtection;
+        if !is_doubtful || later.iter().all(|record| record.standing != ObjectStatus::Own) {
+            self.hide_own(&covered, order.class, at, is_doubtful)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn hide_own(
         &self,
         records: &[ObjectRecord],
         class: Class,

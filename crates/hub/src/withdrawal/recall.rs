@@ -91,6 +91,11 @@ impl Recall {
         self.views.values().any(|(view, _)| view.hubs.contains(hub))
     }
 
+    /// Whether the record of a release was lost with the disk, so that more hubs may have been given it.
+    pub fn may_lack_hubs(&self) -> bool {
+        self.views.values().any(|(view, _)| view.is_release_lost)
+    }
+
     /// The withdrawn views that a hub may hold or relay. It must not learn of direct views for others.
     pub fn views_for(&self, hub: &HubId) -> Vec<(LogId, LeafIndex)> {
         let views = self.views.values().filter(|(view, _)| !view.is_direct || view.hubs.contains(hub));

@@ -1,6 +1,7 @@
 //! Hubs with real logs and envelopes; the tests carry them across in place of the network.
 
 mod derived;
+mod restored;
 
 use cresset_interop::Formats;
 use cresset_network::Receipt;

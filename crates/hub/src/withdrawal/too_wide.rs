@@ -80,9 +80,7 @@ impl Withdrawals {
         let (uuid, version) = (new.object.uuid, new.object.version);
         let mut earlier = own_versions(&self.publisher.catalog, &uuid)?;
         earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
-        if earlier.is_empty() {
-            return Ok(());
-        }
+        let Some(previous) = earlier.last() else { return Ok(()) };
         let catalog = &self.publisher.catalog;
         let Some(table) = release_table(catalog, new)? else { return Ok(()) };
         let units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| in_planned_order(view.units())));
@@ -97,14 +95,15 @@ impl Withdrawals {
             && !is_confirmed
             && self.publisher.membership.snapshot().stopped.is_none();
         let settle = || Ok(unconfirmed.map_or(Ok(()), |waiting| waiting.remove(&self.publisher))?);
-        if hubs.is_empty() {
+        if hubs.is_empty() && !narrowing::restricts_unshared(catalog, previous, new)? {
             return settle();
         }
         let mut views = self.publisher.catalog.views_of_all(&earlier)?;
-        views.retain(|view| !view.hubs.is_disjoint(&hubs));
+        // Nobody else holds an unshared version, but a restore that loses the new one would serve it again.
+        views.retain(|view| !view.hubs.is_disjoint(&hubs) || view.envelope.is_none());
         // The own copies stay and get no case, but what is derived from them may be too wide as well.
         let mut update = Update::default();
-        for view in &views {
+        for view in views.iter().filter(|view| view.envelope.is_some()) {
             let source = Source { uuid, version: view.version, origin: self.log.me };
             cascade::queue(&source, Class::SourceProtection, &mut update);
         }

@@ -1,0 +1,119 @@
+//! The journal on disk: one file for each entry, so that a replaced value is gone at once. Copying it needs no key.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use cresset_protocol::domain::AT_REST;
+
+use super::items::FILES;
+use crate::state::error::DataDirError;
+use crate::state::folder::{Folder, create_private};
+
+const DIRECTORY: &str = "journal";
+const EXTENSION: &str = ".entry";
+/// Marks a journal that a hub has written to directly, unlike a copy from a backup.
+const LIVE: &str = "live";
+/// Above the largest item, which is an imported warning list.
+const ENTRY_BYTES_MAX: usize = 512 << 20;
+
+/// The latest state of one item.
+pub(super) struct SealedEntry {
+    /// Of two entries for an item, the one with the higher revision counts.
+    pub(super) revision: u64,
+    pub(super) ciphertext: Vec<u8>,
+}
+
+/// The journal in a fence directory or in a backup directory.
+pub(super) struct Directory(Folder);
+
+impl Directory {
+    pub(super) fn inside(parent: &Path) -> Self {
+        Self(Folder::from(&parent.join(DIRECTORY)))
+    }
+
+    /// The ids of all entries. They are sorted, because the changes of accounts must be copied before the file that they continue.
+    pub(super) fn ids(&self) -> Result<Vec<String>, DataDirError> {
+        let names = match self.0.names() {
+            Err(DataDirError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Vec::new(),
+            names => names?,
+        };
+        let mut ids: Vec<_> = names.iter().filter_map(|name| name.strip_suffix(EXTENSION)).map(str::to_owned).collect();
+        ids.sort_unstable();
+        Ok(ids)
+    }
+
+    pub(super) fn read(&self, id: &str) -> Result<SealedEntry, DataDirError> {
+        let bytes = self.0.read(&file_name(id), ENTRY_BYTES_MAX)?;
+        let verified = bytes.split_first_chunk().filter(|(stored, rest)| **stored == checksum(rest));
+        let (revision, ciphertext) = verified
+            .and_then(|(_, rest)| rest.split_first_chunk())
+            .ok_or_else(|| DataDirError::Damaged { path: self.path(id), what: "a journal entry" })?;
+        Ok(SealedEntry { revision: u64::from_be_bytes(*revision), ciphertext: ciphertext.to_vec() })
+    }
+
+    pub(super) fn write(&self, id: &str, entry: &SealedEntry) -> Result<(), DataDirError> {
+        let content = [entry.revision.to_be_bytes().as_slice(), &entry.ciphertext].concat();
+        create_private(self.0.directory())?;
+        self.0.write(&file_name(id), &[checksum(&content).as_slice(), &content].concat())
+    }
+
+    pub(super) fn remove(&self, id: &str) -> Result<(), DataDirError> {
+        self.0.remove(&file_name(id))
+    }
+
+    pub(super) fn path(&self, id: &str) -> PathBuf {
+        self.0.path(&file_name(id))
+    }
+
+    /// Records whether this journal has every change.
+    pub(super) fn set_live(&self, is_live: bool) -> Result<(), DataDirError> {
+        match (self.0.has(LIVE)?, is_live) {
+            (false, true) => create_private(self.0.directory()).and_then(|()| self.0.write(LIVE, b"")),
+            (true, false) => self.0.remove(LIVE),
+            _ => Ok(()),
+        }
+    }
+
+    /// Copies the entries that are newer than the target's. One that fails does not stop the others.
+    fn copy_to(&self, target: &Self, skipped: &[String]) -> Result<(), DataDirError> {
+        let copy = |id: &String| {
+            let entry = self.read(id)?;
+            let is_known = target.read(id).is_ok_and(|known| known.revision >= entry.revision);
+            if is_known { Ok(()) } else { target.write(id, &entry) }
+        };
+        let results: Vec<_> = self.ids()?.iter().filter(|id| !skipped.contains(id)).map(copy).collect();
+        results.into_iter().collect()
+    }
+}
+
+/// The id of the entry for one of [`FILES`].
+pub(super) fn id_of_file(path: &str) -> String {
+    path.replace('/', "-")
+}
+
+fn file_name(id: &str) -> String {
+    format!("{id}{EXTENSION}")
+}
+
+fn checksum(content: &[u8]) -> [u8; 32] {
+    AT_REST.digest(&[b"journal", content])
+}
+
+/// Whether the fence directory has the journal that the hub last wrote to, undamaged.
+pub fn has_survived(fence_dir: &Path) -> bool {
+    let directory = Directory::inside(fence_dir);
+    directory.0.has(LIVE).unwrap_or(false)
+        && directory.ids().is_ok_and(|ids| ids.iter().all(|id| directory.read(id).is_ok()))
+}
+
+/// Updates the copy in a backup directory. All backups there share it, so that restoring an older one takes nothing back.
+pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
+    Directory::inside(fence_dir).copy_to(&Directory::inside(backups), &[])
+}
+
+/// Merges that copy into the journal, before a backup takes its place. Files that the data directory still has are left out, because
+/// they may be newer than the copy.
+pub fn restore(backups: &Path, fence_dir: &Path, data_dir: &Path) -> Result<(), DataDirError> {
+    let kept: Vec<_> = FILES.into_iter().filter(|path| data_dir.join(path).exists()).map(id_of_file).collect();
+    Directory::inside(backups).copy_to(&Directory::inside(fence_dir), &kept)
+}

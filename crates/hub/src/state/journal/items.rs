@@ -1,0 +1,29 @@
+//! What the journal covers. To make a restriction survive a restore, add its row or file here.
+
+/// Prefixes of rows. Each change costs two more syncs, so these hold people's decisions and no bulk data.
+pub(super) const ROWS: &[&str] = &[
+    "benign/",
+    "blocklist/",
+    "hold/last-cancelled",
+    "policy/national/",
+    "private/legal-hold/",
+    "private/matching/received/",
+    "private/matching/usage/",
+    "private/subscriptions/",
+    "private/withdrawal/order/",
+    "transfer-members/",
+];
+
+/// Files, by their path in the data directory. Rosters and suspensions come back from other hubs.
+pub(super) const FILES: [&str; 5] = [
+    "national/account-changes.cbor",
+    "national/accounts.cbor",
+    "roster/brake.cbor",
+    "roster/leaving.cbor",
+    "roster/revocations.cbor",
+];
+
+/// Whether the journal covers the row or file with this name.
+pub(super) fn is_covered(item: &str) -> bool {
+    ROWS.iter().any(|prefix| item.starts_with(prefix)) || FILES.contains(&item)
+}

@@ -1,0 +1,237 @@
+//! The journal: a second copy of the rows and files that restrict something, kept beside the fence, where a restore does not reach.
+//!
+//! Features do not call it. It observes writes to the items that `items.rs` lists, and gives each change a revision, which it also stores
+//! in the database. At the start, an entry with a higher revision than the database's is a change that a restore has undone, and is
+//! written back before any service reads it (`protocol-spec/08-storage.md`, 8.12).
+
+mod directory;
+mod items;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use cresset_crypto::at_rest::DataKey;
+use cresset_network::transport::Clock;
+use cresset_protocol::codec;
+use cresset_protocol::domain::AT_REST;
+use cresset_protocol::ids::LeafIndex;
+use cresset_provenance::{Store, StoreError};
+use data_encoding::HEXLOWER;
+use minicbor::bytes::ByteVec;
+use parking_lot::Mutex;
+use thiserror::Error;
+
+use self::directory::{Directory, SealedEntry, id_of_file};
+use self::items::{FILES, ROWS, is_covered};
+use super::error::DataDirError;
+use super::folder::{Folder, create_private};
+
+pub use directory::{back_up, has_survived, restore};
+
+/// Prefix of the rows with each item's revision.
+const REVISION: &str = "journal/";
+/// Revisions follow the clock, so that those of different machines compare.
+const REVISIONS_PER_SECOND: u64 = 1_000_000;
+
+/// Why the journal cannot be read or written.
+#[derive(Debug, Error)]
+pub enum JournalError {
+    /// A file.
+    #[error(transparent)]
+    File(#[from] DataDirError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// The journal of the process that writes.
+pub(crate) struct Journal {
+    directory: Directory,
+    key: DataKey,
+    /// The folders of [`FILES`], by name.
+    folders: BTreeMap<&'static str, Folder>,
+    clock: Clock,
+    /// The highest revision so far. Locked while an entry is written.
+    revision: Mutex<u64>,
+}
+
+/// A decrypted entry.
+struct Entry {
+    revision: u64,
+    item: String,
+    /// `None` if the item was deleted.
+    value: Option<Vec<u8>>,
+}
+
+impl Journal {
+    /// Reads nothing yet. Its key is derived from `secret`.
+    pub(crate) fn new(
+        fence_dir: &Path,
+        secret: &DataKey,
+        folders: BTreeMap<&'static str, Folder>,
+        clock: Clock,
+    ) -> Result<Self, DataDirError> {
+        let key = DataKey::from_secret_bytes(&AT_REST.digest(&[b"journal key", secret.secret_bytes()]))?;
+        Ok(Self { directory: Directory::inside(fence_dir), key, folders, clock, revision: Mutex::new(0) })
+    }
+
+    /// Writes back what a restore has undone, adds what the journal lacks, and records every change from now on. Returns whether
+    /// anything was written back.
+    pub(crate) fn attach(self, store: &Arc<Store>) -> Result<bool, JournalError> {
+        let (current, is_changed) = self.replay(store)?;
+        // A hub must start on a full disk.
+        if let Err(error) = self.complete(store, &current) {
+            self.report_gap(&error);
+        }
+        let journal = Arc::new(self);
+        for (&name, folder) in &journal.folders {
+            let journal = Arc::downgrade(&journal);
+            let store = Arc::downgrade(store);
+            folder.on_write(move |file| {
+                if let Some((journal, store)) = journal.upgrade().zip(store.upgrade()) {
+                    journal.record(&store, &format!("{name}/{file}"));
+                }
+            });
+        }
+        // The store owns the journal, so both close together.
+        let owner = Arc::downgrade(store);
+        store.cursors.on_change(move |row| {
+            if let Some(store) = owner.upgrade() {
+                journal.record(&store, row);
+            }
+        });
+        Ok(is_changed)
+    }
+
+    /// Applies the entries that are newer than the database. Returns the items whose entry is up to date, and whether any was changed.
+    fn replay(&self, store: &Store) -> Result<(BTreeSet<String>, bool), JournalError> {
+        let revisions = revisions(store)?;
+        // After a downgrade, a release without the journal has worked on the database, and the entries from before are outdated.
+        let unjournaled_until = if revisions.is_empty() { newest_leaf_revision(store).unwrap_or(0) } else { 0 };
+        let mut highest = self.revision.lock();
+        *highest = revisions.values().copied().max().unwrap_or(0);
+        let mut current = BTreeSet::new();
+        let mut rows = Vec::new();
+        let mut is_changed = false;
+        for id in self.directory.ids()? {
+            let log = |error: &_| tracing::error!(%error, "a journal entry is skipped; after a restore, repeat your latest orders");
+            let Ok(Entry { revision, item, value }) = self.open(&id).inspect_err(log) else { continue };
+            if revision < unjournaled_until {
+                self.directory.remove(&id)?;
+                continue;
+            }
+            *highest = revision.max(*highest);
+            let known = revisions.get(&item).copied().unwrap_or(0);
+            let stored = self.read(store, &item)?;
+            if revision > known && stored != value {
+                is_changed = true;
+                rows.push((format!("{REVISION}{item}"), Some(revision.to_be_bytes().to_vec())));
+                match (self.file(&item), value) {
+                    (Some((folder, name)), Some(bytes)) => {
+                        create_private(folder.directory())?;
+                        folder.write(name, &bytes)?;
+                    }
+                    (Some((folder, name)), None) => folder.remove(name)?,
+                    (None, value) => rows.push((item.clone(), value)),
+                }
+                current.insert(item);
+            } else if revision == known && (stored == value || stored.is_none()) {
+                // An item that has vanished without a write is damage, which must not spread to its copy.
+                current.insert(item);
+            }
+        }
+        if is_changed {
+            store.cursors.change_cursors(rows)?;
+            tracing::warn!("the database is older than the journal; the orders given since are in force again");
+        }
+        Ok((current, is_changed))
+    }
+
+    /// Gives every other item an entry: after an upgrade, a failover, a crash, or the loss of the journal.
+    fn complete(&self, store: &Store, current: &BTreeSet<String>) -> Result<(), JournalError> {
+        let mut items: BTreeSet<String> = revisions(store)?.into_keys().collect();
+        for prefix in ROWS {
+            items.extend(store.cursors.cursor_names(prefix)?.iter().map(|name| format!("{prefix}{name}")));
+        }
+        for path in FILES {
+            if self.file(path).map_or(Ok(false), |(folder, name)| folder.has(name))? {
+                items.insert(path.to_owned());
+            }
+        }
+        items.difference(current).try_for_each(|item| self.copy(store, item))?;
+        Ok(self.directory.set_live(true)?)
+    }
+
+    /// Follows a write. A failure does not fail that write: a restriction must not wait for a second disk.
+    fn record(&self, store: &Store, item: &str) {
+        if is_covered(item)
+            && let Err(error) = self.copy(store, item)
+        {
+            self.report_gap(&error);
+        }
+    }
+
+    /// Reads the item under the lock, so that the last of several concurrent writes is the one that stays.
+    fn copy(&self, store: &Store, item: &str) -> Result<(), JournalError> {
+        let mut revision = self.revision.lock();
+        *revision = revision.saturating_add(1).max((self.clock)().0.saturating_mul(REVISIONS_PER_SECOND));
+        let plaintext = codec::encode(&(item, Vec::from_iter(self.read(store, item)?.map(ByteVec::from))));
+        let ciphertext = self.key.encrypt(&revision.to_be_bytes(), &plaintext).map_err(DataDirError::from)?;
+        let id = self.id(item);
+        if let Err(error) = self.directory.write(&id, &SealedEntry { revision: *revision, ciphertext }) {
+            // The outdated entry could replace a newer file after a restore. If this fails too, the first error is the cause.
+            let _ = self.directory.remove(&id);
+            return Err(error.into());
+        }
+        Ok(store.cursors.set_cursor(&format!("{REVISION}{item}"), &revision.to_be_bytes())?)
+    }
+
+    fn report_gap(&self, error: &JournalError) {
+        let is_marked = self.directory.set_live(false).is_ok();
+        tracing::error!(%error, is_marked, "cannot update the journal; until the next start, a restore may undo the latest orders");
+    }
+
+    fn open(&self, id: &str) -> Result<Entry, DataDirError> {
+        let SealedEntry { revision, ciphertext } = self.directory.read(id)?;
+        let plaintext = self.key.decrypt(&revision.to_be_bytes(), &ciphertext).ok();
+        let (item, mut value) =
+            plaintext.and_then(|plaintext| minicbor::decode::<(String, Vec<ByteVec>)>(&plaintext).ok()).ok_or_else(
+                || DataDirError::Damaged { path: self.directory.path(id), what: "an entry for this hub's key" },
+            )?;
+        Ok(Entry { revision, item, value: value.pop().map(Vec::from) })
+    }
+
+    fn read(&self, store: &Store, item: &str) -> Result<Option<Vec<u8>>, JournalError> {
+        Ok(match self.file(item) {
+            Some((folder, name)) => folder.read_optional(name, cresset_provenance::postgres::FILE_BYTES_MAX)?,
+            None => store.cursors.cursor(item)?,
+        })
+    }
+
+    /// The folder and name of an item that is a file.
+    fn file<'i>(&self, item: &'i str) -> Option<(&Folder, &'i str)> {
+        let (folder, name) = item.split_once('/')?;
+        Some((self.folders.get(folder)?, name))
+    }
+
+    fn id(&self, item: &str) -> String {
+        match self.file(item) {
+            Some(_) => id_of_file(item),
+            None => HEXLOWER.encode(&AT_REST.digest(&[b"journal row", item.as_bytes()])),
+        }
+    }
+}
+
+/// The revision that the database has of each item.
+fn revisions(store: &Store) -> Result<BTreeMap<String, u64>, StoreError> {
+    let rows = store.cursors.cursors_from(REVISION, "", usize::MAX)?.into_iter();
+    Ok(rows.filter_map(|(item, bytes)| Some((item, u64::from_be_bytes(bytes.try_into().ok()?)))).collect())
+}
+
+/// The time of the newest leaf of the own log, as a revision.
+fn newest_leaf_revision(store: &Store) -> Option<u64> {
+    let log = store.identity().ok()??.log;
+    let newest = LeafIndex(store.logs.log_size(&log).ok()?.0.checked_sub(1)?);
+    Some(store.logs.entry(&log, newest).ok()?.leaf.time.0.saturating_mul(REVISIONS_PER_SECOND))
+}

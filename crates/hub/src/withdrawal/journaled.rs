@@ -1,0 +1,140 @@
+//! Own withdrawals as rows that the [journal](crate::state::journal) covers. A restored hub so hides the objects without any peer, and
+//! logs a withdrawal again that was lost before it was signed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::log::private::WithdrawCode;
+use cresset_protocol::log::slot::LeafRef;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+use data_encoding::HEXLOWER;
+use minicbor::{Decode, Encode};
+
+use super::follow::followed;
+use super::{Order, Withdrawals, is_withdrawn, rows};
+use crate::catalog::views::View;
+use crate::error::ServiceError;
+
+/// Encrypted, because of the reason.
+const ORDER: &str = "private/withdrawal/order/";
+/// Names the orders that this database has carried out. The journal does not cover these rows, so they go back with a restore.
+const APPLIED: &str = "withdrawal/applied/";
+const RETRY_PERIOD: Duration = Duration::from_secs(2);
+
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct StoredOrder {
+    #[n(0)]
+    uuid: ObjectUuid,
+    #[n(1)]
+    class: WithdrawCode,
+    #[n(2)]
+    reason: String,
+    #[n(3)]
+    by: String,
+    #[n(4)]
+    at: UnixSeconds,
+    #[n(5)]
+    views: Vec<View>,
+    /// The own copies that it hides; none if a later version replaces them.
+    #[n(6)]
+    copies: Vec<ObjectRef>,
+}
+
+impl StoredOrder {
+    fn order(&self) -> Order {
+        Order { uuid: self.uuid, class: self.class.0, reason: self.reason.clone(), by: self.by.clone() }
+    }
+}
+
+/// Finishes the orders that [`Withdrawals::hide_unapplied`] has named, once the own log is complete.
+pub(crate) async fn finish_unapplied(service: Arc<Withdrawals>, mut names: Vec<String>) {
+    while !names.is_empty() {
+        tokio::time::sleep(RETRY_PERIOD).await;
+        tokio::task::block_in_place(|| {
+            if service.has_followed_own_log().unwrap_or(false) {
+                let log = |error: &_| tracing::warn!(%error, "a withdrawal from the journal cannot be logged yet");
+                names.retain(|name| service.finish(name).inspect_err(log).is_err());
+            }
+        });
+    }
+}
+
+impl Withdrawals {
+    /// Stores an order whose leaves are durable, and returns its name.
+    pub(super) fn store_order(
+        &self,
+        order: &Order,
+        views: &[View],
+        own: &[ObjectRecord],
+    ) -> Result<String, StoreError> {
+        let Order { uuid, class, reason, by } = order.clone();
+        let class = WithdrawCode(class);
+        let name = HEXLOWER.encode(&domain::WITHDRAW.digest(&[b"order", &codec::encode(&(class, views))]));
+        let copies = own.iter().map(|record| record.object).collect();
+        let stored = StoredOrder { uuid, class, reason, by, at: self.log.now(), views: views.to_vec(), copies };
+        self.store.cursors.set_cursor(&format!("{ORDER}{name}"), &codec::encode(&stored))?;
+        Ok(name)
+    }
+
+    pub(super) fn mark_applied(&self, name: &str) -> Result<(), StoreError> {
+        self.store.cursors.set_cursor(&format!("{APPLIED}{name}"), &[])
+    }
+
+    /// Hides the copies of the orders that a restore or a crash has left undone, and returns the names of those orders.
+    pub(crate) fn hide_unapplied(&self) -> Result<Vec<String>, StoreError> {
+        let applied = self.store.cursors.cursor_names(APPLIED)?;
+        let mut names = self.store.cursors.cursor_names(ORDER)?;
+        names.retain(|name| applied.binary_search(name).is_err());
+        // A hub must start on a full disk; `finish` tries again.
+        for error in names.iter().filter_map(|name| self.hide_copies(name).err()) {
+            tracing::error!(%error, "a withdrawal from the journal cannot be applied yet");
+        }
+        Ok(names)
+    }
+
+    fn hide_copies(&self, name: &str) -> Result<Option<StoredOrder>, StoreError> {
+        let Some(stored) = rows::get::<StoredOrder>(&self.store, &format!("{ORDER}{name}"))? else { return Ok(None) };
+        if stored.copies.is_empty() {
+            self.hide_covered(&stored.order(), &stored.views, stored.at)?;
+        } else {
+            let mut records = self.store.catalog.object_records(&stored.uuid)?;
+            records.retain(|record| stored.copies.contains(&record.object));
+            self.hide_own(&records, stored.class.0, stored.at, false)?;
+        }
+        Ok(Some(stored))
+    }
+
+    fn has_followed_own_log(&self) -> Result<bool, StoreError> {
+        let log = &self.log.id;
+        Ok(self.log.writer.status().gate_open && followed(&self.store, log)? >= self.store.logs.log_size(log)?.0)
+    }
+
+    /// Logs the leaves of an order that did not come back with the log, and enters it in the register.
+    fn finish(&self, name: &str) -> Result<(), ServiceError> {
+        let _ordering = self.ordering.read();
+        let Some(stored) = self.hide_copies(name)? else { return Ok(()) };
+        let order = stored.order();
+        let mut views = self.not_yet_recalled(&order, stored.views)?;
+        // A view that was never signed is lost too, and another leaf may have its index.
+        views.retain(|View { leaf, .. }| {
+            self.store.logs.entry(&leaf.log, leaf.index).is_ok_and(|entry| entry.leaf.hash() == leaf.leaf)
+        });
+        let mut unlogged = Vec::new();
+        for view in &views {
+            let LeafRef { log, index, .. } = view.leaf;
+            let needs_leaf = match view.is_direct {
+                true => self.store.logs.opening(&log, index)?.is_some(),
+                // The log's withdrawal of a view that this hub no longer has leaves a case, and no entry in the register.
+                false => !is_withdrawn(&self.store, &log, index)?,
+            };
+            unlogged.extend(needs_leaf.then(|| view.clone()));
+        }
+        self.log_withdrawal(&order, &unlogged)?;
+        self.note_recall(&order, &views, stored.at)?;
+        Ok(self.mark_applied(name)?)
+    }
+}

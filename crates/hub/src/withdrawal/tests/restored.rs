@@ -1,0 +1,132 @@
+//! A restored hub without any peer. The scenario `restrictions` covers each command, and what comes back from other hubs.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::task::block_in_place;
+
+use super::{event, green, id, is_served, publish, withdraw};
+use crate::benign::Terms;
+use crate::startup::Services;
+use crate::startup::fixture::TestHub;
+use crate::state::journal;
+use crate::withdrawal::Class;
+
+fn back_up(hub: &TestHub) {
+    hub.services.log.store.snapshot_to(&hub.config.data_dir.join("backup")).unwrap();
+}
+
+/// Puts the backup in place. The fence goes too, as if nothing had been signed since, so that the hub needs no peer.
+async fn restore(hub: TestHub, damage: impl FnOnce(&Path)) -> TestHub {
+    let config = hub.config.clone();
+    let fences = |directory: &Path| {
+        let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+        paths.filter(|path| path.extension().is_some_and(|extension| extension == "fence")).collect::<Vec<_>>()
+    };
+    hub.restart_after(|| {
+        fs::remove_dir_all(config.database_dir()).unwrap();
+        fs::rename(config.data_dir.join("backup"), config.database_dir()).unwrap();
+        fences(&config.fence_dir()).into_iter().for_each(|path| fs::remove_file(path).unwrap());
+        damage(&config.fence_dir());
+    })
+    .await
+}
+
+fn guard(hub: &Services, value: &str) {
+    let terms = Terms { by: "a test".to_owned(), reason: "a resolver".to_owned(), lifetime_s: None };
+    hub.publisher.benign.add(&[value.to_owned()], false, &terms).unwrap();
+}
+
+fn guarded(hub: &TestHub) -> Vec<String> {
+    hub.services.publisher.benign.entries().into_iter().map(|entry| entry.value).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawal_that_no_peer_has_seen_is_applied_and_logged_again() {
+    let hub = TestHub::start(|_| ()).await;
+    for number in 1..=3 {
+        green(&hub, number, 1).await;
+    }
+    back_up(&hub);
+    withdraw(&hub.services, 1, Class::LegalOrder);
+    publish(&hub, event(2, 5, "tlp:amber+strict", "tlp:amber+strict"), None).await;
+    block_in_place(|| hub.services.withdrawals.examine_new_versions()).unwrap();
+
+    let hub = restore(hub, |_| ()).await;
+    assert_eq!([1, 2, 3].map(|number| is_served(&hub.services, number)), [false, false, true]);
+    let Services { log, withdrawals, .. } = &hub.services;
+    log.writer.override_gate();
+    let registered = async {
+        while withdrawals.recalls().unwrap().len() < 2 {
+            withdrawals.arrived.notify_one();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), registered).await.unwrap();
+    assert_eq!(withdrawals.recall(&id(1)).unwrap().unwrap().reason, "a mistake");
+    let entries = log.store.logs.entries(&log.id, 0..u64::MAX).unwrap();
+    assert_eq!(entries.iter().filter(|entry| entry.leaf.flags.withdraw.is_some()).count(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_backup_replaces_a_damaged_journal_and_keeps_deletions() {
+    let hub = TestHub::start(|_| ()).await;
+    green(&hub, 1, 1).await;
+    hub.services.withdrawals.place_hold(id(1), "a court order").unwrap();
+    back_up(&hub);
+    guard(&hub.services, "resolver.example");
+    hub.services.withdrawals.release_hold(&id(1)).unwrap();
+    let backups = tempfile::tempdir().unwrap();
+    journal::back_up(&hub.config.fence_dir(), backups.path()).unwrap();
+
+    let data_dir = hub.config.data_dir.clone();
+    let hub = restore(hub, |fence_dir| {
+        assert!(journal::has_survived(fence_dir));
+        for path in fs::read_dir(fence_dir.join("journal")).unwrap().map(|entry| entry.unwrap().path()) {
+            assert!(!String::from_utf8_lossy(&fs::read(&path).unwrap()).contains("resolver"));
+            fs::write(path, [0xff; 64]).unwrap();
+        }
+        assert!(!journal::has_survived(fence_dir));
+        journal::restore(backups.path(), fence_dir, &data_dir).unwrap();
+    })
+    .await;
+    assert_eq!(guarded(&hub), ["resolver.example"]);
+    assert_eq!(hub.services.withdrawals.legal_holds().unwrap(), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_outdated_journal_of_a_former_writer_takes_nothing_back_and_catches_up() {
+    let hub = TestHub::start(|_| ()).await;
+    let fence_dir = hub.config.fence_dir();
+    let former = tempfile::tempdir().unwrap();
+    back_up(&hub);
+    guard(&hub.services, "a.example");
+    journal::back_up(&fence_dir, former.path()).unwrap();
+    guard(&hub.services, "b.example");
+    let hub = hub
+        .restart_after(|| {
+            fs::remove_dir_all(fence_dir.join("journal")).unwrap();
+            fs::rename(former.path().join("journal"), fence_dir.join("journal")).unwrap();
+        })
+        .await;
+    assert_eq!(guarded(&hub), ["a.example", "b.example"]);
+    assert_eq!(guarded(&restore(hub, |_| ()).await), ["a.example", "b.example"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_view_leads_to_all_views_of_its_release() {
+    let hub = TestHub::start(|_| ()).await;
+    publish(&hub, event(1, 1, "tlp:green", "tlp:amber"), Some("EE")).await;
+    let catalog = &hub.services.catalog;
+    let mut record = catalog.current(&id(1)).unwrap().live().unwrap();
+    let views = catalog.views_of(&record).unwrap();
+    let release = record.object;
+    record.object.index = views[1].leaf.index;
+    record.header = views[1].envelope;
+    assert_eq!(catalog.views_of_all(std::slice::from_ref(&record)).unwrap(), views);
+
+    catalog.store.logs.erase_opening(&release.log, release.index).unwrap();
+    let known = catalog.views_of_all(&[record]).unwrap();
+    assert_eq!((known.len(), &known[0].hubs, known[0].is_release_lost), (1, &views[1].hubs, true));
+}

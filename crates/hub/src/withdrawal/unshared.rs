@@ -1,0 +1,66 @@
+//! Recognises, in the own log, the withdrawal of a version that went to no other hub.
+//!
+//! Its leaf is PRIVATE, with a binding that is derived from the opening of the version's RELEASE. A backup that has the version also has
+//! that opening, so the leaf can be matched even if its own opening is lost.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::{Binding, LeafIndex, LogId};
+use cresset_protocol::log::leaf::Leaf;
+use cresset_protocol::log::private::{ReleaseShare, WithdrawShare, withdrawal_binding};
+use cresset_provenance::{Store, StoreError};
+
+use super::Class;
+
+const OPENINGS_PER_READ: usize = 4_096;
+
+/// The log and index of a withdrawn leaf, and the class.
+pub(super) type Target = (LogId, LeafIndex, Class);
+
+/// What these PRIVATE leaves of an own log withdraw, by their binding. The openings of `generations` are scanned only if a leaf has lost
+/// its own, which takes a restore.
+pub(super) fn targets<'l>(
+    store: &Store,
+    log: &LogId,
+    leaves: impl Iterator<Item = (LeafIndex, &'l Leaf)>,
+    generations: impl Iterator<Item = LogId>,
+) -> Result<BTreeMap<Binding, Target>, StoreError> {
+    let mut found = BTreeMap::new();
+    let mut unopened = Vec::new();
+    for (index, leaf) in leaves {
+        match store.logs.opening(log, index)?.map(|opening| WithdrawShare::decode(&opening.share)) {
+            Some(Ok(share)) => {
+                found.insert(leaf.binding, (share.target_log.unwrap_or(*log), share.target, share.reason.0));
+            }
+            Some(Err(_)) => {}
+            None => unopened.push(leaf.binding),
+        }
+    }
+    // A hub that was recovered without a backup may lack an earlier generation.
+    found.retain(|_, (log, index, _)| store.logs.log_size(log).is_ok_and(|size| index.0 < size.0));
+    unopened.sort_unstable();
+    for generation in generations.filter(|_| !unopened.is_empty()) {
+        match scan(store, generation, &unopened) {
+            Err(StoreError::UnknownLog { .. }) => {}
+            targets => found.extend(targets?),
+        }
+    }
+    Ok(found)
+}
+
+/// The releases without views that one of these sorted bindings withdraws.
+fn scan(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding, Target)>, StoreError> {
+    let mut found = Vec::new();
+    let mut from = LeafIndex(0);
+    loop {
+        let openings = store.logs.openings(&log, from, OPENINGS_PER_READ)?;
+        let Some((last, _)) = openings.last() else { return Ok(found) };
+        from = LeafIndex(last.0 + 1);
+        for (index, opening) in openings {
+            if ReleaseShare::decode(&opening.share).is_ok_and(|release| release.views == 0) {
+                let possible = Class::ALL.map(|class| (withdrawal_binding(&opening.r, class), (log, index, class)));
+                found.extend(possible.into_iter().filter(|(binding, _)| bindings.binary_search(binding).is_ok()));
+            }
+        }
+    }
+}
