@@ -13,8 +13,8 @@ use crate::load;
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
     attachments, desk, disk_loss, early_warning, files, first_light, fork, formats, large, matching, members, national,
-    policy, policy_examples, renewal, restore, ring, standing, token_faults, transfer_ring, transfers, upgrade,
-    withdrawal,
+    policy, policy_examples, renewal, restore, restrictions, ring, standing, token_faults, transfer_ring, transfers,
+    upgrade, withdrawal,
 };
 use crate::sim::command::{self as simulate, Simulate};
 use crate::topology::{absolute, default_directory};
@@ -206,6 +206,8 @@ enum Scenario {
     Upgrade,
     /// Personal data is withdrawn; it stays gone at a hub that was away and at hubs restored from older backups.
     Withdrawal,
+    /// Every command that restricts is given after a backup; it survives a restore, or the operator is told to repeat it.
+    Restrictions,
     /// An alert rings by mail and webhook, is acknowledged, and goes on to the CSIRTs network; the audit shows the times.
     EarlyWarning,
 }
@@ -254,6 +256,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Withdrawal, dir, keep, .. } => {
             in_directory(dir, "withdrawal", keep, withdrawal::run)
+        }
+        Command::Scenario { scenario: Scenario::Restrictions, dir, keep, .. } => {
+            in_directory(dir, "restrictions", keep, restrictions::run)
         }
         Command::Scenario { scenario: Scenario::EarlyWarning, dir, keep, .. } => {
             in_directory(dir, "early-warning", keep, early_warning::run)

@@ -18,6 +18,7 @@ pub(crate) mod policy_examples;
 pub(crate) mod release_words;
 pub(crate) mod renewal;
 pub(crate) mod restore;
+pub(crate) mod restrictions;
 pub(crate) mod ring;
 pub(crate) mod standing;
 pub(crate) mod token_faults;

@@ -2,7 +2,7 @@
 
 mod brake;
 mod cuts;
-mod officers;
+pub(super) mod officers;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

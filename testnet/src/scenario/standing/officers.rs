@@ -9,31 +9,31 @@ use crate::process::{Programs, run as run_program};
 use crate::topology::{HubSite, Topology};
 
 /// The officers of a founded consortium.
-pub(super) struct Officers<'a> {
-    pub(super) programs: &'a Programs,
-    pub(super) topology: &'a Topology,
-    pub(super) consortium: &'a str,
+pub(crate) struct Officers<'a> {
+    pub(crate) programs: &'a Programs,
+    pub(crate) topology: &'a Topology,
+    pub(crate) consortium: &'a str,
     /// Newest version of the roster.
-    pub(super) version: u64,
+    pub(crate) version: u64,
 }
 
 impl Officers<'_> {
     /// One officer suspends a hub.
-    pub(super) fn suspend(&self, officer: usize, hub: &HubSite, file: &Path) -> Result<()> {
+    pub(crate) fn suspend(&self, officer: usize, hub: &HubSite, file: &Path) -> Result<()> {
         let mut command = self.programs.command("cresset-pki");
         command.args(["suspend", &hub.country, "--reason", "exercise"]);
         self.state(officer, command, file)
     }
 
     /// The same officer lifts that.
-    pub(super) fn reinstate(&self, officer: usize, suspension: &Path, file: &Path) -> Result<()> {
+    pub(crate) fn reinstate(&self, officer: usize, suspension: &Path, file: &Path) -> Result<()> {
         let mut command = self.programs.command("cresset-pki");
         command.arg("reinstate").arg(suspension);
         self.state(officer, command, file)
     }
 
     /// A quorum removes a hub; gives the chain's file.
-    pub(super) fn remove(&mut self, hub: &HubSite) -> Result<PathBuf> {
+    pub(crate) fn remove(&mut self, hub: &HubSite) -> Result<PathBuf> {
         let next = self.version + 1;
         let body = self.topology.root.join(format!("roster-{next}.body.cbor"));
         let mut command = self.programs.command("cresset-pki");

@@ -1,0 +1,189 @@
+//! One case for each way to take something away.
+
+use self::Loss::{Database, Everything};
+use self::Probe::{Accepts, Prints, Serves};
+
+/// What is lost before a restore, from least to most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loss {
+    /// Only `db/`.
+    Database,
+    /// The data directory, while the fence directory is on another disk.
+    DataDirectory,
+    /// Both.
+    Everything,
+}
+
+/// A question whose answer the order changes.
+#[derive(Clone, Debug)]
+pub(super) enum Probe {
+    /// Whether a constituent with a need to know gets the value of this sample.
+    Serves(&'static str),
+    /// Whether the first key of this account works.
+    Accepts(&'static str),
+    /// Whether this command prints this text.
+    Prints(&'static str, &'static str),
+}
+
+/// In its command lines, a leading `LU` selects that hub, and `$ID` stands for the value that `id` points to.
+#[derive(Clone, Debug)]
+pub(super) struct Case {
+    /// Runs before the backup.
+    pub(super) setup: Vec<String>,
+    /// A JSON pointer into the output of one of those.
+    pub(super) id: Option<&'static str>,
+    /// Runs after the backup.
+    pub(super) order: String,
+    pub(super) probe: Probe,
+    /// The largest loss that it survives. After a larger one, `restore` must name the command.
+    pub(super) survives: Option<Loss>,
+}
+
+impl Case {
+    fn new(order: &str, probe: Probe) -> Self {
+        Self { setup: Vec::new(), id: None, order: order.to_owned(), probe, survives: Some(Loss::DataDirectory) }
+    }
+
+    fn after(mut self, line: &str) -> Self {
+        self.setup.push(line.to_owned());
+        self
+    }
+
+    fn with_id(self, line: &str, pointer: &'static str) -> Self {
+        Self { id: Some(pointer), ..self.after(line) }
+    }
+
+    fn of_sample(self, name: &str) -> Self {
+        self.with_id(&format!("publish {name}.json"), "/objects/0/uuid")
+    }
+
+    fn of_account(self, name: &str) -> Self {
+        self.with_id(&format!("account list --search {name}"), "/accounts/0/id")
+    }
+
+    fn survives(self, loss: Loss) -> Self {
+        Self { survives: Some(loss), ..self }
+    }
+
+    /// A decision about something that is not served either way. After a restore, a person is asked again.
+    fn is_asked_again(self) -> Self {
+        Self { survives: None, ..self }
+    }
+}
+
+/// Orders after which the hub still reaches its peers.
+pub(super) fn connected() -> Vec<Case> {
+    [block_lists(), objects(), accounts(), decisions()].concat()
+}
+
+/// Orders that cut the hub off, so that only the journal can bring them back.
+pub(super) fn isolating() -> Vec<Case> {
+    vec![
+        Case::new("peer block EE --reason test", Prints("status", "peer unblock EE")),
+        Case::new("crl import issuing.crl", Prints("--json peers", "\"connected\"")),
+        Case::new("release stop --reason test", Prints("status", "releases are stopped")),
+        Case::new("leave --confirm $ID --reason test --out departure", Prints("leave --dry-run", "by order of"))
+            .with_id("leave --dry-run", "/domain"),
+    ]
+}
+
+/// An officer's suspension, which the other hubs pass back.
+pub(super) fn suspension() -> Vec<Case> {
+    vec![Case::new("roster import suspension", Prints("peers", "suspended")).survives(Everything)]
+}
+
+fn objects() -> Vec<Case> {
+    let withdraw = |sample, class: &str| {
+        Case::new(&format!("withdraw $ID --class {class} --reason test"), Serves(sample)).of_sample(sample)
+    };
+    let in_the_log = [
+        withdraw("unshared-error", "error"),
+        withdraw("unshared-personal", "personal-data"),
+        withdraw("unshared-source", "source-protection"),
+        withdraw("unshared-legal", "legal-order"),
+        withdraw("shared", "error"),
+        Case::new("publish tightened-2.json", Serves("tightened")).of_sample("tightened"),
+        Case::new("publish kept-2.json", Serves("kept")).after("publish kept.json --matchable"),
+        Case::new("subject erase erased.example --reason test --yes", Serves("erased")).of_sample("erased"),
+        Case::new("subject rectify wrong.example --to right.example --reason test --yes", Serves("wrong"))
+            .of_sample("wrong"),
+        Case::new("alert clear $ID", Prints("alert show $ID", "all-clear"))
+            .with_id("alert send --title Outage --severity low --label green", "/id"),
+    ];
+    let others = [
+        Case::new("subject erase received.example --reason test --yes", Serves("received"))
+            .after("LU publish received.json"),
+        Case::new("policy adopt national.cedar --reason test", Serves("public")).of_sample("public"),
+        Case::new("legal-hold add $ID --ground court", Prints("legal-hold list", "$ID")).of_sample("untouched"),
+        Case::new("legal-hold release $ID --reason test", Prints("legal-hold list", "$ID"))
+            .of_sample("released")
+            .after("legal-hold add $ID --ground court"),
+        Case::new("contacts erase", Prints("contacts", "Duty desk"))
+            .after("contacts state contacts.toml")
+            .survives(Database),
+        Case::new("match refresh", Prints("--json match list", "$ID"))
+            .with_id("match refresh", "/id")
+            .survives(Database),
+    ];
+    in_the_log.map(|case| case.survives(Everything)).into_iter().chain(others).collect()
+}
+
+fn accounts() -> Vec<Case> {
+    vec![
+        Case::new("account disable $ID", Accepts("disabled")).of_account("disabled"),
+        Case::new("account remove $ID", Accepts("removed")).of_account("removed"),
+        Case::new("account key $ID --at-once", Accepts("rotated")).of_account("rotated"),
+        Case::new("account revoke $ID alerts", Prints("account list", "alerts"))
+            .after("account add officer --kind person --organisation CERT --alerts")
+            .of_account("officer"),
+        Case::new("account assets $ID --clear", Prints("account assets $ID", "grid.example"))
+            .after("account add grid --kind constituent --organisation Grid --need-to-know")
+            .of_account("grid")
+            .after("account assets $ID --domain grid.example"),
+        Case::new("account email $ID --clear", Prints("account export", "soc@"))
+            .of_account("grid")
+            .after("account email $ID soc@mail.example"),
+        Case::new("account import narrowed.csv", Prints("account export --search grid", "yes")),
+    ]
+}
+
+fn block_lists() -> Vec<Case> {
+    vec![
+        Case::new("benign add resolver.example --reason test", Prints("benign list", "resolver.example")),
+        Case::new("benign import warninglist.json --reason test", Prints("benign list", "Popular")),
+        Case::new("benign remove hacked.example", Prints("benign list", "hacked.example"))
+            .after("benign allow hacked.example --reason test"),
+        Case::new("blocklist reject LU --reason test", Prints("--json blocklist status", "\"rejected\": 1"))
+            .after("blocklist limit LU 0 --reason test")
+            .after("LU publish growth.json"),
+        Case::new("blocklist limit AT 77 --reason test", Prints("blocklist status", " 77 ")),
+    ]
+}
+
+fn decisions() -> Vec<Case> {
+    vec![
+        Case::new("match refuse $ID", Prints("match list", "declined"))
+            .with_id("LU match ask 203.0.113.7 --to AT --wait 0s", "/id"),
+        // Only a publish that will go out is listed with a time, which ends in `Z`.
+        Case::new("publish undo $ID", Prints("publish waiting", "Z "))
+            .after("publish undone.json --hold 1h")
+            .with_id("publish waiting", "/holds/0/id")
+            .survives(Everything),
+        Case::new("review drop $ID --reason test", Prints("review list", "dropped"))
+            .after("publish dropped.json")
+            .with_id("review list", "/cases/0/id")
+            .is_asked_again(),
+        Case::new("review answer $ID --label amber+strict --reason test", Prints("review list", "answered"))
+            .after("publish answered.json")
+            .with_id("review list", "/cases/1/id")
+            .is_asked_again(),
+        Case::new("contribution refuse $ID --reason test", Prints("contribution list", "submitted"))
+            .with_id("contribution list", "/contributions/0/id")
+            .is_asked_again(),
+        Case::new("withdrawals confirm $ID", Prints("withdrawals $ID", "a person decides"))
+            .with_id("LU publish confirmed.json", "/objects/0/uuid")
+            .after("show $ID")
+            .after("LU withdraw $ID --class legal-order --reason test")
+            .is_asked_again(),
+    ]
+}

@@ -1,0 +1,274 @@
+//! Backup, command and restore, for every command that takes something away. Either the restored hub serves what it did before the
+//! loss, or `cresset restore` has told the operator to repeat the command.
+
+mod cases;
+mod commands;
+mod files;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use reqwest::Method;
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use self::cases::{Case, Loss, Probe};
+use super::standing::officers::Officers;
+use crate::eventually::eventually;
+use crate::hub::PENDING;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::process::{self, Lifetime, Programs};
+use crate::story::Story;
+use crate::topology::Topology;
+use crate::{audit, founding};
+
+/// The hub that is restored.
+const AT: usize = 0;
+const LU: usize = 1;
+const EE: usize = 2;
+const DEADLINE: Duration = Duration::from_secs(60);
+/// Exit code: nothing was released, as when an object waits for review.
+const NOT_RELEASED: i32 = 4;
+const ACCOUNTS: [&str; 4] = ["reader", "disabled", "removed", "rotated"];
+
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = &Programs::with_keys_in_files()?;
+    let story = Story::new();
+    let [connected, suspension, isolating] = [cases::connected(), cases::suspension(), cases::isolating()];
+    let count = commands::check(programs, connected.iter().chain(&suspension).chain(&isolating))?;
+    println!("Restrictions: each of the {count} commands has a case, or restricts nothing.");
+
+    let topology = &Topology::of_countries(directory, &["AT", "LU", "EE"], 3)?;
+    let consortium = &founding::found(&story, programs, topology, None)?.consortium;
+    let mut run = Run::start(programs, topology, consortium)?;
+    let orders = story.step("Back up, and give the orders", || run.give(&connected, "first"))?;
+    let later = run.network.hub(AT).publish(&run.directory.join("later.json"), &[])?;
+    let served = run.served()?;
+    // A contribution stays visible to the organisation of its author.
+    ensure!(
+        served == ["growth", "later", "released", "submitted", "untouched"].into(),
+        "after the orders, it serves {served:?}"
+    );
+    for loss in [Loss::Database, Loss::DataDirectory, Loss::Everything] {
+        story.step(&format!("Restore and recover after the loss of: {loss:?}"), || {
+            run.network.wait_until_equal()?;
+            let warnings = run.restore(loss, "first")?;
+            run.recover(loss)?;
+            run.compare(&orders, loss, &warnings)?;
+            let mut differing = &run.served()? ^ &served;
+            differing.retain(|sample| !orders.iter().any(|order| order.may_return(sample, loss)));
+            ensure!(differing.is_empty(), "these samples are not served as before the loss: {differing:?}");
+            Ok(())
+        })?;
+    }
+    story.step("Withdraw an event that came back from other hubs", || run.names_recipients(&later.objects[0].uuid))?;
+    story.step("Audit the time after the last loss", || run.audit_from_now(consortium))?;
+
+    story.step("Suspend a hub, and lose everything", || {
+        let officers = Officers { programs, topology, consortium, version: 2 };
+        let file = run.directory.join("suspension");
+        officers.suspend(0, &topology.hubs[EE], &file)?;
+        let orders = run.give(&suspension, "second")?;
+        eventually("LU to learn of it", DEADLINE, || Ok(run.command("LU peers")?.contains("suspended").then_some(())))?;
+        let warnings = run.restore(Loss::Everything, "second")?;
+        run.network.restart(AT)?;
+        eventually("the suspension to return", DEADLINE, || {
+            run.compare(&orders, Loss::Everything, &warnings).map(Some)
+        })?;
+        officers.reinstate(0, &file, &run.directory.join("reinstatement"))?;
+        run.command("roster import reinstatement")?;
+        run.network.wait_until_connected()
+    })?;
+    story.step("Cut the hub off, and lose its data directory", || {
+        let list = founding::revoke(programs, topology, consortium, 2, &topology.hubs[LU].domain)?;
+        fs::copy(list, run.directory.join("issuing.crl"))?;
+        let orders = run.give(&isolating, "third")?;
+        let warnings = run.restore(Loss::DataDirectory, "third")?;
+        run.network.restart(AT)?;
+        run.compare(&orders, Loss::DataDirectory, &warnings)
+    })?;
+    run.network.stop_all()
+}
+
+/// A case whose order is given.
+struct Order<'c> {
+    case: &'c Case,
+    id: String,
+    /// What its probe answers while the order is in force.
+    expected: bool,
+}
+
+impl Order<'_> {
+    fn may_return(&self, sample: &str, loss: Loss) -> bool {
+        self.case.survives < Some(loss) && matches!(self.case.probe, Probe::Serves(own) if own == sample)
+    }
+}
+
+struct Run<'a> {
+    network: Network<'a>,
+    clients: BTreeMap<&'static str, Client>,
+    runtime: Runtime,
+    directory: &'a Path,
+}
+
+impl<'a> Run<'a> {
+    /// Starts the hubs, and sets up what no command can: private matching, a contribution, and a block list that is in use.
+    fn start(programs: &'a Programs, topology: &'a Topology, consortium: &str) -> Result<Self> {
+        files::write(&topology.root)?;
+        topology.hubs[AT].append_config("[matching]\nanswer = \"ask\"")?;
+        let mut network = Network::start(programs, topology, Lifetime::Story)?;
+        network.wait_until_connected()?;
+        let roster = founding::change_roster(
+            programs,
+            topology,
+            consortium,
+            2,
+            &["--roles=AT=matching", "--roles=LU=matching"],
+        )?;
+        network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
+        let client = |name| Ok((name, Client::with(&network.hub(AT), name, "--kind constituent --need-to-know")?));
+        let clients = ACCOUNTS.into_iter().map(client).collect::<Result<_>>()?;
+        let author = Client::with(&network.hub(AT), "author", "--kind constituent --contributes")?;
+        let run = Self { network, clients, runtime: Runtime::new()?, directory: &topology.root };
+        run.runtime.block_on(author.push(fs::read_to_string(run.directory.join("submitted.json"))?))?;
+        run.command("publish untouched.json")?;
+        run.runtime.block_on(author.get("feeds/blocklist/text"))?;
+        // Only what arrives in a later second counts as growth.
+        std::thread::sleep(Duration::from_secs(1));
+        Ok(run)
+    }
+
+    /// Sets the cases up, makes a backup, and gives each order, which must change the answer of its probe.
+    fn give<'c>(&mut self, cases: &'c [Case], backup: &str) -> Result<Vec<Order<'c>>> {
+        let ids = cases.iter().map(|case| self.set_up(case)).collect::<Result<Vec<_>>>()?;
+        self.network.wait_until_equal()?;
+        self.command(&format!("backup {backup}"))?;
+        let give = |(case, id): (&'c Case, String)| {
+            let expected = !self.ask(&case.probe, &id)?;
+            self.command_when_ready(&case.order.replace("$ID", &id))?;
+            let has_effect = || Ok((self.ask(&case.probe, &id)? == expected).then_some(()));
+            eventually(&format!("`{}` to change {:?}", case.order, case.probe), DEADLINE, has_effect)?;
+            Ok(Order { case, id, expected })
+        };
+        cases.iter().zip(ids).map(give).collect()
+    }
+
+    /// Returns the value of `$ID`.
+    fn set_up(&self, case: &Case) -> Result<String> {
+        let mut id = String::new();
+        for line in &case.setup {
+            let output: Value =
+                serde_json::from_str(&self.command_when_ready(&(line.replace("$ID", &id) + " --json"))?)?;
+            if let Some(value) = case.id.and_then(|pointer| output.pointer(pointer)) {
+                id = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            }
+        }
+        ensure!(id.is_empty() == case.id.is_none(), "no output of {:?} has {:?}", case.setup, case.id);
+        Ok(id)
+    }
+
+    /// Stops the hub, deletes what is lost, and returns what `cresset restore` prints.
+    fn restore(&mut self, loss: Loss, backup: &str) -> Result<String> {
+        self.network.stop(AT)?;
+        let data = self.network.hub(AT).site.data();
+        let consortium = fs::read_to_string(data.join("roster/consortium"))?;
+        for entry in fs::read_dir(&data)? {
+            let path = entry?.path();
+            let is_lost = match loss {
+                Loss::Database => path.ends_with("db"),
+                Loss::DataDirectory => !path.ends_with("fence"),
+                Loss::Everything => true,
+            };
+            if is_lost {
+                if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
+            }
+        }
+        let output = self.command(&format!("restore {backup} --consortium {consortium}"))?;
+        ensure!(output.contains("the journal in") == (loss == Loss::Everything), "wrong about the journal: {output}");
+        Ok(output)
+    }
+
+    fn recover(&mut self, loss: Loss) -> Result<()> {
+        let output = self.command("recover --recovery-key at/recovery.key")?;
+        for warning in ["the journal in", "the national policy"] {
+            ensure!(output.contains(warning) == (loss == Loss::Everything), "wrong about `{warning}`: {output}");
+        }
+        self.network.restart(AT)?;
+        self.network.wait_until_connected()
+    }
+
+    fn compare(&self, orders: &[Order<'_>], loss: Loss, warnings: &str) -> Result<()> {
+        let mut undone = Vec::new();
+        for Order { case, id, expected } in orders {
+            let is_right = if case.survives >= Some(loss) {
+                self.ask(&case.probe, id)? == *expected
+            } else {
+                warnings.split('`').skip(1).step_by(2).any(|command| case.order.starts_with(command))
+            };
+            undone.extend((!is_right).then_some((&case.order, &case.probe)));
+        }
+        ensure!(undone.is_empty(), "the restore has undone these orders without a warning: {undone:?}");
+        Ok(())
+    }
+
+    fn names_recipients(&self, uuid: &str) -> Result<()> {
+        let output = self.command(&format!("withdraw {uuid} --class error --reason test"))?;
+        let given = output.lines().find(|line| line.contains("given to")).context("no recipients are listed")?;
+        ensure!(given.contains("LU") && given.contains("EE"), "a recipient is missing: {output}");
+        let receipts = self.command(&format!("withdrawals {uuid}"))?;
+        ensure!(receipts.matches(" recipient ").count() == 2, "a recipient has another role: {receipts}");
+        Ok(())
+    }
+
+    fn audit_from_now(&mut self, consortium: &str) -> Result<()> {
+        // The period must not begin in the second of a lost record.
+        std::thread::sleep(Duration::from_secs(1));
+        let since = jiff::Timestamp::now().as_second().to_string();
+        self.command("policy adopt national.cedar --reason test")?;
+        self.command("publish audited.json")?;
+        self.network.wait_until_equal()?;
+        let hub = self.network.hub(AT);
+        let bundles = [self.directory.join("bundle")];
+        hub.export(&bundles[0])?;
+        let whole = audit::replay_with(hub.programs, &bundles, consortium, &[])?;
+        ensure!(whole.verdict == "INCOMPLETE", "the whole log is {}:{}", whole.verdict, whole.findings());
+        let period = audit::replay_with(hub.programs, &bundles, consortium, &["--since", &since])?;
+        let is_clean = ["WITNESSED", "SIGNED-ONLY"].contains(&period.verdict.as_str());
+        ensure!(is_clean, "the period is {}:{}", period.verdict, period.findings());
+        Ok(())
+    }
+
+    fn ask(&self, probe: &Probe, id: &str) -> Result<bool> {
+        Ok(match probe {
+            Probe::Serves(sample) => self.served()?.contains(sample),
+            Probe::Accepts(account) => {
+                let request = self.clients[account].request(Method::GET, "servers/getVersion");
+                self.runtime.block_on(async { request.send().await })?.status().is_success()
+            }
+            Probe::Prints(line, text) => self.command(&line.replace("$ID", id))?.contains(&text.replace("$ID", id)),
+        })
+    }
+
+    /// The samples that a constituent with a need to know gets.
+    fn served(&self) -> Result<BTreeSet<&'static str>> {
+        let request = self.clients["reader"].post("attributes/restSearch", json!({}).to_string());
+        let response = String::from_utf8(self.runtime.block_on(request)?)?;
+        Ok(files::samples().filter(|name| response.contains(&format!("\"{name}.example\""))).collect())
+    }
+
+    /// Repeats a command until what it refers to has arrived from another hub.
+    fn command_when_ready(&self, line: &str) -> Result<String> {
+        eventually(&format!("`{line}` to succeed"), DEADLINE, || self.command(line).map(Some))
+    }
+
+    fn command(&self, line: &str) -> Result<String> {
+        let (hub, line) = line.strip_prefix("LU ").map_or((AT, line), |rest| (LU, rest));
+        let mut command = self.network.hub(hub).command(&Vec::from_iter(line.split_whitespace()));
+        let output = process::run(command.current_dir(self.directory), &[0, PENDING, NOT_RELEASED])?;
+        Ok(String::from_utf8(output.stdout)?)
+    }
+}
