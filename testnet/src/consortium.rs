@@ -48,7 +48,12 @@ impl<'a> Consortium<'a> {
     }
 
     /// Starts the hubs of a consortium that has its first roster.
-    pub(crate) fn start_founded(name: &'static str, id: String, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
+    pub(crate) fn start_founded(
+        name: &'static str,
+        id: String,
+        programs: &'a Programs,
+        topology: &'a Topology,
+    ) -> Result<Self> {
         let mut network = Network::start(programs, topology, Lifetime::Story)?;
         network.wait_until_connected()?;
         Ok(Self { name, id, network, programs, topology, version: 1 })

@@ -77,9 +77,8 @@ pub async fn begin(State(control): State<Disk>) -> Json<FsckState> {
 pub async fn backup(State(Disk { store, log, attachments, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
-    let made = blocking(move || {
-        Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now())?)
-    });
+    let made =
+        blocking(move || Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now())?));
     Ok(Json(made.await?))
 }
 

@@ -10,11 +10,11 @@ use cresset_test_support::timestamps::{OpensslAuthority, P384};
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
-use super::{bridge, history};
-use crate::consortium::{self, Consortium};
 use super::http::https;
 use super::partners::Partners;
 use super::workspace::{ARCHIVE, Frozen, MANIFEST, OFFICERS, ROOT_PLACEHOLDER, Workspace, replace_in_toml};
+use super::{bridge, history};
+use crate::consortium::{self, Consortium};
 use crate::founding::{self, GroupPlan};
 use crate::hub::Hub;
 use crate::network::Network;

@@ -85,8 +85,8 @@ pub fn journal_warning(fence_dir: &Path) -> Option<String> {
         format!(
             "the journal in {} is missing or incomplete, so orders given after the newest backup may be undone. Withdrawals, rosters \
              and suspensions come back if another hub has received them. Repeat every other change made with `account`, `benign`, \
-             `blocklist`, `crl`, `leave`, `legal-hold`, `match`, `peer`, `policy`, `release`, `sites` or `subject`, and to subscriptions. \
-             To keep the journal next time, put `[log] fence_dir` on another disk",
+             `blocklist`, `crl`, `leave`, `legal-hold`, `match`, `peer`, `policy`, `release`, `sites`, `subject` or \
+             `transfer import-roster`, and to subscriptions. To keep the journal next time, put `[log] fence_dir` on another disk",
             fence_dir.display()
         )
     })

@@ -156,6 +156,12 @@ fn block_lists() -> Vec<Case> {
         Case::new("blocklist reject LU --reason test", Prints("--json blocklist status", "\"rejected\": 1"))
             .after("blocklist limit LU 0 --reason test")
             .after("LU publish growth.json"),
+        Case::new("sites refuse EE --reason test", Prints("sites list", "refused")),
+        Case::new("sites declare bank.example --reason test", Prints("sites list", "bank.example"))
+            .survives(Everything),
+        Case::new("sites retract closed.example --reason test", Prints("sites list", "closed.example"))
+            .after("sites declare closed.example --reason test")
+            .survives(Everything),
         Case::new("blocklist limit AT 77 --reason test", Prints("blocklist status", " 77 ")),
     ]
 }

@@ -21,18 +21,20 @@ const NOT_RESTRICTING: &str = "\
     misp list, misp pull, misp push, misp status, misp test, next-generation, notify status, notify test, \
     openapi, orders, peer unblock, peers, plan approve, plan show, \
     policy check, policy explain, policy history, policy show, policy test, policy what-got, policy why-not, \
-    publish waiting, recover, related, release start, renew, report, restore, \
+    publish reassess, publish waiting, recover, related, release start, renew, report, restore, \
     review list, review release, review show, roster consent, run, search, show, siem status, status, \
-    subject allow, subject find, taxii poll, taxii status, \
+    sites accept, sites list, subject allow, subject find, taxii poll, taxii status, \
     transfer key, transfer resend, transfer resume, transfer status, withdrawals, withdrawals allow";
 
-/// Commands that store nothing but what another command stores, whose case so covers them.
+/// Commands that are not run, each with one that survives in the same way: as a version, a withdrawal or a row of the journal.
 const COVERED_BY: &[(&str, &str)] = &[
     ("alert false-positive", "alert clear"),
     ("alert update", "alert clear"),
     ("contacts state", "contacts erase"),
     ("misp withdraw", "withdraw"),
     ("policy rollback", "policy adopt"),
+    ("publish confirm", "publish"),
+    ("transfer import-roster", "benign add"),
 ];
 
 /// Fails if the program has a command that is not classified, or lacks one that is. Returns the number of commands.

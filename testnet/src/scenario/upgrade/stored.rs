@@ -69,8 +69,11 @@ pub(super) fn go_on(story: &Story, current: &Programs, release: &Path, root: &Pa
 fn list_new_endpoints(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
     let archived = (1..).take_while(|version| roster_file(topology, *version).exists()).last();
     let version = archived.context("the archive has no roster")? + 1;
-    let endpoints = Vec::from_iter(topology.hubs.iter().map(|site| {
-        format!("--endpoints={}={}:{}@{}", site.country, site.address(), site.port, site.network)
-    }));
+    let endpoints = Vec::from_iter(
+        topology
+            .hubs
+            .iter()
+            .map(|site| format!("--endpoints={}={}:{}@{}", site.country, site.address(), site.port, site.network)),
+    );
     change_roster(programs, topology, consortium, version, &Vec::from_iter(endpoints.iter().map(String::as_str)))
 }

@@ -8,6 +8,7 @@ use tokio::task::block_in_place;
 
 use super::{event, green, id, is_served, publish, withdraw};
 use crate::benign::Terms;
+use crate::datasets::{Dataset, Restore};
 use crate::startup::Services;
 use crate::startup::fixture::TestHub;
 use crate::state::journal;
@@ -129,4 +130,19 @@ async fn a_recovered_view_leads_to_all_views_of_its_release() {
     catalog.store.logs.erase_opening(&release.log, release.index).unwrap();
     let known = catalog.views_of_all(&[record]).unwrap();
     assert_eq!((known.len(), &known[0].hubs, known[0].is_release_lost), (1, &views[1].hubs, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_journal_covers_every_dataset_that_is_declared_as_replayed() {
+    // A transfer rebuilds its ledger from the log.
+    let declarations = Dataset::ALL.iter().filter(|it| **it != Dataset::TransferExports).map(|it| it.declaration());
+    let replayed = declarations.filter(|it| it.restore == Restore::Replayed && !it.key.is_empty());
+    let rows: Vec<_> = replayed.map(|it| ["", "private/"].map(|prefix| format!("{prefix}{}probe", it.key))).collect();
+    let hub = TestHub::start(|_| ()).await;
+    back_up(&hub);
+    rows.iter().flatten().for_each(|row| hub.services.store.cursors.set_cursor(row, b"later").unwrap());
+    let hub = restore(hub, |_| ()).await;
+    for either in rows {
+        assert!(either.iter().any(|row| hub.services.store.cursors.cursor(row).unwrap().is_some()), "{either:?}");
+    }
 }
