@@ -6,11 +6,14 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use cresset_hub::inputs::Inputs;
-use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_columns};
+use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_options};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
+use cresset_interop::extract::CodePage;
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{Context, IntakeError};
-use cresset_interop::{About, ColumnChoice, Formats, Layout, ListDate, WithLayout, hold_list, intake, misp};
+use cresset_interop::{
+    About, ColumnChoice, Formats, Layout, ListDate, ListOptions, WithLayout, hold_list, intake, misp,
+};
 
 use crate::{CommandError, files, folder, inputs};
 
@@ -26,6 +29,9 @@ pub struct FileOptions {
     /// Title of a list, a rule file or a signed file [default: its file name].
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
+    /// Code page of a list that is not Unicode, such as windows-1250 or iso-8859-2 [default: detected].
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    pub(crate) encoding: Option<String>,
     /// With --format file: release a file that the hub cannot read for labels, such as an archive, a scan or an encrypted document. Read it yourself first.
     #[arg(long, requires = "format")]
     pub(crate) not_inspected: bool,
@@ -45,6 +51,11 @@ fn seen(text: &str) -> Result<String, String> {
 /// Checks a `--column`, and keeps its text for the commands that are suggested.
 fn column(text: &str) -> Result<String, String> {
     text.parse::<ColumnChoice>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
+}
+
+/// Checks an `--encoding`.
+fn encoding(text: &str) -> Result<String, String> {
+    text.parse::<CodePage>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
 }
 
 /// Checked files, those of one format together.
@@ -134,9 +145,9 @@ impl Documents {
     }
 
     fn import(&self, file: Vec<u8>, path: &Path) -> Result<WithLayout<'_>, IntakeError> {
-        let columns = self.options.columns.iter().map(|text| text.parse()).collect::<Result<Vec<ColumnChoice>, _>>()?;
-        let (mut imported, mut layout) =
-            import_with_columns(&self.formats, file, about(&self.options, path), &columns)?;
+        let list =
+            ListOptions::parse(self.options.columns.iter().map(String::as_str), self.options.encoding.as_deref())?;
+        let (mut imported, mut layout) = import_with_options(&self.formats, file, about(&self.options, path), &list)?;
         if self.options.not_inspected {
             imported.document = accept_uninspected(&imported.document)?;
         }

@@ -310,7 +310,11 @@ impl Sender<'_> {
 /// The command that the hub suggests, with the file's name and the options that were given already.
 fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
     let mut words = Vec::new();
-    let given = [("--format", &arguments.options.format), ("--title", &arguments.options.title)];
+    let given = [
+        ("--format", &arguments.options.format),
+        ("--title", &arguments.options.title),
+        ("--encoding", &arguments.options.encoding),
+    ];
     words.extend(given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
     words.extend(arguments.options.columns.iter().map(|column| format!("--column {}", quoted(column))));
     words.extend(arguments.options.seen.iter().map(|seen| format!("--seen {}", quoted(seen))));

@@ -1,10 +1,10 @@
 //! From a file of any kind, as an analyst saved it, to a document of a registered format.
 
-use crate::extract;
+use crate::extract::{self, CodePage, LegacyText};
 use crate::files::{FILE_BYTES_MAX, FileKind, intended_kind};
 use crate::format::Format;
-use crate::intake::{IntakeError, Sample, decode};
-use crate::list::{self, ColumnChoice, Layout, List};
+use crate::intake::{IntakeError, Sample, decode, is_markup};
+use crate::list::{self, ColumnChoice, Kind, Layout, List};
 use crate::misp::{self, MispFormat};
 use crate::registry::Formats;
 
@@ -14,12 +14,10 @@ const LIST: &str = "list";
 const TITLE_CHARS_MAX: usize = 1_000;
 const AS_FILE: &str =
     "`--format file` reads it for labels and shares it unchanged; what cannot be read also needs `--not-inspected`";
-const AS_CSV: &str =
-    "save the indicators as .xlsx, .ods or CSV and publish that; `--format file` shares it unchanged as a signed file";
+const AS_CSV: &str = "save the indicators as .docx, .xlsx, .ods or CSV and publish that; `--format file` shares it unchanged as a signed file";
 const NO_LIST: &str = "it is text, but neither rules nor a list of indicators";
 /// Files that are named by their first bytes.
-const SIGNATURES: [(&[u8], &str); 11] = [
-    (b"%PDF", "a PDF document"),
+const SIGNATURES: [(&[u8], &str); 10] = [
     (b"\x7fELF", "a program"),
     (b"MZ\x90", "a program"),
     (b"\x89PNG", "an image"),
@@ -41,6 +39,29 @@ pub struct About<'a> {
     pub title: Option<&'a str>,
     /// Its name, which is the title if none is given.
     pub file_name: Option<&'a str>,
+}
+
+/// What the publisher says about a list.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ListOptions {
+    /// What its columns mean.
+    pub columns: Vec<ColumnChoice>,
+    /// The code page of text that is not Unicode. Without one it is detected.
+    pub encoding: Option<CodePage>,
+}
+
+impl ListOptions {
+    /// Parses the values of `--column` and `--encoding`.
+    ///
+    /// # Errors
+    /// An invalid column, or an unknown code page.
+    pub fn parse<'t>(columns: impl Iterator<Item = &'t str>, encoding: Option<&str>) -> Result<Self, IntakeError> {
+        Ok(Self {
+            columns: columns.map(str::parse).collect::<Result<_, _>>()?,
+            encoding: encoding.map(str::parse).transpose()?,
+        })
+    }
 }
 
 /// A file as a document.
@@ -91,6 +112,26 @@ impl Formats {
         columns: &[ColumnChoice],
         bytes_max: usize,
     ) -> Result<WithLayout<'_>, IntakeError> {
+        self.import_with_options(
+            file,
+            about,
+            &ListOptions { columns: columns.to_vec(), ..ListOptions::default() },
+            bytes_max,
+        )
+    }
+
+    /// As [`Formats::import`], with what the publisher says about a list.
+    ///
+    /// # Errors
+    /// As [`Formats::import_with_columns`]; an encoding for a file that is not a list.
+    pub fn import_with_options(
+        &self,
+        file: Vec<u8>,
+        about: About<'_>,
+        list: &ListOptions,
+        bytes_max: usize,
+    ) -> Result<WithLayout<'_>, IntakeError> {
+        let columns = list.columns.as_slice();
         let title = about.title.or(about.file_name).unwrap_or("Untitled");
         if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
             return Err(IntakeError::new(format!("a title has 1 to {TITLE_CHARS_MAX} characters"), "change `--title`"));
@@ -98,13 +139,13 @@ impl Formats {
         if file.is_empty() {
             return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
         }
-        let options = list::Options { title, file_name: about.file_name.unwrap_or_default(), columns };
+        let options =
+            list::Options { title, file_name: about.file_name.unwrap_or_default(), columns, encoding: list.encoding };
         let is_list = about.format.is_some_and(|name| name.eq_ignore_ascii_case(LIST));
-        if (is_list || about.format.is_none()) && list::is_workbook(&file) {
-            return of_list(list::read(&file, options)?, "it is a spreadsheet without indicators");
-        }
         let (format, text) = match about.format {
-            Some(_) if is_list => return of_list(list::read(&decode(file, bytes_max)?, options)?, NO_LIST),
+            Some(_) if is_list && list::is_container(&file) => return of_list(list::read(&file, options)?),
+            Some(_) if is_list => return of_list(list::read(&decode(file, bytes_max)?, options)?),
+            None if list::is_container(&file) => return as_list(&file, options, true),
             Some(name) => {
                 let format = self.named(name).ok_or_else(|| self.unknown(name))?;
                 (
@@ -115,6 +156,9 @@ impl Formats {
             None => {
                 refuse_known_binaries(&file)?;
                 let text = decode(file, bytes_max)?;
+                if list::is_container(&text) {
+                    return as_list(&text, options, true);
+                }
                 self.refuse_prefixed_json(&text)?;
                 // A vendor's README can quote rules beside its indicators.
                 match self.recognise(&text).filter(|_| !is_markdown(&text)) {
@@ -123,6 +167,7 @@ impl Formats {
                         return Ok((Imported::of(format, text), None));
                     }
                     Some(format) => (format, text),
+                    None if list::has_records(&text) => return of_list(list::read(&text, options)?),
                     None if is_markup(&text) => (&MispFormat as _, self.as_misp(text)?),
                     None => {
                         // A damaged rule file gets the fault of its rule, although it may have a hash.
@@ -138,6 +183,16 @@ impl Formats {
         if !columns.is_empty() {
             let cause = format!("a document of the format `{}` has no columns", format.name());
             return Err(IntakeError::new(cause, "leave out `--column`"));
+        }
+        if list.encoding.is_some() {
+            let cause = format!("`--encoding` is for lists, not for the format `{}`", format.name());
+            return Err(IntakeError::new(cause, "leave out `--encoding`"));
+        }
+        if [FileKind::Sigma, FileKind::Yara].iter().any(|kind| kind.media_type() == format.media_type())
+            && let Some(legacy) = LegacyText::of(&text)
+            && let Some(sign) = list::sign_in_other_code_page(&legacy, CodePage::western())
+        {
+            return Err(IntakeError::new(format!("it is not UTF-8, and {sign}"), "save the rules as UTF-8"));
         }
         let is_signed_file = format.media_type() == FileKind::File.media_type() && text.len() <= FILE_BYTES_MAX;
         let list_text = is_signed_file.then(|| extract::read(&text).text());
@@ -202,23 +257,34 @@ impl Formats {
 /// Text is a list if at least half of its lines are indicators, or if it is evidently a report that has some.
 fn as_list(text: &[u8], options: list::Options<'_>, may_be_report: bool) -> Result<WithLayout<'static>, IntakeError> {
     refuse_known_binaries(text)?;
-    if text.contains(&0) {
+    if text.contains(&0) && !list::is_container(text) {
         return Err(IntakeError::new("it is binary data", AS_FILE));
     }
     let list = list::read(text, options)?;
-    if list.understood > 0 && list.understood < list.other_lines && !(may_be_report && list.has_evident_value) {
+    let may_be_prose = matches!(list.kind, Kind::Text | Kind::Pdf);
+    if may_be_prose
+        && list.understood > 0
+        && list.understood < list.other_lines
+        && !(may_be_report && list.has_evident_value)
+    {
         let (found, all) = (list.understood, list.understood + list.other_lines);
         let hint = "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
         return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));
     }
-    of_list(list, NO_LIST)
+    of_list(list)
 }
 
-fn of_list(list: List, if_empty: &str) -> Result<WithLayout<'static>, IntakeError> {
+fn of_list(list: List) -> Result<WithLayout<'static>, IntakeError> {
     if list.understood == 0 {
         let hint =
             "a list has one indicator a line, or a CSV column `value`; `--format file` shares any file unchanged";
-        return Err(IntakeError::new(if_empty, hint));
+        let cause = match list.kind {
+            Kind::Workbook => "it is a spreadsheet without indicators",
+            Kind::Mail => "it is a mail without a list of indicators",
+            Kind::Pdf => "it is a PDF document without a list of indicators",
+            Kind::Text | Kind::Records => NO_LIST,
+        };
+        return Err(IntakeError::new(cause, hint));
     }
     let List { event, notes, layout, text, .. } = list;
     Ok((Imported { format: &MispFormat, name: LIST, document: event, notes, list_text: Some(text) }, Some(layout)))
@@ -232,28 +298,19 @@ fn is_markdown(text: &[u8]) -> bool {
     has_heading && lines.any(|line| line == b"```" || line == b"----")
 }
 
-/// Whether a text is empty, or begins like JSON or XML and not like `[2001:db8::1]:443` or `[domains]`.
-fn is_markup(text: &[u8]) -> bool {
-    match text.trim_ascii_start() {
-        [] | [b'{' | b'<', ..] => !text.starts_with(b"{\\rtf"),
-        [b'[', rest @ ..] => matches!(rest.trim_ascii_start().first(), None | Some(b'{' | b'[' | b']' | b'"')),
-        _ => false,
-    }
-}
-
 fn refuse_known_binaries(file: &[u8]) -> Result<(), IntakeError> {
-    let has = |name: &[u8]| file.windows(name.len()).any(|window| window == name);
-    if file.starts_with(b"PK\x03\x04") {
-        return Err(match has(b"xl/workbook") {
-            true => IntakeError::new("it is a binary spreadsheet", AS_CSV),
-            false => IntakeError::new(
-                "it is a ZIP archive",
-                "unpack it and publish the files; `--format file` takes an office document, and with `--not-inspected` any archive",
-            ),
-        });
-    }
+    let has_stream = |name: &str| {
+        let name: Vec<u8> = name.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        file.windows(name.len()).any(|window| window == name)
+    };
     if file.starts_with(b"\xd0\xcf\x11\xe0") {
-        return Err(IntakeError::new("it is a Microsoft Office document", AS_CSV));
+        return Err(if has_stream("__substg1.0_") {
+            IntakeError::new("it is an Outlook message", "save it as .eml and publish that")
+        } else if has_stream("EncryptedPackage") {
+            IntakeError::new("it is an encrypted Microsoft Office document", "save it without its password")
+        } else {
+            IntakeError::new("it is a Microsoft Office document", AS_CSV)
+        });
     }
     match SIGNATURES.iter().find(|(signature, _)| file.starts_with(signature)) {
         Some((_, what)) => Err(IntakeError::new(format!("it is {what}"), AS_FILE)),

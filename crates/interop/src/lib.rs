@@ -57,7 +57,7 @@ pub mod words;
 pub use builtin::{category, check, rebuild};
 pub use correction::{CorrectError, Corrected, Correction};
 pub use format::{Category, Format, Loss, ParseError, Parsed, RebuildError, TransferScope, Warning, short_name};
-pub use import::{About, Imported, WithLayout};
+pub use import::{About, Imported, ListOptions, WithLayout};
 pub use list::{ColumnChoice, ColumnUse, Layout, LineOutcome, LineRun, Row, Rows, read_rows};
 pub use list::{ListDate, UnreadLine, date_list, hold_list};
 pub use misp::warninglist;

@@ -151,9 +151,10 @@ impl Planner {
 
     fn input(&self, reader: &Reader<'_>, source: Source) -> Result<Input, ServiceError> {
         match source {
-            Source::File { content, title, columns, is_unchanged, not_inspected, seen } => {
+            Source::File { content, title, encoding, columns, is_unchanged, not_inspected, seen } => {
                 let format = (is_unchanged || not_inspected).then(|| "file".to_owned());
-                let mut query = PublishQuery { format, title, columns, not_inspected, ..PublishQuery::default() };
+                let mut query =
+                    PublishQuery { format, title, encoding, columns, not_inspected, ..PublishQuery::default() };
                 query.seen = seen;
                 // The plan's page asks, so the import need not hold the list.
                 let asks = self.documents.publisher.unread_text == Some(UnreadText::Ask);

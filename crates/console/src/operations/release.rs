@@ -22,6 +22,8 @@ pub(crate) enum Source {
         is_unchanged: bool,
         /// Whether it may go although the hub cannot read it for labels.
         not_inspected: bool,
+        /// The code page of a list that is not Unicode.
+        encoding: Option<String>,
         /// What columns of a list mean: `NAME=MEANING`, separated by `;`.
         columns: Option<String>,
         /// The date of a list's values that have none.

@@ -58,8 +58,9 @@ pub(super) async fn dry_run(state: State<Operations>, viewer: Viewer, submitted:
         Ok(content) if form.is_valid() => {
             let (title, columns) = (form.optional("title"), form.optional("columns"));
             let (is_unchanged, not_inspected) = (form.has("unchanged", "yes"), form.has("not_inspected", "yes"));
-            let source =
-                Source::File { content, title, columns, is_unchanged, not_inspected, seen: form.optional("seen") };
+            let encoding = form.optional("encoding");
+            let seen = form.optional("seen");
+            let source = Source::File { content, title, encoding, columns, is_unchanged, not_inspected, seen };
             let releases = state.releases.clone();
             match viewer.read(move |reader| Ok(releases.prepare(reader, source, terms))).await? {
                 Ok(id) => return Ok(Redirect::to(&WaitingKind::Plan.path(id)).into_response()),

@@ -40,6 +40,7 @@ pub(super) fn options(line: &str) -> PublishQuery {
     PublishQuery {
         format: value("--format"),
         title: value("--title"),
+        encoding: value("--encoding"),
         label: value("--label"),
         distribution: value("--distribution"),
         to: value("--to").map(|hub| hub.replace("HUB", "EE")),
@@ -114,6 +115,18 @@ async fn a_scripts_event_gets_uuid_version_and_category_once() {
     assert_eq!((&again.uuid, again.version, state(&again)), (&first.uuid, first.version, "repeated"));
     let edited = publish(hub, script(Some(&first.uuid), "192.0.2.18"), "--label green").await;
     assert_eq!((edited.version, edited.views.len()), (first.version + 60, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_is_read_in_the_stated_code_page() {
+    let alone = TestNode::start(|_| ()).await;
+    let list = b"indicator;comment\na.example;Pagin\xe3\n";
+    for (encoding, comment) in [("1250", "Pagină"), ("1252", "Paginã")] {
+        let published = publish(&alone.control, list.to_vec(), &format!("--label green --encoding {encoding}")).await;
+        let query = ObjectQuery { wait_s: None, version: None };
+        let shown = alone.control.objects.object(&published.uuid, query).await.unwrap();
+        assert_eq!(shown.native["Event"]["Attribute"][0]["comment"], comment);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

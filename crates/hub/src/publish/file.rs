@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::IntakeError;
-use cresset_interop::{About, ColumnChoice, Formats, Imported, Layout, WithLayout, date_list, hold_list};
+use cresset_interop::{About, Formats, Imported, Layout, ListOptions, WithLayout, date_list, hold_list};
 use cresset_policy::detectors::refuse_classified;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
@@ -23,17 +23,17 @@ pub const UNREAD_TEXT_HELD: &str = "the list waits for review, because text that
 
 /// [`Formats::import`], which also refuses a list with a classification mark in a line that does not become part of its event.
 pub fn import<'f>(formats: &'f Formats, file: Vec<u8>, about: About<'_>) -> Result<Imported<'f>, IntakeError> {
-    import_with_columns(formats, file, about, &[]).map(|(imported, _)| imported)
+    import_with_options(formats, file, about, &ListOptions::default()).map(|(imported, _)| imported)
 }
 
-/// As [`import`], with what the publisher says about the columns of a list.
-pub fn import_with_columns<'f>(
+/// As [`import`], with what the publisher says about a list.
+pub fn import_with_options<'f>(
     formats: &'f Formats,
     file: Vec<u8>,
     about: About<'_>,
-    columns: &[ColumnChoice],
+    options: &ListOptions,
 ) -> Result<WithLayout<'f>, IntakeError> {
-    let (mut imported, layout) = formats.import_with_columns(file, about, columns, DOCUMENT_BYTES_MAX)?;
+    let (mut imported, layout) = formats.import_with_options(file, about, options, DOCUMENT_BYTES_MAX)?;
     if let Some(text) = imported.list_text.take() {
         let field =
             Attribute { path: vec![PathStep::Key("text".into())], value: serde_json::Value::from(text).to_string() };
@@ -116,9 +116,13 @@ impl Publisher {
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>, Option<Layout>), ServiceError> {
         let (format, title, columns) = (query.format.take(), query.title.take(), query.columns.take());
+        let encoding = query.encoding.take();
         match (&query.media_type, format.is_some() || title.is_some()) {
             (Some(_), _) if columns.is_some() => {
                 return Err(ServiceError::usage("`media_type` does not go with `columns`"));
+            }
+            (Some(_), _) if encoding.is_some() => {
+                return Err(ServiceError::usage("`media_type` does not go with `encoding`"));
             }
             (Some(_), true) => return Err(ServiceError::usage("`media_type` goes with neither `format` nor `title`")),
             (Some(_), false) => return Ok((file, Vec::new(), None)),
@@ -127,10 +131,9 @@ impl Publisher {
         let imported = self.blocking(move |service| {
             let about = About { format: format.as_deref(), title: title.as_deref(), file_name: None };
             let columns = columns.iter().flat_map(|all| all.split([';', '\n'])).filter(|one| !one.trim().is_empty());
-            let columns: Vec<ColumnChoice> =
-                columns.map(str::parse).collect::<Result<_, _>>().map_err(PublishError::Intake)?;
+            let options = ListOptions::parse(columns, encoding.as_deref()).map_err(PublishError::Intake)?;
             let (imported, layout) =
-                import_with_columns(&service.catalog.formats, file, about, &columns).map_err(PublishError::Intake)?;
+                import_with_options(&service.catalog.formats, file, about, &options).map_err(PublishError::Intake)?;
             Ok((imported.stated_media_type(), imported.document, imported.notes, layout))
         });
         let (media_type, document, notes, layout) = imported.await?;

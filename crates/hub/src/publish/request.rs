@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::UnreadText;
 use crate::inputs::Inputs;
 
-/// `POST /v1/publish?media_type=&format=&title=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&unread_text=&seen=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&format=&title=&encoding=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&unread_text=&seen=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PublishQuery {
@@ -15,6 +15,9 @@ pub struct PublishQuery {
     pub format: Option<String>,
     /// For `publish_file`: the title of a list, a rule file or a signed file.
     pub title: Option<String>,
+    /// For `publish_file`: the code page of a list that is not Unicode, such as `windows-1250`. Without it, the hub detects it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encoding: Option<String>,
     /// For `publish_file`: release a signed file although the hub cannot read all of it for labels.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub not_inspected: bool,

@@ -1,8 +1,13 @@
-//! The text and metadata of a file, for finding labels and people in it: PDF, Office Open XML, OpenDocument and plain text.
+//! The text and metadata of a file, for finding labels and people in it: PDF, Office Open XML, OpenDocument, mail and plain text.
 //!
 //! Reading never fails. It gives what it found, and says why the rest could not be read. All parts of a file share one budget
 //! for decompressed bytes and one for text, so no file costs more than these.
 
+mod archive;
+mod code_page;
+mod grid;
+pub(crate) mod html;
+pub(crate) mod mail;
 mod office;
 mod pdf;
 #[cfg(test)]
@@ -14,13 +19,19 @@ mod xml;
 
 use thiserror::Error;
 
+pub(crate) use archive::{Archive, is_zip};
+pub use code_page::CodePage;
+pub(crate) use code_page::{Detection, LegacyText};
+pub(crate) use grid::{Grid, Span, tsv_cell};
+pub(crate) use pdf::is_pdf;
 pub use text::decode_text;
-pub(crate) use text::windows_1252;
+pub(crate) use text::{declares_quoted_printable, encoded_content, windows_1252};
+pub(crate) use xml::attributes;
 
 /// Text of one file.
 const TEXT_BYTES_MAX: usize = 64 << 20;
 /// All that one file decompresses to. A spreadsheet of 500,000 rows has about 100 MiB of XML.
-const INFLATED_BYTES_MAX: usize = 256 << 20;
+pub(crate) const INFLATED_BYTES_MAX: usize = 256 << 20;
 /// Documents inside documents, such as the workbook of a chart.
 const EMBEDDING_DEPTH_MAX: usize = 2;
 
@@ -64,6 +75,12 @@ pub struct Piece {
     pub text: String,
 }
 
+impl Piece {
+    pub(crate) fn property(name: &str, value: &str) -> Self {
+        Self { place: Place::Property(name.to_owned()), text: value.to_owned() }
+    }
+}
+
 /// Where a text stands in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
@@ -105,6 +122,9 @@ pub enum Unread {
     /// It exceeds a limit on size, count or depth.
     #[error("it is too large or nested too deeply to read")]
     TooLarge,
+    /// A ZIP archive with a compression method other than Deflate.
+    #[error("its compression method is not supported")]
+    Compression,
 }
 
 /// Reads a file of any kind. Of a format that it does not know, it gives the runs of printable characters.
@@ -142,19 +162,45 @@ impl Attachments {
 /// # Errors
 /// A file that is encrypted, damaged, beyond a limit, or not an office document.
 pub fn outside_cells(file: &[u8]) -> Result<Vec<Piece>, Unread> {
-    let mut sink = Sink::new();
-    office::read(&mut sink, file, xml::Cells::Skip)?;
-    Ok(sink.found.pieces)
+    outside_cells_within(file, &mut { INFLATED_BYTES_MAX })
+}
+
+/// As [`outside_cells`], for a file that shares its budget for decompressed bytes with others.
+pub(crate) fn outside_cells_within(file: &[u8], inflated_left: &mut usize) -> Result<Vec<Piece>, Unread> {
+    Ok(Sink::within(inflated_left, |sink| office::read(sink, file, xml::Cells::Skip))?.found.pieces)
+}
+
+/// A PDF or Word document, with what a reader sees apart from the rest.
+pub(crate) struct Content {
+    /// The current pages in their order, or the main text.
+    pub(crate) body: Vec<String>,
+    /// Margins, comments, properties, embedded files and earlier revisions.
+    pub(crate) other: Vec<Piece>,
+    /// Why a part could not be read.
+    pub(crate) unread: Option<Unread>,
+}
+
+/// # Errors
+/// A file that is encrypted, damaged or beyond a limit.
+pub(crate) fn content(file: &[u8], inflated_left: &mut usize) -> Result<Content, Unread> {
+    let read =
+        |sink: &mut Sink| if is_zip(file) { office::read(sink, file, xml::Cells::Read) } else { pdf::read(sink, file) };
+    let Sink { found: Extracted { mut pieces, unread }, body, .. } = Sink::within(inflated_left, read)?;
+    if let Some(reason @ (Unread::Damaged | Unread::TooLarge)) = unread {
+        return Err(reason);
+    }
+    let body = pieces.extract_if(body, |piece| piece.place == Place::Body).map(|piece| piece.text).collect();
+    Ok(Content { body, other: pieces, unread })
 }
 
 fn read_into(sink: &mut Sink, file: &[u8]) {
     let begins_with = |signatures: &[&[u8]]| signatures.iter().any(|signature| file.starts_with(signature));
     let outcome = if pdf::is_pdf(file) {
         pdf::read(sink, file)
-    } else if file.starts_with(b"PK\x03\x04") {
+    } else if is_zip(file) {
         office::read(sink, file, xml::Cells::Read)
     } else if let Some(text) = decode_text(file) {
-        return text::read(sink, &text).unwrap_or_else(|reason| sink.note(reason));
+        return text::read(sink, file, &text).unwrap_or_else(|reason| sink.note(reason));
     } else if begins_with(&ARCHIVES) {
         Err(Unread::Archive)
     } else if begins_with(&IMAGES) {
@@ -174,11 +220,34 @@ struct Sink {
     text_left: usize,
     inflated_left: usize,
     depth: usize,
+    /// The pieces that came from the current pages or the main text of the outermost file.
+    body: std::ops::Range<usize>,
 }
 
 impl Sink {
     fn new() -> Self {
-        Self { found: Extracted::default(), text_left: TEXT_BYTES_MAX, inflated_left: INFLATED_BYTES_MAX, depth: 0 }
+        Self {
+            found: Extracted::default(),
+            text_left: TEXT_BYTES_MAX,
+            inflated_left: INFLATED_BYTES_MAX,
+            depth: 0,
+            body: 0..0,
+        }
+    }
+
+    /// Reads with what is left of a shared budget for decompressed bytes.
+    fn within(inflated_left: &mut usize, read: impl FnOnce(&mut Self) -> Result<(), Unread>) -> Result<Self, Unread> {
+        let mut sink = Self { inflated_left: *inflated_left, ..Self::new() };
+        let outcome = read(&mut sink);
+        *inflated_left = sink.inflated_left;
+        outcome.map(|()| sink)
+    }
+
+    /// Marks the pieces from this position on as the body.
+    fn mark_body(&mut self, first: usize) {
+        if self.depth == 0 {
+            self.body = first..self.found.pieces.len();
+        }
     }
 
     /// Adds a text, or as much of it as fits.
@@ -197,9 +266,7 @@ impl Sink {
 
     /// Accounts for decompressed bytes, or for work and memory that are worth as much.
     fn spend(&mut self, bytes: usize) -> Result<(), Unread> {
-        let left = self.inflated_left.checked_sub(bytes);
-        self.inflated_left = left.unwrap_or(0);
-        left.map(drop).ok_or(Unread::TooLarge)
+        spend(&mut self.inflated_left, bytes)
     }
 
     /// Records that something was not read. The first reason is kept.
@@ -218,6 +285,12 @@ impl Sink {
         self.depth -= 1;
         self.found.unread = before.or(self.found.unread.map(|_| Unread::Embedded));
     }
+}
+
+fn spend(budget: &mut usize, bytes: usize) -> Result<(), Unread> {
+    let left = budget.checked_sub(bytes);
+    *budget = left.unwrap_or(0);
+    left.map(drop).ok_or(Unread::TooLarge)
 }
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {

@@ -3,9 +3,8 @@
 use std::borrow::Cow;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-use quoted_printable::ParseMode;
 
-use super::{Place, Sink, Unread};
+use super::{CodePage, LegacyText, Place, Sink, Unread, html, mail};
 
 /// Bytes that decide whether a file without a byte order mark is UTF-16.
 const SAMPLE_BYTES: usize = 4096;
@@ -20,12 +19,7 @@ pub fn decode_text(bytes: &[u8]) -> Option<Cow<'_, str>> {
         _ if encoding != UTF_8 => encoding.decode_without_bom_handling_and_without_replacement(bytes)?,
         Ok(text) => text.into(),
         Err(_) if bytes.contains(&0) => return None,
-        // Line by line, because a file that was edited on two systems has both encodings.
-        Err(_) => {
-            let lines = bytes.split_inclusive(|byte| *byte == b'\n');
-            let decode = |line| std::str::from_utf8(line).map_or_else(|_| windows_1252(line), Cow::Borrowed);
-            lines.map(decode).collect::<String>().into()
-        }
+        Err(_) => CodePage::western().decode(bytes).into(),
     };
     let controls = text.bytes().filter(|byte| matches!(byte, 0..=8 | 14..=25 | 28..=31)).count();
     (!text.contains('\0') && controls * 100 <= text.len()).then_some(text)
@@ -48,28 +42,80 @@ fn unmarked_encoding(bytes: &[u8]) -> &'static Encoding {
     }
 }
 
-/// Adds a text, and what it says without its transfer encoding and markup.
-pub(super) fn read(sink: &mut Sink, text: &str) -> Result<(), Unread> {
-    sink.push(Place::Body, text)?;
-    let decoded = is_quoted_printable(text).then(|| quoted_printable::decode(text, ParseMode::Robust).ok()).flatten();
-    let decoded = decoded.as_deref().and_then(decode_text);
-    decoded.iter().try_for_each(|decoded| sink.push(Place::Body, decoded))?;
-    let markup = decoded.as_deref().unwrap_or(text);
-    if markup.contains("</") {
-        sink.push(Place::Body, &without_tags(markup))?;
+/// Adds the text of a file, and what it says without its transfer encoding and markup, and in other code pages.
+pub(super) fn read(sink: &mut Sink, file: &[u8], text: &str) -> Result<(), Unread> {
+    let is_mail = mail::is_mail(file);
+    push_readings(sink, file, text, !is_mail && !is_quoted_printable(text))?;
+    if is_mail {
+        for message in mail::messages(file)? {
+            read_mail(sink, message)?;
+        }
+    } else if is_quoted_printable(text) {
+        // A piece of a mail without its headers.
+        let decode = |piece: &str| mail::quoted_printable(piece.as_bytes()).unwrap_or_else(|| piece.into());
+        let decoded: Vec<u8> = text.split_inclusive('\n').flat_map(decode).collect();
+        push_readings(sink, &decoded, decode_text(&decoded).as_deref().unwrap_or(text), true)?;
     }
-    let has_line = |start: &str| {
-        text.lines().any(|line| line.get(..start.len()).is_some_and(|line| line.eq_ignore_ascii_case(start)))
-    };
+    // The detectors of personal data do not see what is encoded, although its labels were read.
+    encoded_content(text).map_or(Ok(()), Err)
+}
+
+fn push_readings(sink: &mut Sink, bytes: &[u8], text: &str, may_be_html: bool) -> Result<(), Unread> {
+    let is_utf16 = bytes.contains(&0) || matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+    let legacy = LegacyText::of(bytes).filter(|_| !is_utf16).map(|legacy| (legacy.detect().code_page, legacy));
+    let text = legacy.as_ref().map_or(Cow::Borrowed(text), |(code_page, _)| code_page.decode(bytes).into());
+    sink.push(Place::Body, &text)?;
+    if may_be_html && text.contains("</") {
+        sink.push(Place::Body, &html::read(&text)?.text)?;
+    }
+    let Some((code_page, legacy)) = legacy else { return Ok(()) };
+    let others: Vec<String> = legacy.readings(code_page).flat_map(|(_, others)| others).collect();
+    sink.push(Place::Body, &others.join("\n"))
+}
+
+fn read_mail(sink: &mut Sink, message: &[u8]) -> Result<(), Unread> {
+    let mail = mail::read(message)?;
+    for header in mail.headers {
+        // A sign in the subject counts like one in the text.
+        sink.push(if header.place == Place::Margin { Place::Body } else { header.place }, &header.text)?;
+    }
+    for part in mail.parts {
+        match part.content {
+            Err(reason) => sink.note(reason),
+            Ok(bytes) => sink.embedded(&bytes),
+        }
+    }
+    Ok(())
+}
+
+/// Why a text has content that cannot be read as it stands.
+pub(crate) fn encoded_content(text: &str) -> Option<Unread> {
+    let has_line = |start| lines_after(text, start).next().is_some();
     if has_line("-----BEGIN PGP MESSAGE") || has_line("-----BEGIN AGE ENCRYPTED") {
-        Err(Unread::Encrypted)
-    } else if has_line("Content-Transfer-Encoding: base64") || text.contains("<office:binary-data") {
-        Err(Unread::Embedded)
+        Some(Unread::Encrypted)
+    } else if declares_encoding(text, "base64") || has_line("begin 644 ") || text.contains("<office:binary-data") {
+        Some(Unread::Embedded)
     } else if text.starts_with("{\\rtf") || text.starts_with("%!PS") {
-        Err(Unread::Binary)
+        Some(Unread::Binary)
     } else {
-        Ok(())
+        None
     }
+}
+
+/// Whether a text has the source of a quoted-printable mail in it.
+pub(crate) fn declares_quoted_printable(text: &str) -> bool {
+    declares_encoding(text, "quoted-printable")
+}
+
+fn declares_encoding(text: &str, name: &str) -> bool {
+    lines_after(text, "Content-Transfer-Encoding:").any(|value| value.to_ascii_lowercase().contains(name))
+}
+
+/// The rest of each line that begins like this, in any case, also where it is indented or quoted.
+fn lines_after<'t>(text: &'t str, start: &'t str) -> impl Iterator<Item = &'t str> {
+    let lines = text.lines().map(|line| line.trim_start_matches(['>', ' ', '\t']));
+    let halves = lines.filter_map(|line| line.split_at_checked(start.len()));
+    halves.filter(move |(head, _)| head.eq_ignore_ascii_case(start)).map(|(_, rest)| rest)
 }
 
 fn is_quoted_printable(text: &str) -> bool {
@@ -80,22 +126,6 @@ fn is_quoted_printable(text: &str) -> bool {
             [high, low, ..] => is_digit(high) && is_digit(low),
             _ => false,
         })
-}
-
-/// HTML as it reads: `<b>TLP:</b>&nbsp;RED` is one label.
-fn without_tags(markup: &str) -> String {
-    let mut text = String::new();
-    for (tag, after) in markup.split('<').filter_map(|piece| piece.split_once('>')) {
-        let name = tag.trim_start_matches('/').split([' ', '/', '\n']).next().unwrap_or_default();
-        match name.to_ascii_lowercase().as_str() {
-            "a" | "b" | "code" | "em" | "font" | "i" | "mark" | "span" | "strong" | "u" | "text:span" => {}
-            "td" | "th" => text.extend(tag.starts_with('/').then_some('\t')),
-            _ => text.push('\n'),
-        }
-        let after = after.replace("&nbsp;", " ").replace(['\r', '\n'], " ");
-        text.push_str(&quick_xml::escape::unescape(&after).unwrap_or(Cow::Borrowed(&after)));
-    }
-    text
 }
 
 /// The runs of printable UTF-8 and UTF-16 in binary data, one a line.

@@ -243,7 +243,7 @@ fn property(name: &str) -> Place {
 }
 
 /// Local names and values.
-fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item = (&'e str, Cow<'e, str>)> {
+pub(crate) fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item = (&'e str, Cow<'e, str>)> {
     let mut all = element.attributes();
     // The check for duplicates would keep every name.
     all.with_checks(false);

@@ -11,6 +11,7 @@ use cresset_protocol::ids::GroupId;
 pub use encoding::decode;
 pub use error::{IntakeError, Position};
 pub use sample::Sample;
+pub(crate) use sample::is_markup;
 pub use summary::{Amendment, StatedLabel, Summary};
 
 /// A document that the parser takes: one object or several.

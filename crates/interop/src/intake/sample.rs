@@ -41,3 +41,12 @@ impl<'a> Sample<'a> {
         self.object()?.get(key)?.text()
     }
 }
+
+/// Whether a text is empty, or begins like JSON or XML and not like `[2001:db8::1]:443` or `[domains]`.
+pub(crate) fn is_markup(text: &[u8]) -> bool {
+    match text.trim_ascii_start() {
+        [] | [b'{' | b'<', ..] => !text.starts_with(b"{\\rtf"),
+        [b'[', rest @ ..] => matches!(rest.trim_ascii_start().first(), None | Some(b'{' | b'[' | b']' | b'"')),
+        _ => false,
+    }
+}

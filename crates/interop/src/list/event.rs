@@ -108,6 +108,13 @@ pub(super) struct Event {
     hidden: HashMap<(&'static str, String), Labels>,
 }
 
+/// The state of an event before a file inside the file.
+pub(super) struct OuterFile {
+    whole: Labels,
+    has_values: bool,
+    attributes: usize,
+}
+
 impl Event {
     /// Whether no line has had a value yet.
     pub(super) fn is_empty(&self) -> bool {
@@ -125,6 +132,24 @@ impl Event {
     /// Takes in labels from outside the lines, such as a page footer.
     pub(super) fn label_all(&mut self, labels: Labels) {
         self.whole.add(labels);
+    }
+
+    /// Begins an attachment or a member of an archive, which is read as if it stood alone.
+    pub(super) fn begin_file(&mut self) -> OuterFile {
+        self.begins_with_label = false;
+        OuterFile {
+            whole: take(&mut self.whole),
+            has_values: take(&mut self.has_values),
+            attributes: self.attributes.len(),
+        }
+    }
+
+    /// Ends it. Its label releases only its own values, but restricts all: it may be the cover letter of the other files.
+    pub(super) fn end_file(&mut self, outer: OuterFile) {
+        let own = std::mem::replace(&mut self.whole, outer.whole);
+        self.whole.add(own.restrictions());
+        self.has_values |= outer.has_values;
+        self.attributes.iter_mut().skip(outer.attributes).for_each(|attribute| attribute.labels.add(own.permissions()));
     }
 
     /// Takes in the labels of a line without values.

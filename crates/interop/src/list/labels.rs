@@ -3,6 +3,8 @@
 use cresset_protocol::object::marking::{Pap, Tlp};
 use serde::Serialize;
 
+use super::report::short;
+use crate::extract::{CodePage, LegacyText};
 use crate::signs::{self, Signs};
 
 /// Not a label of TLP, so what has it is held until a reviewer gives one.
@@ -50,6 +52,11 @@ impl Labels {
         Self { signs: Signs { label: None, tlp, pap, ..self.signs }, ..self }
     }
 
+    /// Only the labels, which allow sharing and use.
+    pub(super) fn permissions(self) -> Self {
+        Signs { label: self.label(), tlp: self.label(), pap: self.signs.pap, ..Signs::default() }.into()
+    }
+
     /// Whether it keeps values from some members.
     pub(super) fn is_strict(self) -> bool {
         self.signs.tlp.max(self.signs.suspected) >= Some(Tlp::Amber)
@@ -88,6 +95,20 @@ impl Labels {
         ];
         Some(parts.into_iter().flatten().collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty())
     }
+}
+
+/// Describes a restriction, or the header of a column of victims or labels, that a text has only in a code page other than the chosen one.
+pub(crate) fn sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: CodePage) -> Option<String> {
+    let level = |text: &str| {
+        let signs = signs::in_cell(text.trim_matches(['#', '/', '*', '-', ' ']));
+        signs.tlp.max(signs.suspected).filter(|tlp| *tlp > Tlp::Clear)
+    };
+    let reading = legacy.readings(chosen).find_map(|(text, others)| {
+        let known = level(&text);
+        let is_header = signs::field_kind(&text).is_some();
+        others.into_iter().find(|other| level(other) > known || !is_header && signs::field_kind(other).is_some())
+    })?;
+    Some(format!("in a code page other than {chosen} it says `{}`", short(reading.trim())))
 }
 
 /// Signs that restrict, and label nothing.

@@ -17,7 +17,7 @@ use objects::Objects;
 /// Readers look this far for the header.
 const HEADER_BYTES_MAX: usize = 1024;
 
-pub(super) fn is_pdf(file: &[u8]) -> bool {
+pub(crate) fn is_pdf(file: &[u8]) -> bool {
     let start = file.get(..HEADER_BYTES_MAX).unwrap_or(file);
     find(start, b"%PDF-").is_some_and(|at| at == 0 || file.trim_ascii_end().ends_with(b"%%EOF"))
 }

@@ -1,6 +1,6 @@
 //! The objects of a PDF, found in one pass from its first byte to its last. The cross-reference table is not needed for that.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use lopdf::{DecompressError, Dictionary, Object, Stream};
 
@@ -63,6 +63,27 @@ impl Objects {
     /// All objects, those that a later revision replaced included.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Object> {
         self.all.iter()
+    }
+
+    /// The pages of the latest revision, in the order of its page tree.
+    pub(super) fn current_pages(&self) -> Vec<&Dictionary> {
+        let latest_first = || self.all.iter().rev().filter_map(|object| object.as_dict().ok());
+        let root = latest_first()
+            .find(|node| node.has_type(b"Catalog"))
+            .and_then(|catalog| self.dictionary(catalog, b"Pages"))
+            .or_else(|| latest_first().find(|node| node.has_type(b"Pages") && !node.has(b"Parent")));
+        let mut pending = Vec::from_iter(root);
+        let mut seen = HashSet::new();
+        let mut pages = Vec::new();
+        while let Some(node) = pending.pop() {
+            let kids = self.items(node, b"Kids");
+            if node.has_type(b"Page") {
+                pages.push(node);
+            } else if seen.insert(kids.as_ptr()) {
+                pending.extend(kids.iter().rev().filter_map(|kid| self.resolve(kid).as_dict().ok()));
+            }
+        }
+        pages
     }
 
     pub(super) fn resolve<'o>(&'o self, object: &'o Object) -> &'o Object {

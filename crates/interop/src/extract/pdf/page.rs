@@ -91,11 +91,18 @@ pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread>
     let (fonts, streams, text) = (HashMap::new(), HashMap::new(), String::new());
     let mut reader = Reader { sink, objects, fonts, streams, text, end: (0.0, 0.0), unknown_glyphs: 0 };
     let (mut has_text, mut resources) = (false, None);
-    for page in objects.iter().filter_map(|object| object.as_dict().ok()).filter(|page| page.has_type(b"Page")) {
+    let current = objects.current_pages();
+    let first_piece = reader.sink.found.pieces.len();
+    // A page that comes again adds no text, because each stream is read once.
+    let all = objects.iter().filter_map(|object| object.as_dict().ok()).filter(|page| page.has_type(b"Page"));
+    for (position, page) in current.iter().copied().chain(all).enumerate() {
         let ancestors = std::iter::successors(Some(page), |node| objects.dictionary(node, b"Parent"));
         resources = ancestors.take(DEPTH_MAX).find_map(|node| objects.dictionary(node, b"Resources"));
         let drawn = reader.page(objects.items(page, b"Contents"), resources)?;
         has_text |= drawn.text;
+        if position < current.len() {
+            reader.sink.mark_body(first_piece);
+        }
         if drawn.image && !drawn.text {
             reader.sink.note(Unread::Image);
         }

@@ -1,3 +1,7 @@
+mod code_pages;
+mod documents;
+mod mail;
+mod records;
 mod reports;
 mod restrictions;
 mod spreadsheets;
@@ -8,7 +12,7 @@ use cresset_test_support::growth::assert_linear;
 use serde_json::Value;
 
 use super::*;
-use crate::{About, Formats};
+use crate::{About, Formats, ListOptions};
 
 /// A list as text.
 #[derive(Debug)]
@@ -22,9 +26,12 @@ struct Listed {
 }
 
 fn import(file: &[u8], columns: &[&str]) -> Result<Listed, IntakeError> {
-    let columns = columns.iter().map(|text| text.parse()).collect::<Result<Vec<ColumnChoice>, _>>()?;
+    import_with(file, &ListOptions::parse(columns.iter().copied(), None)?)
+}
+
+fn import_with(file: &[u8], options: &ListOptions) -> Result<Listed, IntakeError> {
     let formats = Formats::default();
-    let (imported, layout) = formats.import_with_columns(file.to_vec(), About::default(), &columns, 1 << 20)?;
+    let (imported, layout) = formats.import_with_options(file.to_vec(), About::default(), options, 1 << 20)?;
     let event = &serde_json::from_slice::<Value>(&imported.document).unwrap()["Event"];
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let tags =
@@ -52,8 +59,8 @@ fn listed(file: &[u8]) -> (String, Vec<String>, Vec<String>) {
 }
 
 /// The event's tags and its attributes, separated by `; `.
-fn event(text: &str) -> String {
-    let (tags, attributes, _) = listed(text.as_bytes());
+fn event(file: &(impl AsRef<[u8]> + ?Sized)) -> String {
+    let (tags, attributes, _) = listed(file.as_ref());
     Some(tags).filter(|tags| !tags.is_empty()).into_iter().chain(attributes).collect::<Vec<_>>().join("; ")
 }
 
@@ -159,7 +166,7 @@ fn every_line_that_is_not_understood_has_its_number_in_the_notes() {
 #[test]
 fn a_file_of_no_format_is_named_for_what_it_is() {
     let cases: [(&[u8], &str); 9] = [
-        (b"%PDF-1.7\n\xe2\xe3", "it is a PDF document"),
+        (b"%PDF-1.7\n\xe2\xe3", "the PDF document cannot be read: it is damaged"),
         (b"PK\x03\x04..xl/workbook.xml", "the spreadsheet cannot be read"),
         (b"\x01\x02\x03\x04\x00\x05", "it is binary data"),
         (b"<?xml version=\"1.0\"?><ioc/>", "it is XML"),

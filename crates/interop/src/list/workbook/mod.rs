@@ -36,7 +36,7 @@ pub(super) struct Sheet {
 }
 
 /// Whether a file is meant to be a spreadsheet that [`read`] takes.
-pub(crate) fn is_workbook(file: &[u8]) -> bool {
+pub(super) fn is_workbook(file: &[u8]) -> bool {
     file.starts_with(b"PK\x03\x04") && (is_open_document(file) || contains(file, b"xl/workbook.xml"))
 }
 
@@ -51,8 +51,13 @@ fn contains(bytes: &[u8], name: &[u8]) -> bool {
 /// # Errors
 /// A file that is damaged, encrypted or beyond a limit.
 pub(super) fn read(file: &[u8]) -> Result<Workbook, IntakeError> {
+    read_within(file, &mut { extract::INFLATED_BYTES_MAX })
+}
+
+/// As [`read`], for a file that shares its budget for decompressed bytes with others.
+pub(super) fn read_within(file: &[u8], inflated_left: &mut usize) -> Result<Workbook, IntakeError> {
     // This also bounds what the file unpacks to.
-    let outside_cells = extract::outside_cells(file).map_err(unreadable)?;
+    let outside_cells = extract::outside_cells_within(file, inflated_left).map_err(unreadable)?;
     let mut budget = Budget { cells: CELLS_MAX, bytes: LIST_BYTES_MAX, lines: LINES_MAX };
     let sheets =
         if is_open_document(file) { open_document(file, &mut budget) } else { office_open_xml(file, &mut budget) };
@@ -128,8 +133,7 @@ impl Budget {
             other => other.to_string(),
         };
         self.spend_bytes(text.len())?;
-        let text = text.trim().replace(['\t', '\r'], " ").replace('\n', "; ");
-        let text = if text.starts_with('"') { format!("\"{}\"", text.replace('"', "\"\"")) } else { text };
+        let text = extract::tsv_cell(&text);
         self.cells = self.cells.checked_sub(1).ok_or_else(too_many_cells)?;
         Ok((!text.is_empty()).then_some((position, text)))
     }

@@ -1,0 +1,87 @@
+//! The members of a ZIP archive or an office document. The sizes that it states are not trusted.
+
+use std::io::{Cursor, Read};
+
+use zip::{CompressionMethod, ZipArchive};
+
+use super::{Unread, spend};
+
+/// Members of one archive. A presentation has about four for each slide.
+const MEMBERS_MAX: usize = 10_000;
+/// One member, decompressed.
+const MEMBER_BYTES_MAX: usize = 128 << 20;
+
+pub(crate) fn is_zip(file: &[u8]) -> bool {
+    file.starts_with(b"PK\x03\x04")
+}
+
+pub(crate) struct Archive<'f> {
+    zip: ZipArchive<Cursor<&'f [u8]>>,
+    /// The path of each member, in any encoding.
+    pub(crate) names: Vec<Vec<u8>>,
+}
+
+impl<'f> Archive<'f> {
+    pub(crate) fn open(file: &'f [u8]) -> Result<Self, Unread> {
+        // The library allocates for each directory entry as it opens the file.
+        if file.windows(4).filter(|bytes| matches!(bytes, [b'P', b'K', 1, 2])).count() > MEMBERS_MAX {
+            return Err(Unread::TooLarge);
+        }
+        let zip = ZipArchive::new(Cursor::new(file)).map_err(|_| Unread::Damaged)?;
+        if zip.has_duplicate_names() {
+            return Err(Unread::Damaged);
+        }
+        let with_slashes = |name: &[u8]| name.iter().map(|byte| if *byte == b'\\' { b'/' } else { *byte }).collect();
+        let names = zip.file_names_raw().map(with_slashes).collect();
+        Ok(Self { zip, names })
+    }
+
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+        self.names.iter().position(|known| known.eq_ignore_ascii_case(name.as_bytes()))
+    }
+
+    pub(crate) fn is_office_document(&self) -> bool {
+        self.position("[content_types].xml").or_else(|| self.position("meta-inf/manifest.xml")).is_some()
+    }
+
+    /// The part of a Word document that has its body. Word for the web numbers it.
+    pub(crate) fn word_body(&self) -> Option<usize> {
+        self.position("word/document.xml").or_else(|| self.position("word/document2.xml"))
+    }
+
+    /// The comments of the archive and its members, one a line.
+    pub(crate) fn comments(&mut self) -> Vec<u8> {
+        let mut comments = self.zip.comment().to_vec();
+        for index in 0..self.names.len() {
+            if let Ok(member) = self.zip.by_index_raw(index) {
+                comments.push(b'\n');
+                comments.extend(member.comment_raw());
+            }
+        }
+        comments
+    }
+
+    pub(crate) fn inflate(&mut self, index: usize, bytes_left: &mut usize) -> Result<Vec<u8>, Unread> {
+        match self.zip.by_index_raw(index).map(|member| (member.encrypted(), member.compression())) {
+            Ok((false, CompressionMethod::Stored | CompressionMethod::Deflated)) => {}
+            Ok((false, _)) => return Err(Unread::Compression),
+            Ok((true, _)) => return Err(Unread::Encrypted),
+            Err(_) => return Err(Unread::Damaged),
+        }
+        let member = self.zip.by_index(index).map_err(|_| Unread::Damaged)?;
+        // Members can overlap, so the compressed bytes count too.
+        spend(bytes_left, usize::try_from(member.compressed_size()).unwrap_or(usize::MAX))?;
+        let limit = MEMBER_BYTES_MAX.min(*bytes_left);
+        if member.size() > limit as u64 {
+            return Err(Unread::TooLarge);
+        }
+        let mut bytes = Vec::new();
+        let outcome = member.take(limit as u64 + 1).read_to_end(&mut bytes);
+        spend(bytes_left, bytes.len())?;
+        match outcome {
+            Ok(length) if length > limit => Err(Unread::TooLarge),
+            Ok(_) => Ok(bytes),
+            Err(_) => Err(Unread::Damaged),
+        }
+    }
+}

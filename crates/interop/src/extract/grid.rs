@@ -1,0 +1,131 @@
+//! Writes paragraphs and tables as lines of tab-separated cells, so that each cell stays below its header.
+
+use super::{TEXT_BYTES_MAX, Unread};
+
+/// Tables inside tables, with which HTML mail is laid out.
+const DEPTH_MAX: usize = 64;
+const COLUMNS_MAX: usize = 256;
+
+/// A text as one cell of a tab-separated row.
+pub(crate) fn tsv_cell(text: &str) -> String {
+    let lines: Vec<&str> = text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty()).collect();
+    let text = lines.join("; ").replace('\t', " ");
+    if text.starts_with('"') { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
+}
+
+/// How a cell is merged with its neighbours.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Span {
+    pub(crate) columns: usize,
+    /// The rows that it covers, as HTML states it.
+    pub(crate) rows: usize,
+    /// Whether it continues the cell above, as Word states it.
+    pub(crate) continues: bool,
+}
+
+#[derive(Default)]
+struct Cell {
+    text: String,
+    rows_below: usize,
+}
+
+#[derive(Default)]
+struct Table {
+    text: String,
+    above: Vec<Cell>,
+    row: Vec<Cell>,
+    /// The position of the open cell in the row.
+    open: Option<usize>,
+    /// Whether a row has had several filled cells. Until then, the table may only be a frame around text.
+    has_columns: bool,
+}
+
+impl Table {
+    /// Repeats merged cells in this row, because a label in one applies to all its rows.
+    fn repeat_merged_cells(&mut self) {
+        while let Some(above) = self.above.get(self.row.len()).filter(|cell| cell.rows_below > 0) {
+            self.row.push(Cell { text: above.text.clone(), rows_below: above.rows_below - 1 });
+        }
+    }
+}
+
+/// The text of a document so far.
+#[derive(Default)]
+pub(crate) struct Grid {
+    text: String,
+    tables: Vec<Table>,
+    row_bytes: usize,
+}
+
+impl Grid {
+    /// The text of the open cell, or else that around the cells.
+    pub(crate) fn text(&mut self) -> &mut String {
+        let Some(table) = self.tables.last_mut() else { return &mut self.text };
+        table.open.and_then(|at| table.row.get_mut(at)).map_or(&mut table.text, |cell| &mut cell.text)
+    }
+
+    pub(crate) fn end_line(&mut self) {
+        let text = self.text();
+        if !text.is_empty() && !text.ends_with('\n') {
+            text.push('\n');
+        }
+    }
+
+    pub(crate) fn begin_table(&mut self) -> Result<(), Unread> {
+        self.tables.push(Table::default());
+        if self.tables.len() > DEPTH_MAX { Err(Unread::TooLarge) } else { Ok(()) }
+    }
+
+    pub(crate) fn begin_cell(&mut self, span: Span) -> Result<(), Unread> {
+        if self.tables.is_empty() {
+            self.begin_table()?;
+        }
+        let Some(table) = self.tables.last_mut() else { return Ok(()) };
+        table.repeat_merged_cells();
+        if table.row.len() >= COLUMNS_MAX {
+            return Err(Unread::TooLarge);
+        }
+        table.open = Some(table.row.len());
+        for _ in 0..span.columns.clamp(1, COLUMNS_MAX / 4) {
+            let above = table.above.get(table.row.len()).filter(|_| span.continues);
+            let text = above.map(|cell| format!("{}\n", cell.text.trim())).unwrap_or_default();
+            table.row.push(Cell { text, rows_below: span.rows.saturating_sub(1) });
+        }
+        Ok(())
+    }
+
+    pub(crate) fn end_row(&mut self) -> Result<(), Unread> {
+        let Some(table) = self.tables.last_mut().filter(|table| table.open.is_some()) else { return Ok(()) };
+        table.repeat_merged_cells();
+        self.row_bytes += table.row.iter().map(|cell| cell.text.len() + 1).sum::<usize>();
+        if self.row_bytes > TEXT_BYTES_MAX {
+            return Err(Unread::TooLarge);
+        }
+        let filled: Vec<&str> = table.row.iter().map(|cell| cell.text.trim()).filter(|it| !it.is_empty()).collect();
+        table.has_columns |= filled.len() > 1 && !filled.iter().any(|text| text.contains('\t'));
+        let line = match table.has_columns {
+            true => table.row.iter().map(|cell| tsv_cell(&cell.text)).collect::<Vec<_>>().join("\t"),
+            false => table.row.iter().map(|cell| cell.text.trim_matches(['\n', ' '])).collect::<Vec<_>>().join("\n"),
+        };
+        table.text.extend([&line, "\n"]);
+        table.above = std::mem::take(&mut table.row);
+        table.open = None;
+        Ok(())
+    }
+
+    pub(crate) fn end_table(&mut self) -> Result<(), Unread> {
+        self.end_row()?;
+        if let Some(table) = self.tables.pop() {
+            self.end_line();
+            self.text().extend([&table.text, "\n"]);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self) -> Result<String, Unread> {
+        while !self.tables.is_empty() {
+            self.end_table()?;
+        }
+        Ok(self.text)
+    }
+}

@@ -1,0 +1,272 @@
+//! The headers and decoded parts of a MIME message (RFC 2045, 2046).
+//!
+//! `mail-parser` decodes headers, transfer encodings and character sets. Its walk through the parts is not used: it limits neither
+//! their number nor their depth, drops the text around them, and replaces the bytes of an undeclared code page.
+
+use mail_parser::decoders::base64::base64_decode;
+use mail_parser::decoders::charsets::map::charset_decoder;
+use mail_parser::parsers::MessageStream;
+use mail_parser::{Message, MessageParser, MimeHeaders};
+
+use super::{CodePage, Piece, Place, Unread, find};
+
+const PARTS_MAX: usize = 1_000;
+/// Multiparts inside multiparts.
+const DEPTH_MAX: usize = 16;
+/// The headers of all parts.
+const HEADER_BYTES_MAX: usize = 1 << 20;
+/// Headers that a mail program writes, and that are missing in a pasted mail.
+const TECHNICAL: [&str; 6] =
+    ["mime-version", "content-type", "content-transfer-encoding", "message-id", "received", "return-path"];
+/// Words in the names of headers that hold signatures, and the verdicts of filters.
+const OPAQUE: [&str; 7] = ["dkim", "arc-", "spam", "x-gm-", "diagnostics", "thread-index", "autocrypt"];
+const SIGNATURES: [&str; 4] = ["pgp-signature", "pgp-keys", "pkcs7-signature", "x-pkcs7-signature"];
+const ENCRYPTED: [&str; 4] = ["encrypted", "pkcs7-mime", "x-pkcs7-mime", "x-microsoft-rpmsg-message"];
+
+/// A message. One that is attached to it is a part.
+#[derive(Default)]
+pub(crate) struct Mail {
+    pub(crate) subject: String,
+    /// The headers of the message and its parts.
+    pub(crate) headers: Vec<Piece>,
+    pub(crate) parts: Vec<Part>,
+    header_bytes: usize,
+}
+
+pub(crate) struct Part {
+    pub(crate) role: Role,
+    pub(crate) file_name: Option<String>,
+    pub(crate) is_html: bool,
+    pub(crate) code_page: Option<CodePage>,
+    pub(crate) content: Result<Vec<u8>, Unread>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Body,
+    Attachment,
+    /// A picture inside an HTML body, such as a logo.
+    Picture,
+    /// What a mail program does not show: another version of the body, or text around the parts.
+    Hidden,
+}
+
+/// Whether a file is a saved mail, or an mbox file.
+pub(crate) fn is_mail(file: &[u8]) -> bool {
+    let (head, body) = split_head(without_prefix(file));
+    let has = |name: &str| lines(head).filter_map(header_name).any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    let is_technical = TECHNICAL.into_iter().any(has) || find(head, b"=?").is_some();
+    let is_message = ["from", "subject", "mime-version"].into_iter().any(has) || find(head, b"boundary=").is_some();
+    is_technical && is_message && !body.is_empty()
+}
+
+/// The messages of an mbox file, or the one of any other file.
+pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>, Unread> {
+    if !file.starts_with(b"From ") {
+        return Ok(vec![file]);
+    }
+    let sections = split_at_lines(file, |line, rest| line.starts_with(b"From ") && is_mail(rest))?;
+    Ok(sections.into_iter().filter(|section| !section.is_empty()).collect())
+}
+
+/// # Errors
+/// A message that is cut off or beyond a limit. A fault in one part is in its `content`.
+pub(crate) fn read(file: &[u8]) -> Result<Mail, Unread> {
+    let mut mail = Mail::default();
+    mail.entity(without_prefix(file), Role::Body, 0)?;
+    Ok(mail)
+}
+
+/// `None` if it is invalid.
+pub(super) fn quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (end, decoded) = MessageStream::new(bytes).decode_quoted_printable_mime(b"");
+    (end != usize::MAX).then(|| decoded.into_owned())
+}
+
+impl Mail {
+    fn entity(&mut self, bytes: &[u8], role: Role, depth: usize) -> Result<(), Unread> {
+        let (head, body) = split_head(bytes);
+        self.header_bytes += head.len();
+        if depth > DEPTH_MAX || self.parts.len() >= PARTS_MAX || self.header_bytes > HEADER_BYTES_MAX {
+            return Err(Unread::TooLarge);
+        }
+        // The added header makes a message of a part that has none.
+        let terminated = [b"MIME-Version: 1.0\n", head, b"\n\n"].concat();
+        let parser = MessageParser::new().with_mime_headers().default_header_text();
+        let headers = parser.parse_headers(&terminated).ok_or(Unread::Damaged)?;
+        self.add_headers(&headers);
+        if std::str::from_utf8(head).is_err() {
+            self.add_hidden(head);
+        }
+        let content_type = headers.content_type();
+        let kind = content_type.map_or("text", |it| it.ctype());
+        let subtype = content_type.and_then(|it| it.subtype()).unwrap_or("plain");
+        let parameter = |name| content_type.and_then(|it| it.attribute(name)).unwrap_or_default();
+        let is_encrypted = ENCRYPTED.contains(&subtype) && parameter("smime-type") != "signed-data";
+        if kind == "multipart" && !is_encrypted {
+            return self.multipart(body, parameter("boundary"), subtype == "alternative", role, depth);
+        }
+        if SIGNATURES.contains(&subtype) {
+            return Ok(());
+        }
+        let file_name = headers.attachment_name().map(str::to_owned);
+        let is_attached = headers.content_disposition().is_some_and(|it| it.is_attachment());
+        let role = match (kind, subtype) {
+            ("image", _) if !is_attached && headers.content_id().is_some() => Role::Picture,
+            ("text", "vcard" | "x-vcard" | "calendar" | "rfc822-headers") => Role::Hidden,
+            ("text", "plain" | "html") if !is_attached && file_name.is_none() => role,
+            _ => Role::Attachment,
+        };
+        let charset = parameter("charset").to_ascii_lowercase();
+        let mut content = match subtype {
+            _ if is_encrypted => Err(Unread::Encrypted),
+            "partial" | "external-body" => Err(Unread::Damaged),
+            _ => decode_body(body, headers.content_transfer_encoding().unwrap_or_default(), &charset),
+        };
+        if parameter("format").eq_ignore_ascii_case("flowed") {
+            content = content.map(|text| unflow(&text, parameter("delsp").eq_ignore_ascii_case("yes")));
+        }
+        // Mail programs declare their default for a file whose code page they do not know.
+        let is_default =
+            |page: &CodePage| charset.contains("ascii") || role == Role::Attachment && *page == CodePage::western();
+        let code_page = charset.parse().ok().filter(|page| !is_default(page));
+        self.parts.push(Part { role, file_name, is_html: subtype == "html", code_page, content });
+        Ok(())
+    }
+
+    fn multipart(
+        &mut self,
+        body: &[u8],
+        boundary: &str,
+        is_alternative: bool,
+        role: Role,
+        depth: usize,
+    ) -> Result<(), Unread> {
+        let delimiter = format!("--{boundary}");
+        let is_delimiter =
+            |line: &[u8], suffix: &[u8]| line.trim_ascii_end().strip_prefix(delimiter.as_bytes()) == Some(suffix);
+        let closed = split_at_lines(body, |line, _| is_delimiter(line, b"--"))?;
+        let [inside, epilogue] = closed.as_slice() else { return Err(Unread::Damaged) };
+        let sections = split_at_lines(inside, |line, _| is_delimiter(line, b""))?;
+        let [preamble, entities @ ..] = sections.as_slice() else { return Err(Unread::Damaged) };
+        self.add_hidden(preamble);
+        self.add_hidden(epilogue);
+        let first = self.parts.len();
+        entities.iter().try_for_each(|entity| self.entity(entity, role, depth + 1))?;
+        // The plain version of an HTML body has lost its tables, and with them whose address a cell holds.
+        let added = self.parts.get_mut(first..).unwrap_or_default();
+        if is_alternative && added.iter().any(|part| part.role == Role::Body && part.is_html) {
+            added.iter_mut().filter(|it| it.role == Role::Body && !it.is_html).for_each(|it| it.role = Role::Hidden);
+        }
+        Ok(())
+    }
+
+    fn add_hidden(&mut self, text: &[u8]) {
+        if !text.trim_ascii().is_empty() {
+            let content = Ok(text.to_vec());
+            self.parts.push(Part { role: Role::Hidden, file_name: None, is_html: false, code_page: None, content });
+        }
+    }
+
+    fn add_headers(&mut self, message: &Message<'_>) {
+        for header in message.headers() {
+            let Some(value) = header.value().as_text() else { continue };
+            match header.name().to_ascii_lowercase().as_str() {
+                "subject" => {
+                    self.subject.extend([if self.subject.is_empty() { "" } else { " " }, value]);
+                    self.headers.push(Piece { place: Place::Margin, text: value.to_owned() });
+                }
+                // RFC 2156: `Personal`, `Private` or `Company-Confidential`.
+                "sensitivity" if value.eq_ignore_ascii_case("normal") => {}
+                "sensitivity" => self.headers.push(Piece::property("Sensitivity", &format!("Confidential ({value})"))),
+                "msip_labels" => {
+                    let properties = value.split(';').filter_map(|property| property.trim().split_once('='));
+                    self.headers.extend(properties.map(|(name, value)| Piece::property(name, value)));
+                }
+                name if OPAQUE.iter().any(|word| name.contains(word)) => {}
+                _ => self.headers.push(Piece::property(header.name(), value)),
+            }
+        }
+    }
+}
+
+/// Undoes the transfer encoding, and a character set that does not extend ASCII.
+fn decode_body(body: &[u8], transfer_encoding: &str, charset: &str) -> Result<Vec<u8>, Unread> {
+    let bytes = match transfer_encoding.trim().to_ascii_lowercase().as_str() {
+        // The library drops an incomplete last group without an error.
+        "base64" if body.iter().filter(|byte| !byte.is_ascii_whitespace()).count() % 4 != 0 => None,
+        "base64" => base64_decode(body),
+        "quoted-printable" => quoted_printable(body),
+        "" | "7bit" | "7-bit" | "8bit" | "8-bit" | "binary" => Some(body.to_vec()),
+        _ => return Err(Unread::Binary),
+    };
+    let bytes = bytes.ok_or(Unread::Damaged)?;
+    if ["", "utf-8", "utf8", "binary", "unknown-8bit"].contains(&charset) || charset.parse::<CodePage>().is_ok() {
+        return Ok(bytes);
+    }
+    charset_decoder(charset.as_bytes()).map(|decode| decode(&bytes).into_bytes()).ok_or(Unread::Binary)
+}
+
+/// Joins the lines that the sender's program has wrapped (RFC 3676).
+fn unflow(text: &[u8], deletes_space: bool) -> Vec<u8> {
+    let mut joined = Vec::with_capacity(text.len());
+    let mut open_quote_depth = None;
+    for line in lines(text) {
+        let (quote, rest) = line.split_at(line.iter().take_while(|byte| **byte == b'>').count());
+        let rest = rest.strip_prefix(b" ").unwrap_or(rest);
+        if open_quote_depth != Some(quote.len()) {
+            joined.extend(open_quote_depth.map(|_| b'\n'));
+            joined.extend(quote);
+        }
+        let wrapped = rest.strip_suffix(b" \r\n").or_else(|| rest.strip_suffix(b" \n")).filter(|it| *it != b"--");
+        joined.extend(wrapped.unwrap_or(rest));
+        joined.extend(wrapped.filter(|_| !deletes_space).map(|_| b' '));
+        open_quote_depth = wrapped.map(|_| quote.len());
+    }
+    joined
+}
+
+fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    bytes.split_inclusive(|byte| *byte == b'\n')
+}
+
+/// The sections between separator lines. The predicate gets a line and what follows it.
+fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> Result<Vec<&[u8]>, Unread> {
+    let mut sections = Vec::new();
+    let mut start = 0;
+    let mut end = 0;
+    for line in lines(bytes) {
+        end += line.len();
+        if is_separator(line, bytes.get(end..).unwrap_or_default()) {
+            sections.extend(bytes.get(start..end - line.len()));
+            start = end;
+        }
+        if sections.len() > PARTS_MAX {
+            return Err(Unread::TooLarge);
+        }
+    }
+    sections.extend(bytes.get(start..));
+    Ok(sections)
+}
+
+/// A message without a byte order mark, blank lines and the first line of an mbox file.
+fn without_prefix(file: &[u8]) -> &[u8] {
+    let file = file.strip_prefix(b"\xef\xbb\xbf").unwrap_or(file).trim_ascii_start();
+    let envelope = file.starts_with(b"From ").then(|| lines(file).next()).flatten();
+    file.split_at(envelope.map_or(0, <[u8]>::len)).1
+}
+
+fn header_name(line: &[u8]) -> Option<&[u8]> {
+    let length = line.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte)).count();
+    let (name, rest) = line.split_at(length);
+    (length > 0 && rest.starts_with(b":") && !rest.starts_with(b"://")).then_some(name)
+}
+
+/// The body begins with the first line that is not a header, so that a missing blank line hides no text.
+fn split_head(bytes: &[u8]) -> (&[u8], &[u8]) {
+    let is_folded = |line: &[u8]| matches!(line, [b' ' | b'\t', ..]) && !line.trim_ascii().is_empty();
+    let head =
+        lines(bytes).enumerate().take_while(|(at, line)| header_name(line).is_some() || *at > 0 && is_folded(line));
+    let (head, body) = bytes.split_at(head.map(|(_, line)| line.len()).sum());
+    (head, body.strip_prefix(b"\r\n").or_else(|| body.strip_prefix(b"\n")).unwrap_or(body))
+}

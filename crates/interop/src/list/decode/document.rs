@@ -1,0 +1,83 @@
+//! What the decoders give to the list reader.
+
+use crate::extract::{Piece, Place, tsv_cell};
+use crate::intake::IntakeError;
+use crate::list::LIST_BYTES_MAX;
+use crate::list::workbook::Sheet;
+
+/// What a file was read as, where that changes how its labels or lines count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Kind {
+    #[default]
+    Text,
+    Pdf,
+    Mail,
+    Workbook,
+    /// n6, STIX 1 or OpenIOC.
+    Records,
+}
+
+/// A decoded file. Its labels govern the files in it.
+#[derive(Default)]
+pub(in crate::list) struct Document {
+    pub(in crate::list) kind: Kind,
+    /// Its name in the file around it.
+    pub(in crate::list) name: String,
+    /// The subject of a mail.
+    pub(in crate::list) subject: String,
+    /// The texts that values are read from, with tables as tab-separated lines.
+    pub(in crate::list) sheets: Vec<Sheet>,
+    /// The texts that are read only for signs of restriction.
+    pub(in crate::list) metadata: Vec<Piece>,
+    /// Attachments, forwarded messages, or the members of an archive.
+    pub(in crate::list) children: Vec<Self>,
+}
+
+impl Document {
+    pub(super) fn new(kind: Kind) -> Self {
+        Self { kind, ..Self::default() }
+    }
+
+    pub(super) fn add_text(&mut self, name: &str, text: String) {
+        self.sheets.push(Sheet { name: name.to_owned(), text, is_hidden: false, hidden_rows: Default::default() });
+    }
+
+    pub(super) fn add_hidden(&mut self, text: String) {
+        self.metadata.extend((!text.trim().is_empty()).then_some(Piece { place: Place::Comment, text }));
+    }
+}
+
+/// The records of a structured format as a table.
+pub(super) struct Records<const COLUMNS: usize> {
+    text: String,
+    /// Texts outside the table.
+    pub(super) metadata: Vec<Piece>,
+    /// What is left out, for the publisher.
+    pub(super) notes: Vec<String>,
+}
+
+impl<const COLUMNS: usize> Records<COLUMNS> {
+    pub(super) fn new(header: [&str; COLUMNS]) -> Self {
+        Self { text: header.join("\t"), metadata: Vec::new(), notes: Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, cells: [&str; COLUMNS]) -> Result<(), IntakeError> {
+        self.text.extend(["\n", &cells.map(tsv_cell).join("\t")]);
+        if self.text.len() > LIST_BYTES_MAX { Err(too_much_text()) } else { Ok(()) }
+    }
+
+    pub(super) fn note_count(&mut self, what: &str, count: usize) {
+        self.notes.extend((count > 0).then(|| format!("{what}: {count}")));
+    }
+
+    pub(super) fn finish(self, notes: &mut Vec<String>) -> Document {
+        notes.extend(self.notes);
+        let mut document = Document { metadata: self.metadata, ..Document::new(Kind::Records) };
+        document.add_text("", self.text);
+        document
+    }
+}
+
+pub(super) fn too_much_text() -> IntakeError {
+    IntakeError::new(format!("it expands to more than {} MiB", LIST_BYTES_MAX >> 20), "publish it in parts")
+}

@@ -1,0 +1,95 @@
+//! Events of CERT Polska's n6, as a JSON array or one a line. They become rows under the headers of its CSV export.
+
+use std::collections::BTreeSet;
+
+use super::document::Records;
+use crate::extract::Piece;
+use crate::intake::{IntakeError, Sample};
+use crate::json::{self, Kind, Value};
+
+const HEADER: [&str; 13] = [
+    "time",
+    "category",
+    "restriction",
+    "tlp",
+    "name",
+    "ip",
+    "fqdn",
+    "url",
+    "md5",
+    "sha1",
+    "sha256",
+    "expires",
+    "to_ids",
+];
+/// Members that differ in each event and have no text for people.
+const TECHNICAL: [&str; 9] = ["id", "rid", "replaces", "modified", "until", "address", "adip", "dip", "sport"];
+/// Distinct values of the other members, which are read for labels.
+const OTHER_VALUES_MAX: usize = 1_000_000;
+
+pub(super) fn is_n6(text: &[u8]) -> bool {
+    matches!(text.trim_ascii_start().first(), Some(b'[' | b'{')) && Sample::of(text).object().is_some_and(is_event)
+}
+
+fn is_event(value: &Value<'_>) -> bool {
+    let has = |key| value.get(key).is_some();
+    value.get("category").and_then(Value::text).is_some_and(|category| !category.trim().is_empty())
+        && (has("restriction") || has("source") && has("confidence") && has("time"))
+}
+
+pub(super) fn read(text: &[u8]) -> Result<Records<13>, IntakeError> {
+    let invalid = |error| IntakeError::of_json(text, error);
+    let mut records = Records::new(HEADER);
+    let mut others = BTreeSet::new();
+    let mut number = 0;
+    let mut add = |event: &Value<'_>| {
+        number += 1;
+        if !is_event(event) {
+            let cause = format!("n6 event {number} lacks its `category` or `restriction`");
+            return Err(IntakeError::new(cause, "download the events again"));
+        }
+        for (key, value) in event.fields().filter(|(key, _)| !HEADER.contains(key) && !TECHNICAL.contains(key)) {
+            others.insert((key.to_owned(), text_of(value)));
+        }
+        if others.len() > OTHER_VALUES_MAX {
+            return Err(IntakeError::new(
+                format!("it has more than {OTHER_VALUES_MAX} other values"),
+                "publish it in parts",
+            ));
+        }
+        records.add(HEADER.map(|column| cell(event, column)).each_ref().map(String::as_str))
+    };
+    for value in json::parse_sequence(text).map_err(invalid)? {
+        let value = value.map_err(invalid)?;
+        if value.is_array() { value.members().try_for_each(|event| add(&event))? } else { add(&value)? }
+    }
+    records.metadata.extend(others.iter().map(|(key, value)| Piece::property(key, value)));
+    Ok(records)
+}
+
+fn cell(event: &Value<'_>, column: &str) -> String {
+    let member = |key| event.get(key).map(text_of).unwrap_or_default();
+    match (column, event.get("address")) {
+        ("tlp", _) if member("tlp").is_empty() && member("restriction").trim().eq_ignore_ascii_case("public") => {
+            "clear".to_owned()
+        }
+        // Delisted, expired or replaced.
+        ("to_ids", _) if !["", "active"].contains(&member("status").as_str()) => "false".to_owned(),
+        ("ip", Some(addresses)) if addresses.is_array() => {
+            addresses.members().map(|it| address(&it)).collect::<Vec<_>>().join(" ")
+        }
+        ("ip", Some(one)) => address(one),
+        _ => member(column),
+    }
+}
+
+fn address(value: &Value<'_>) -> String {
+    value.get("ip").or_else(|| value.get("ipv6")).unwrap_or(value).text().unwrap_or_default().into_owned()
+}
+
+fn text_of(value: &Value<'_>) -> String {
+    match value.kind {
+        Kind::Scalar if value.raw == "null" => String::new(),
+        _ => value.text().map_or_else(|| value.raw.to_owned(), Into::into),
+    }
+}

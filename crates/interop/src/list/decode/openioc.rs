@@ -1,0 +1,74 @@
+//! The plain indicators of OpenIOC 1.0 and 1.1: terms that are enough for a match by themselves.
+
+use super::document::Records;
+use super::xml::Element;
+use crate::extract::Piece;
+use crate::intake::IntakeError;
+use crate::list::hint::is_in;
+
+pub(super) const ROOTS: [&str; 2] = ["ioc", "OpenIOC"];
+/// The list's type for each search term, in small letters.
+const TYPES: [(&str, &str); 7] = [
+    (
+        "hash",
+        "fileitem/md5sum fileitem/sha1sum fileitem/sha256sum driveritem/md5sum serviceitem/pathmd5sum \
+         serviceitem/servicedllmd5sum processitem/sectionlist/memorysection/md5sum",
+    ),
+    ("domain", "network/dns dnsentryitem/host dnsentryitem/recordname urlhistoryitem/hostname"),
+    (
+        "ip",
+        "portitem/remoteip processitem/portlist/portitem/remoteip routeentryitem/destination dnsentryitem/recorddata/ipv4address",
+    ),
+    ("url", "network/uri urlhistoryitem/url filedownloadhistoryitem/sourceurl"),
+    ("email", "email/from"),
+    ("filename", "fileitem/filename fileitem/fullpath"),
+    ("user-agent", "network/useragent"),
+];
+
+pub(super) fn read(root: &Element) -> Result<Records<5>, IntakeError> {
+    let mut records = Records::new(["type", "value", "comment", "time", "to_ids"]);
+    let time = root.attribute("last-modified").unwrap_or_default();
+    let mut terms = Vec::new();
+    for definition in root.children_named("definition").chain(root.children_named("criteria")) {
+        sufficient_terms(definition, &mut terms);
+    }
+    let mut left_out = root.descendants().filter(|element| element.name == "IndicatorItem").count();
+    let mut substrings = 0;
+    for term in terms {
+        let Some(search) = term.find("Context").and_then(|context| context.attribute("search")) else { continue };
+        let Some((kind, _)) = TYPES.iter().find(|(_, terms)| is_in(terms, &search.to_ascii_lowercase())) else {
+            continue;
+        };
+        let is_exact = match term.attribute("condition").unwrap_or_default().to_ascii_lowercase().as_str() {
+            "is" => true,
+            "contains" => *kind == "hash",
+            _ => continue,
+        };
+        // MISP's export has left the content empty, and written the value as the id.
+        let value =
+            Some(term.text_at("Content")).filter(|it| !it.is_empty()).or(term.attribute("id")).unwrap_or_default();
+        left_out -= 1;
+        substrings += usize::from(!is_exact);
+        records.add([kind, value, term.text_at("Comment"), time, if is_exact { "" } else { "false" }])?;
+    }
+    records.note_count("OpenIOC terms that are not plain indicators, and not shared", left_out);
+    records.note_count("OpenIOC terms with `contains`, which are not for detection", substrings);
+    records.metadata.extend(root.attributes.iter().map(|(name, value)| Piece::property(name, value)));
+    for element in root.descendants().filter(|element| element.name != "Content") {
+        let name = element.attribute("rel").or_else(|| element.attribute("name")).unwrap_or(&element.name);
+        let text = if element.name == "param" { element.text_at("value") } else { element.text.trim() };
+        records.metadata.extend((!text.is_empty()).then(|| Piece::property(name, text)));
+    }
+    Ok(records)
+}
+
+fn sufficient_terms<'e>(parent: &'e Element, terms: &mut Vec<&'e Element>) {
+    for child in parent.children.iter().filter(|child| !child.is_set("negate")) {
+        let is = |operator| child.attribute("operator").is_some_and(|it| it.eq_ignore_ascii_case(operator));
+        match child.name.as_str() {
+            "IndicatorItem" => terms.push(child),
+            "Indicator" if is("OR") || is("AND") && child.children.len() == 1 => sufficient_terms(child, terms),
+            _ => {}
+        }
+    }
+}

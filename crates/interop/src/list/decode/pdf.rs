@@ -1,0 +1,140 @@
+//! Repairs what page layout does to a list. A PDF does not say which lines are wrapped, or which cells are empty.
+
+use crate::list::cell;
+use crate::list::column::Meaning;
+use crate::list::entry::Entry;
+use crate::list::hint::Hint;
+
+/// Readers look this far for the end-of-file marker.
+const TRAILER_BYTES_MAX: usize = 1024;
+/// Hexadecimal digits of MD5, SHA-1, SHA-256 and SHA-512.
+const DIGEST_LENGTHS: [usize; 4] = [32, 40, 64, 128];
+/// A shorter word does not fill a line or a cell.
+const WRAPPED_BYTES_MIN: usize = 16;
+/// Lines of one value.
+const WRAPPED_LINES_MAX: usize = 8;
+
+/// Words of a full line of prose.
+const PROSE_WORDS_MIN: usize = 7;
+
+/// Whether the file has its end. The label may be on a page that is cut off.
+pub(super) fn is_complete(file: &[u8]) -> bool {
+    file.windows(5).rev().take(TRAILER_BYTES_MAX).any(|bytes| bytes == b"%%EOF")
+}
+
+/// Joins hashes, names and URLs that continue in the next line. Their halves would be wrong indicators.
+pub(super) fn join_wrapped_values(text: &str) -> String {
+    // Symbol fonts put their bullets into the private use area.
+    let is_padding = |c: char| c.is_whitespace() || matches!(c, '•' | '●' | '▪' | '\u{e000}'..='\u{f8ff}');
+    let mut lines = text.lines().map(|line| line.trim_start_matches(is_padding).trim_end());
+    let mut joined = String::with_capacity(text.len());
+    let mut expects_sha256 = false;
+    while let Some(mut line) = lines.next() {
+        loop {
+            let small = line.to_ascii_lowercase().replace(['-', ' '], "");
+            expects_sha256 =
+                (expects_sha256 || small.contains("sha256")) && !small.contains("md5") && !small.contains("sha1");
+            joined.push_str(line);
+            let last = line.rsplit(char::is_whitespace).next().unwrap_or_default();
+            let following = lines.clone().take(WRAPPED_LINES_MAX);
+            let count =
+                digest_lines(last, following.clone(), expects_sha256).unwrap_or_else(|| address_lines(last, following));
+            let continuation: Vec<&str> = lines.by_ref().take(count).collect();
+            let Some((end, middle)) = continuation.split_last() else { break };
+            joined.extend(middle.iter().copied());
+            if !end.contains(char::is_whitespace) {
+                joined.push_str(end);
+                break;
+            }
+            // The next cell of the row may be wrapped too.
+            line = end;
+        }
+        let is_wrapped = lines.clone().next().is_some_and(|next| continues_sentence(line, next));
+        joined.push(if is_wrapped { ' ' } else { '\n' });
+    }
+    joined
+}
+
+/// A name in a sentence is not an indicator just because a line happens to begin with it.
+fn continues_sentence(line: &str, next: &str) -> bool {
+    let is_prose = line.split(' ').count() >= PROSE_WORDS_MIN && cell::leading(line, Hint::Any).entries.is_empty();
+    is_prose
+        && !line.contains('\t')
+        && !next.contains('\t')
+        && line.ends_with(|c: char| c.is_alphabetic() || c == ',')
+        && next.starts_with(char::is_lowercase)
+        && (next.contains(' ') || next.ends_with('.'))
+        && !cell::leading(next, Hint::Any).entries.first().is_some_and(Entry::is_evident)
+}
+
+/// The number of following lines that complete a hash.
+fn digest_lines<'t>(start: &str, following: impl Iterator<Item = &'t str>, expects_sha256: bool) -> Option<usize> {
+    let is_hex = |word: &str| word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if start.len() < WRAPPED_BYTES_MIN || !is_hex(start) {
+        return None;
+    }
+    let mut length = start.len();
+    let mut complete = None;
+    for (count, line) in (1..).zip(following) {
+        let Some(word) = line.split_whitespace().next().filter(|it| is_hex(it) && it.len() <= start.len() + 4) else {
+            break;
+        };
+        length += word.len();
+        if DIGEST_LENGTHS.contains(&word.len()) && !(expects_sha256 && length == 64) {
+            break;
+        }
+        if DIGEST_LENGTHS.contains(&length) {
+            complete = Some(count);
+            if length >= 64 || !expects_sha256 {
+                break;
+            }
+        }
+        if word.len() < line.len() {
+            break;
+        }
+    }
+    complete
+}
+
+/// The number of following lines that continue a URL or a host name.
+fn address_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -> usize {
+    let is_url = start.contains("//") || start.contains("[.]") && start.contains('/');
+    let mut previous = start;
+    let continues = |line: &&'t str| {
+        let next = line.split('\t').next().unwrap_or_default().trim_end();
+        let before = std::mem::replace(&mut previous, line);
+        if next.is_empty() || next.contains("//") || before.contains(char::is_whitespace) {
+            return false;
+        }
+        let word = next.split(' ').next().unwrap_or_default();
+        let is_cut = before.ends_with("[.]")
+            || word.starts_with("[.]")
+            || before.len() > 2 && before.ends_with('-') && (is_url || word.trim_end_matches('.').contains('.'));
+        let is_path = || {
+            let has_url_syntax = word.contains(['/', '=', '&', '?', '%', '.']) && word.contains(char::is_alphabetic);
+            (has_url_syntax || word.starts_with(char::is_lowercase))
+                && !word.ends_with(':')
+                && !Entry::of(word, Hint::Any).is_some_and(|entry| entry.is_for_detection())
+        };
+        is_cut || is_url && before.len() >= 2 * WRAPPED_BYTES_MIN && word == next && is_path()
+    };
+    following.take_while(continues).count()
+}
+
+/// The first row with values that does not have the cells of its header, where a wrong column would release a victim or lose a label.
+pub(super) fn misaligned_row(text: &str) -> Option<&str> {
+    let mut width = None;
+    text.lines().find(|line| {
+        let cells = || line.split('\t').map(str::trim);
+        let has_value = || cells().any(|cell| !cell::leading(cell, Hint::Any).entries.is_empty());
+        let meanings = || cells().filter_map(Meaning::of);
+        if line.contains('\t') && !has_value() {
+            if meanings().any(|meaning| matches!(meaning, Meaning::Victim | Meaning::Label)) {
+                width = Some(cells().count());
+            } else if meanings().nth(1).is_some() {
+                width = None;
+            }
+        }
+        width.is_some_and(|width| width != cells().count() && has_value())
+    })
+}

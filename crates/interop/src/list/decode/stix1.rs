@@ -1,0 +1,250 @@
+//! The plain indicators of a STIX 1 package, with their TLP markings: values that are enough for a match by themselves.
+//!
+//! XPath is not evaluated. A marking restricts the whole package, unless it plainly covers only its own indicator.
+
+use std::collections::{HashMap, HashSet};
+
+use super::document::Records;
+use super::xml::Element;
+use crate::extract::{Piece, Place};
+use crate::intake::IntakeError;
+use crate::list::report::short;
+use crate::signs;
+use cresset_protocol::object::marking::Tlp;
+
+pub(super) const ROOT: &str = "STIX_Package";
+/// Bytes that are visited through references, which can repeat an observable any number of times.
+const VISITED_BYTES_MAX: usize = 256 << 20;
+/// A CybOX object type, the path of a field in it, and the list's type for that field.
+const FIELDS: [(&str, &str, &str); 14] = [
+    ("AddressObjectType", "Address_Value", "indicator"),
+    ("DomainNameObjectType", "Value", "domain"),
+    ("HostnameObjectType", "Hostname_Value", "domain"),
+    ("URIObjectType", "Value", "url"),
+    ("LinkObjectType", "Value", "url"),
+    ("FileObjectType", "File_Name", "filename"),
+    ("MutexObjectType", "Name", "mutex"),
+    ("EmailMessageObjectType", "Header/From/Address_Value", "email"),
+    ("EmailMessageObjectType", "Header/Sender/Address_Value", "email"),
+    ("EmailMessageObjectType", "Header/Subject", "email-subject"),
+    ("SocketAddressObjectType", "IP_Address/Address_Value", "ip"),
+    ("NetworkConnectionObjectType", "Destination_Socket_Address/IP_Address/Address_Value", "ip"),
+    ("DNSQueryObjectType", "Question/QName/Value", "domain"),
+    ("DNSRecordObjectType", "Domain_Name/Value", "domain"),
+];
+
+/// Adds a reason to `holds` for a marking that is not TLP.
+pub(super) fn read(root: &Element, holds: &mut Vec<String>) -> Result<Records<7>, IntakeError> {
+    let mut package = Package {
+        records: Records::new(["type", "value", "comment", "tlp", "time", "valid_until", "to_ids"]),
+        by_id: root.descendants().filter_map(|element| Some((element.attribute("id")?, element))).collect(),
+        operands: HashSet::new(),
+        holds,
+        visited_bytes: 0,
+        used: HashSet::new(),
+    };
+    package.find_operands(root);
+    package.walk(root, None)?;
+    let objects = root.descendants().filter(|element| element.name == "Properties").count();
+    let left_out = objects.saturating_sub(package.used.len());
+    package.records.note_count("STIX observables that are not plain indicators, and not shared", left_out);
+    Ok(package.records)
+}
+
+struct Package<'e> {
+    records: Records<7>,
+    by_id: HashMap<&'e str, &'e Element>,
+    /// Elements that are negated, or only a part of a composite indicator.
+    operands: HashSet<*const Element>,
+    holds: &'e mut Vec<String>,
+    visited_bytes: usize,
+    /// The objects that gave a value.
+    used: HashSet<*const Element>,
+}
+
+impl<'e> Package<'e> {
+    fn referenced(&self, element: &Element) -> Option<&'e Element> {
+        self.by_id.get(element.attribute("idref")?).copied()
+    }
+
+    fn find_operands(&mut self, root: &'e Element) {
+        let is_expression = |element: &Element| element.name == "Composite_Indicator_Expression";
+        let is_indicator = |element: &Element| element.name == "Indicator";
+        let mut pending: Vec<&Element> = root
+            .descendants()
+            .filter(|it| is_expression(it) && !is_disjunction(it) || is_indicator(it) && it.is_set("negate"))
+            .collect();
+        while let Some(element) = pending.pop() {
+            if self.operands.insert(element) {
+                pending.extend(element.children.iter().filter(|it| is_expression(it) || is_indicator(it)));
+                pending.extend(self.referenced(element));
+            }
+        }
+    }
+
+    /// `inherited` is the label of the elements around this one.
+    fn walk(&mut self, element: &'e Element, inherited: Option<Tlp>) -> Result<(), IntakeError> {
+        let text = element.text.trim();
+        self.records.metadata.extend((!text.is_empty()).then(|| Piece::property(&element.name, text)));
+        let header = element.children_named("STIX_Header").flat_map(|header| &header.children);
+        let children: Vec<&Element> =
+            header.chain(element.children.iter().filter(|it| it.name != "STIX_Header")).collect();
+        let is_self_contained = element.name == "Indicator"
+            && element.attribute("idref").is_none()
+            && element.find("Composite_Indicator_Expression").is_none();
+        let mut label = inherited;
+        for marking in children.iter().filter(|it| it.name == "Handling").flat_map(|handling| &handling.children) {
+            let Some(colour) = self.colour(marking) else { continue };
+            let path = marking.text_at("Controlled_Structure");
+            let is_local = selects(path, "../../../descendant-or-self::node()");
+            let covers_element = is_local && !element.name.ends_with("Package")
+                || selects(path, "../../../../descendant-or-self::node()")
+                || selects(path, "//node()");
+            label = label.max(covers_element.then_some(colour));
+            if covers_element && element.name == ROOT {
+                self.records.metadata.push(Piece { place: Place::Margin, text: colour.label().to_owned() });
+            } else if !(is_local && is_self_contained) {
+                self.restrict_package(Some(colour));
+            }
+        }
+        if element.name == "Indicator" && !self.operands.contains(&std::ptr::from_ref(element)) {
+            self.indicator(element, label)?;
+        }
+        for child in children {
+            match child.name.as_str() {
+                "Handling" if child.text.trim().is_empty() => {}
+                // The attacker's own words, such as the subject of a lure.
+                "Properties" => {}
+                "Marking_Structure" => {
+                    let colour = self.structure_colour(child);
+                    self.restrict_package(colour);
+                }
+                _ => self.walk(child, label)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn restrict_package(&mut self, colour: Option<Tlp>) {
+        self.records.metadata.extend(colour.map(|colour| Piece::property("TLP", colour.label())));
+    }
+
+    fn colour(&mut self, marking: &Element) -> Option<Tlp> {
+        if marking.find("Marking_Structure").is_none() {
+            return self.structure_colour(marking);
+        }
+        marking.children_named("Marking_Structure").filter_map(|structure| self.structure_colour(structure)).max()
+    }
+
+    fn structure_colour(&mut self, structure: &Element) -> Option<Tlp> {
+        let stated = structure.descendants().find_map(|element| element.attribute("color"));
+        let text = structure.descendants().flat_map(|it| it.text.split_whitespace()).collect::<Vec<_>>().join(" ");
+        let colour = signs::colour(stated.unwrap_or(&text));
+        if colour.is_none() || stated.is_some() && !structure.children.is_empty() {
+            let shown = if text.is_empty() {
+                structure.attribute("color").or(structure.attribute("type"))
+            } else {
+                Some(&*text)
+            };
+            self.holds
+                .push(format!("the STIX marking `{}` is not a TLP label", short(shown.unwrap_or(&structure.name))));
+            self.records.metadata.push(Piece::property("statement", &text));
+        }
+        colour
+    }
+
+    fn indicator(&mut self, indicator: &'e Element, label: Option<Tlp>) -> Result<(), IntakeError> {
+        // MISP writes the confidence `None` for an attribute that is not for detection.
+        let is_context = indicator.text_at("Confidence/Value") == "None"
+            || indicator.children_named("Type").any(|kind| kind.text.trim().eq_ignore_ascii_case("benign"));
+        let to_ids = if is_context { "false" } else { "" };
+        let tlp = label.map_or("", |label| label.label());
+        let title = indicator.text_at("Title");
+        let time = indicator.attribute("timestamp").unwrap_or_default();
+        let valid_until = indicator.text_at("Valid_Time_Position/End_Time");
+        let mut pending: Vec<&Element> = indicator.children_named("Observable").collect();
+        let mut seen = HashSet::new();
+        while let Some(element) = pending.pop() {
+            if !seen.insert(std::ptr::from_ref(element)) {
+                continue;
+            }
+            self.visit(element)?;
+            match element.name.as_str() {
+                _ if element.is_set("negate") => {}
+                "Observable" | "Object" => pending.extend(element.children.iter().chain(self.referenced(element))),
+                "Observable_Composition" if is_disjunction(element) => pending.extend(element.children.iter().rev()),
+                "Properties" => {
+                    element.descendants().try_for_each(|field| self.visit(field))?;
+                    for (kind, field) in sufficient_fields(element) {
+                        for value in exact_values(field) {
+                            self.used.insert(element);
+                            self.records.add([kind, value, title, tlp, time, valid_until, to_ids])?;
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn visit(&mut self, element: &Element) -> Result<(), IntakeError> {
+        let attributes: usize = element.attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
+        self.visited_bytes += size_of::<Element>() + element.text.len() + attributes;
+        if self.visited_bytes > VISITED_BYTES_MAX {
+            let cause = format!("its references expand to more than {} MiB", VISITED_BYTES_MAX >> 20);
+            return Err(IntakeError::new(cause, "publish it in parts"));
+        }
+        Ok(())
+    }
+}
+
+/// Whether an XPath selects exactly these nodes, with or without their attributes.
+fn selects(path: &str, nodes: &str) -> bool {
+    let mut alternatives = path.split('|').map(str::trim);
+    let is_attributes = |it: &str| it.strip_suffix("/@*") == Some(nodes) || nodes == "//node()" && it == "//@*";
+    alternatives.next() == Some(nodes) && alternatives.all(is_attributes)
+}
+
+fn is_disjunction(composition: &Element) -> bool {
+    let is = |operator| composition.attribute("operator").is_some_and(|it| it.eq_ignore_ascii_case(operator));
+    is("OR") || is("AND") && composition.children.len() == 1
+}
+
+/// All fields of an object must match, so a field counts only if it is alone, or a hash that identifies the file.
+fn sufficient_fields(object: &Element) -> Vec<(&'static str, &Element)> {
+    let is_type = |name: &str| object.attributes.iter().any(|(key, value)| key == "type" && value.ends_with(name));
+    if let Some(hashes) = object.find("Hashes").filter(|_| is_type("FileObjectType")) {
+        let is_of_file = |hash: &&Element| {
+            let algorithm = hash.text_at("Type").to_ascii_uppercase();
+            ["", "MD5", "SSDEEP"].contains(&algorithm.as_str()) || algorithm.starts_with("SHA")
+        };
+        let fields = hashes.children.iter().filter(is_of_file).flat_map(|hash| &hash.children);
+        return fields.filter(|field| field.name.ends_with("_Hash_Value")).map(|field| ("hash", field)).collect();
+    }
+    let mut conditions =
+        object.descendants().filter(|it| !it.text.trim().is_empty() || it.attribute("object_reference").is_some());
+    let is_mailbox = object.attribute("category") == Some("e-mail");
+    if conditions.nth(1).is_some() || is_mailbox && object.is_set("is_destination") || object.is_set("is_spoofed") {
+        return Vec::new();
+    }
+    let is_source_address = object.is_set("is_source") && !is_mailbox;
+    let fields = FIELDS.into_iter().filter(|(name, ..)| is_type(name));
+    fields
+        .filter_map(|(_, path, kind)| Some((if is_source_address { "ip-src" } else { kind }, object.find(path)?)))
+        .collect()
+}
+
+/// The values of which a field must equal one.
+fn exact_values(field: &Element) -> impl Iterator<Item = &str> {
+    let delimiter = field.attribute("delimiter").filter(|it| !it.is_empty()).unwrap_or("##comma##");
+    let is_any = match field.attribute("apply_condition") {
+        None | Some("ANY") => true,
+        Some("ALL") => !field.text.contains(delimiter),
+        Some(_) => false,
+    };
+    let is_exact = is_any
+        && field.attribute("condition").is_none_or(|it| it.eq_ignore_ascii_case("Equals"))
+        && field.attribute("pattern_type").is_none();
+    field.text.split(delimiter).map(str::trim).filter(move |value| is_exact && !value.is_empty())
+}

@@ -1,0 +1,70 @@
+//! Splits the body of a mail into its own text and the messages that it quotes or forwards, each of which has its own signature.
+
+use crate::extract::Piece;
+use crate::list::hint::is_in;
+
+/// The headers of a quoted message, as mail programs translate them.
+const FROM: &str = "from von de da van od fra från lähettäjä saatja nuo no feladó šalje от από";
+const SUBJECT: &str = "subject betreff objet asunto assunto oggetto onderwerp temat předmět predmet zadeva emne ämne aihe teema \
+                       tema tēma tárgy subiect относно тема θέμα";
+const OTHERS: &str = "to cc bcc reply-to sender date sent an kopie gesendet datum à pour envoyé para enviado fecha a inviato data \
+                      aan verzonden do dw wysłano komu odesláno til sendt till skickat vastaanottaja lähetetty címzett до προς";
+
+#[derive(Default)]
+pub(super) struct Message {
+    pub(super) subject: String,
+    pub(super) headers: Vec<Piece>,
+    pub(super) text: String,
+}
+
+/// The sender's own text, and then each quoted message.
+pub(super) fn messages(body: &str) -> impl Iterator<Item = Message> {
+    let mut lines = body.lines().map(unquoted).peekable();
+    let mut next = Some(Message::default());
+    std::iter::from_fn(move || {
+        let mut message = next.take()?;
+        while let Some(line) = lines.next() {
+            let begins_headers = header(line).is_some_and(|(name, _)| !is_in(OTHERS, &name))
+                && lines.peek().is_some_and(|line| header(line).is_some());
+            if !begins_headers && !is_attribution(line) {
+                message.text.extend([line, "\n"]);
+                continue;
+            }
+            let quoted = next.insert(Message::default());
+            let further = |previous: &&str| {
+                let is_wrapped = previous.trim_end().ends_with([',', ';', '<']);
+                lines.next_if(|line| header(line).is_some() || is_wrapped && line.contains('@'))
+            };
+            for line in std::iter::successors(Some(line), further) {
+                let (name, value) = header(line).unwrap_or((String::new(), line));
+                if is_in(SUBJECT, &name) {
+                    value.clone_into(&mut quoted.subject);
+                }
+                quoted.headers.push(Piece::property("quoted header", value));
+            }
+            break;
+        }
+        Some(message)
+    })
+}
+
+fn unquoted(line: &str) -> &str {
+    if line.starts_with('>') { line.trim_start_matches(['>', ' ']) } else { line }
+}
+
+/// The name, in small letters, and the value. A defanged sender is what the mail reports, and stays in its text.
+fn header(line: &str) -> Option<(String, &str)> {
+    let (name, value) = line.split_once(':')?;
+    let name = name.trim().trim_matches('*').to_lowercase();
+    let is_defanged = ["[.]", "[@]", "[at]"].iter().any(|mark| value.contains(mark));
+    let is_known = is_in(FROM, &name) && !is_defanged || is_in(SUBJECT, &name) || is_in(OTHERS, &name);
+    (is_known && !name.is_empty()).then(|| (name, value.trim_start_matches('*').trim()))
+}
+
+/// `On 3 May 2026 at 10:15, Duty Officer wrote:`, or the same with an address in any language.
+fn is_attribution(line: &str) -> bool {
+    let line = line.trim_end();
+    let names_author = line.contains('<') && line.contains('@')
+        || ["wrote", "schrieb", "a écrit"].iter().any(|verb| line.contains(verb));
+    line.ends_with(':') && names_author && line.contains(|c: char| c.is_ascii_digit())
+}

@@ -1,0 +1,79 @@
+//! The body of a Word document as it is shown. Deleted, hidden and struck text is read only for labels.
+
+use super::document::Document;
+use super::xml::Element;
+use crate::extract::{Grid, Piece, Span, Unread};
+
+/// `metadata` has the texts of the document's other parts.
+pub(super) fn read(root: &Element, metadata: Vec<Piece>) -> Result<Document, Unread> {
+    let mut body = Body::default();
+    body.element(root)?;
+    let mut document = Document { metadata, ..Document::default() };
+    document.add_text("", body.grid.finish()?);
+    document.metadata.push(Piece::property("field codes", &body.field_codes));
+    document.add_hidden(body.hidden);
+    Ok(document)
+}
+
+#[derive(Default)]
+struct Body {
+    grid: Grid,
+    hidden: String,
+    field_codes: String,
+}
+
+impl Body {
+    fn element(&mut self, element: &Element) -> Result<(), Unread> {
+        let number = |path| element.find(path)?.attribute("val")?.parse::<usize>().ok();
+        let is_on = |path| element.find(path).is_some_and(|flag| flag.attribute("val").is_none() || flag.is_set("val"));
+        match element.name.as_str() {
+            // A text box floats, so its place in the text says nothing about what its label covers.
+            "del" | "moveFrom" | "txbxContent" => self.hide(element),
+            "r" if ["rPr/vanish", "rPr/strike", "rPr/dstrike"].into_iter().any(is_on) => self.hide(element),
+            "instrText" => self.field_codes.push_str(&element.text),
+            "pPr" => {}
+            "t" => self.grid.text().push_str(&element.text),
+            "tab" => self.grid.text().push_str("  "),
+            "br" | "cr" => self.grid.text().push('\n'),
+            "noBreakHyphen" => self.grid.text().push('-'),
+            "p" => {
+                self.children(element)?;
+                self.grid.text().push('\n');
+                self.hidden.push('\n');
+            }
+            "tbl" => {
+                self.grid.begin_table()?;
+                self.children(element)?;
+                self.grid.end_table()?;
+            }
+            "tr" => {
+                if let Some(columns @ 1..) = number("trPr/gridBefore") {
+                    self.grid.begin_cell(Span { columns, ..Span::default() })?;
+                }
+                self.children(element)?;
+                self.grid.end_row()?;
+            }
+            "tc" => {
+                let continues = element.find("tcPr/vMerge").is_some_and(|it| it.attribute("val") != Some("restart"));
+                self.grid.begin_cell(Span { columns: number("tcPr/gridSpan").unwrap_or(1), rows: 1, continues })?;
+                self.children(element)?;
+            }
+            _ => self.children(element)?,
+        }
+        Ok(())
+    }
+
+    fn children(&mut self, element: &Element) -> Result<(), Unread> {
+        element.children.iter().try_for_each(|child| self.element(child))
+    }
+
+    fn hide(&mut self, element: &Element) {
+        for inner in element.descendants() {
+            match inner.name.as_str() {
+                "t" | "delText" => self.hidden.push_str(&inner.text),
+                "p" | "br" | "tab" => self.hidden.push('\n'),
+                _ => {}
+            }
+        }
+    }
+}
