@@ -158,6 +158,7 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .route("/v1/transfers/key", post(transfer::key))
         .route("/v1/transfers/resend", post(transfer::resend))
         .route("/v1/transfers/resume", post(transfer::resume))
+        .route("/v1/transfers/{partner}/roster", post(transfer::import_roster))
         .with_state(gateways.transfers.clone())
         .route("/v1/taxii", get(taxii::list))
         .route("/v1/taxii/{name}/poll", post(taxii::poll))

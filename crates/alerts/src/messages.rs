@@ -20,11 +20,16 @@ use crate::index::MessageRow;
 use crate::read::{grant, is_staff};
 use crate::release::{only, urgent};
 use crate::send::check_addressed;
-use crate::service::Alerts;
+use crate::service::{Alerts, came_by_transfer};
 use crate::views::{Filter, LIMIT_MAX, MessageEntry, Sent};
 
 /// Messages of one thread that are shown: the newest.
 const THREAD_MAX: usize = 1_000;
+
+const AUTHOR_NOT_REACHED: &str = "this cannot reach the object's author, who is in another consortium: messages do not cross a bridge \
+                                  or go back over an air gap; tell the author by another channel";
+const PARTNER_NOT_TOLD: &str = "may have this object and is not told, because messages do not cross a bridge; \
+                                publish a corrected version or withdraw the object, which does cross";
 
 /// What a message inherits from its object.
 struct Subject {
@@ -32,6 +37,8 @@ struct Subject {
     marking: Marking,
     tlp: Tlp,
     audience: BTreeSet<HubId>,
+    /// Who will not get the message, although its author may expect that.
+    unreached: Vec<String>,
 }
 
 impl Alerts {
@@ -128,7 +135,7 @@ impl Alerts {
         }
         composer.faults.into_result()?;
         let subject = about.map(|about| self.subject(by, message.kind, &about, unit.as_ref())).transpose()?;
-        if let Some(Subject { version, marking, tlp, audience }) = &subject {
+        if let Some(Subject { version, marking, tlp, audience, .. }) = &subject {
             if label.is_some_and(|label| label < *tlp) {
                 return Err(Invalid::of("label", format!("is weaker than the object's {tlp}")).into());
             }
@@ -149,6 +156,7 @@ impl Alerts {
             return Err(Invalid::of("text", self.withheld(&release).join("; ")).into());
         }
         let mut sent = self.release_new(by, release)?;
+        sent.warnings.extend(subject.iter().flat_map(|subject| subject.unreached.clone()));
         if subject.is_some_and(|subject| label.is_none() && subject.tlp > subject.marking.tlp) {
             let tlp = message.tlp;
             sent.warnings.push(format!("it is marked {tlp} like a part of the object; naming a unit avoids that"));
@@ -190,6 +198,17 @@ impl Alerts {
         };
         let snapshot = self.hub.membership();
         holders.retain(|hub, _| snapshot.roster.hub(hub).is_some());
+        let mut unreached = Vec::new();
+        if came_by_transfer(&opened) {
+            unreached.push(AUTHOR_NOT_REACHED.to_owned());
+        } else if kind == MessageKind::FalsePositive && self.is_published_here(handle) {
+            for partner in snapshot.partners() {
+                let has_object = partner.hub == self.hub.id() || holders.contains_key(&partner.hub);
+                if has_object && marking.tlp <= partner.ceiling {
+                    unreached.push(format!("the partner `{}` {PARTNER_NOT_TOLD}", partner.name));
+                }
+            }
+        }
         // The author cannot quote parts that are hidden from them, and must not learn of those from the label.
         holders.values_mut().for_each(|tlp| *tlp = opened.grant().strictest_tlp().min(*tlp));
         // The text may quote any part of the object, unless it is about one unit.
@@ -200,6 +219,6 @@ impl Alerts {
             return Err(Invalid::of("about", "no other hub has this object").into());
         }
         let tlp = marking.tlp.max(strictest.unwrap_or(Tlp::Clear));
-        Ok(Subject { version: handle.object.version.0, marking, tlp, audience })
+        Ok(Subject { version: handle.object.version.0, marking, tlp, audience, unreached })
     }
 }

@@ -203,6 +203,6 @@ impl Alerts {
     }
 }
 
-fn came_by_transfer(opened: &AuthorisedView) -> bool {
+pub(crate) fn came_by_transfer(opened: &AuthorisedView) -> bool {
     opened.view().share().origin_proof.is_some()
 }

@@ -60,7 +60,7 @@ impl Server {
         {
             return Err(Refusal::NotFound);
         }
-        if membership.stopped.is_some() { Err(Refusal::Busy) } else { Ok(()) }
+        log.may_release().map_err(|_| Refusal::Busy)
     }
 
     fn log_fetch(&self, hub: HubId, object: ObjectUuid) -> Result<(), Refusal> {

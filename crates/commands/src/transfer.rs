@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use cresset_api::client::Client;
+use cresset_api::client::{Client, Query, percent_encode};
 use cresset_api::transfer::{KeyAnswer, ResendRequest, ResumeRequest};
 use cresset_hub::text::{clean, time};
+use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_transfer::export::ExportStatus;
 use cresset_transfer::import::ImportStatus;
 use cresset_transfer::{PartnerStatus, TransferStatus};
@@ -42,6 +43,13 @@ pub enum TransferCommand {
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
+    /// Import a partner's roster or suspension. No object crosses to or from a hub that its officers have suspended or removed.
+    ImportRoster {
+        /// The partner's name in the roster.
+        partner: String,
+        /// The partner's roster file, or a file from its `cresset-pki suspend` or `reinstate`.
+        file: PathBuf,
+    },
 }
 
 pub fn run(client: &Client, command: &TransferCommand, output: Output) -> Outcome {
@@ -65,6 +73,15 @@ pub fn run(client: &Client, command: &TransferCommand, output: Output) -> Outcom
             let request = ResumeRequest { partner: partner.clone(), reason: reason.clone() };
             let answer: ImportStatus = client.post("/v1/transfers/resume", &request)?;
             output.finish(&answer, |_| format!("The import from {} goes on.", clean(partner)))
+        }
+        TransferCommand::ImportRoster { partner, file } => {
+            let path = format!("/v1/transfers/{}/roster", percent_encode(partner));
+            let status: ImportStatus =
+                client.upload(&path, Query::default(), files::read(file, ROSTER_CHAIN_BYTES_MAX)?)?;
+            output.finish(&status, |status| match &status.paused {
+                Some(reason) => format!("Imported. No object crosses: {}", clean(reason)),
+                None => format!("Imported. The hub that sends for {} is not suspended.", clean(partner)),
+            })
         }
     }
 }
@@ -116,7 +133,9 @@ fn incoming(import: &ImportStatus) -> String {
         table.row(["skipped", &format!("{} in all; the newest:", totals.skipped)]);
     }
     for object in import.skipped.iter().rev().take(SHOWN_MAX) {
-        table.row(["", &format!("{} in file {}: {}", object.uuid, object.file, object.cause)]);
+        let (cause, hint) = object.cause_and_hint();
+        table.row(["", &format!("{} in file {}: {cause}", object.uuid, object.file)]);
+        hint.iter().for_each(|hint| table.row(["", &format!("hint: {hint}")]));
     }
     for fork in &import.forks {
         let end = fork.resumed.as_ref().map(|by| format!("; user {} went on: {}", by.user, by.reason));
@@ -138,6 +157,10 @@ fn outgoing(export: &ExportStatus) -> String {
     table.row(["last file", &last_file(export.last_file, export.last_written)]);
     table.row(["sent", &counts(export.files, export.sent, export.withdrawn)]);
     export.resending_from.iter().for_each(|from| table.row(["resending", &format!("from file {from}")]));
+    if let Some(at) = export.restored {
+        let caveat = "a receiver of release 0.3.0 may miss withdrawals of what crossed after the backup";
+        table.row(["restored", &format!("{}; {caveat}", time(at))]);
+    }
     format!("To {}: {}\n{}", clean(&export.target.name), clean(&export.directory), table.render())
 }
 
@@ -151,9 +174,16 @@ fn counts(files: u64, objects: u64, withdrawals: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use cresset_transfer::import::{Missing, Refusal};
+    use cresset_transfer::import::{Missing, Refusal, Skipped};
 
     use super::*;
+
+    #[test]
+    fn the_hint_for_a_skipped_object_has_a_line_of_its_own() {
+        let skipped = Skipped { uuid: "a".into(), file: 3, cause: "it was withdrawn\nhint: correct it".into() };
+        let text = incoming(&ImportStatus { skipped: vec![skipped], ..ImportStatus::default() });
+        assert!(text.lines().any(|line| line.trim() == "hint: correct it") && !text.contains("\\u{a}"), "{text}");
+    }
 
     #[test]
     fn the_command_for_the_sender_has_a_line_of_its_own() {

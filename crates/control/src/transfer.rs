@@ -4,14 +4,15 @@ use std::sync::{Arc, Weak};
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use cresset_api::transfer::{KeyAnswer, ResendRequest, ResumeRequest};
+use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_transfer::export::ExportStatus;
 use cresset_transfer::import::ImportStatus;
 use cresset_transfer::{TransferStatus, Transfers};
 use parking_lot::Mutex;
 
-use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
+use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
 use crate::socket::Caller;
 
 /// The running transfers, for the metrics and the console. The reference is weak, because they keep the database open.
@@ -49,4 +50,13 @@ pub async fn resume(State(transfers): State<Arc<Transfers>>, caller: Caller, bod
     let request: ResumeRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let user = caller.person()?;
     Ok(Json(blocking(move || transfers.resume(&request.partner, user, &request.reason)).await?))
+}
+
+pub async fn import_roster(
+    State(transfers): State<Arc<Transfers>>,
+    Path(partner): Path<String>,
+    body: Body,
+) -> Answer<ImportStatus> {
+    let file = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
+    Ok(Json(blocking(move || transfers.import_roster(&partner, &file)).await?))
 }

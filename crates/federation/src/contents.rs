@@ -6,8 +6,10 @@ use cresset_protocol::codec;
 use cresset_protocol::domain;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{ConsortiumId, LogId, NodeHash, RosterDigest, RosterVersion, TreeSize};
+use cresset_protocol::membership::suspension::SignedSuspension;
 use minicbor::{Decode, Encode};
 
+use crate::blind::BlindWithdrawal;
 use crate::error::{Damage, FileError};
 use crate::inclusion::Included;
 use crate::record::{TransferAudit, Withdrawal};
@@ -47,6 +49,11 @@ pub(crate) struct Manifest {
     pub(crate) repeated: Vec<Withdrawal>,
     #[n(5)]
     pub(crate) fills: Option<Numbers>,
+    /// This and the next are extensions, which release 0.3.0 ignores.
+    #[n(1000)]
+    pub(crate) blind_withdrawals: Option<Vec<BlindWithdrawal>>,
+    #[n(1001)]
+    pub(crate) suspensions: Option<Vec<SignedSuspension>>,
 }
 
 /// What can only be made once the records are logged. It proves itself.

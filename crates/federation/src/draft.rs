@@ -16,10 +16,12 @@ use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::merkle::{NodeSource, ProveError, prove_explicit_consistency, prove_inclusion};
 use cresset_protocol::log::record::Blinding;
 use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::suite::Suite;
 use thiserror::Error;
 
+use crate::blind::BlindWithdrawal;
 use crate::cipher::Encrypted;
 use crate::contents::{
     Consistency, LogProof, Manifest, Numbers, ObjectFront, Proofs, manifest_digest, part_len, view_digest, write_part,
@@ -27,8 +29,8 @@ use crate::contents::{
 use crate::inclusion::{Included, Logged};
 use crate::key::ReceiverKey;
 use crate::limits::{
-    FILE_BYTES_CLOSED, FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_REPEATS_MAX, LOG_EARLIER_MAX, ORIGIN_SHARE_BYTES_MAX,
-    RECORD_ITEMS_MAX,
+    FILE_BLIND_WITHDRAWALS_MAX, FILE_BYTES_CLOSED, FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_REPEATS_MAX,
+    FILE_SUSPENSIONS_MAX, LOG_EARLIER_MAX, ORIGIN_SHARE_BYTES_MAX, RECORD_ITEMS_MAX,
 };
 use crate::partners::Link;
 use crate::record::{Item, ObjectItem, RecordError, TransferAudit, TransferShare, Withdrawal};
@@ -45,6 +47,8 @@ pub struct Draft {
     items: Vec<Item>,
     objects: Vec<Outgoing>,
     repeated: Vec<Withdrawal>,
+    blind_withdrawals: Vec<BlindWithdrawal>,
+    suspensions: Vec<SignedSuspension>,
     origin_logs: BTreeSet<LogId>,
     bytes: u64,
 }
@@ -160,6 +164,16 @@ impl Draft {
         self.repeated.len() - before
     }
 
+    /// Sets the blind withdrawals: the first [`FILE_BLIND_WITHDRAWALS_MAX`] of these.
+    pub fn set_blind_withdrawals(&mut self, withdrawals: &[BlindWithdrawal]) {
+        self.blind_withdrawals = withdrawals.iter().take(FILE_BLIND_WITHDRAWALS_MAX).copied().collect();
+    }
+
+    /// Sets the officers' statements about the sender: the first [`FILE_SUSPENSIONS_MAX`] of these.
+    pub fn set_suspensions(&mut self, suspensions: &[SignedSuspension]) {
+        self.suspensions = suspensions.iter().take(FILE_SUSPENSIONS_MAX).cloned().collect();
+    }
+
     /// Makes the records, at least one.
     ///
     /// # Errors
@@ -176,6 +190,8 @@ impl Draft {
             records: audits,
             repeated: self.repeated,
             fills: header.fills,
+            blind_withdrawals: (!self.blind_withdrawals.is_empty()).then_some(self.blind_withdrawals),
+            suspensions: (!self.suspensions.is_empty()).then_some(self.suspensions),
         };
         let bytes = codec::encode(&manifest);
         let (digest, mut records) = (manifest_digest(&bytes), Vec::new());

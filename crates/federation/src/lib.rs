@@ -8,6 +8,7 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+mod blind;
 mod cipher;
 mod contents;
 mod draft;
@@ -24,6 +25,7 @@ mod record;
 mod remembering;
 mod verify;
 
+pub use blind::{BlindWithdrawal, PublicationDigest};
 pub use cipher::Decrypted;
 pub use contents::Numbers;
 pub use draft::{Closed, Draft, DraftError, Header, LogState, Record};

@@ -25,6 +25,10 @@ pub const FILE_ITEMS_MAX: usize = 10_000;
 pub const FILE_RECORDS_MAX: usize = 256;
 /// Withdrawals of earlier files that one file repeats.
 pub const FILE_REPEATS_MAX: usize = 1 << 18;
+/// Blind withdrawals of one file.
+pub const FILE_BLIND_WITHDRAWALS_MAX: usize = 1 << 17;
+/// Officers' suspensions in one file.
+pub const FILE_SUSPENSIONS_MAX: usize = 64;
 /// Logs of which one file has a checkpoint.
 pub const FILE_LOGS_MAX: usize = 256;
 /// Consistency proofs of one log in one file.

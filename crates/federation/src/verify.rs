@@ -12,11 +12,13 @@ use cresset_protocol::membership::chain::Accepted;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, SignedRoster};
 use cresset_protocol::membership::snapshot::Validity;
+use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
 use cresset_protocol::signing::SignatureVerifier;
 
+use crate::blind::{BlindWithdrawal, PublicationDigest};
 use crate::cipher::Decrypted;
 use crate::contents::{Manifest, Numbers, ObjectFront, Parts, Proofs, manifest_digest, view_digest};
 use crate::error::{Damage, FileError, Foreign};
@@ -24,8 +26,9 @@ use crate::heads::Heads;
 use crate::inclusion::{Included, ProofError, Signed};
 use crate::key::ReceiverKeyPair;
 use crate::limits::{
-    FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_RECORDS_MAX, FILE_REPEATS_MAX, LOG_EARLIER_MAX, MANIFEST_BYTES_MAX,
-    OBJECT_FRONT_BYTES_MAX, ORIGIN_SHARE_BYTES_MAX, PROOFS_BYTES_MAX,
+    FILE_BLIND_WITHDRAWALS_MAX, FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_RECORDS_MAX, FILE_REPEATS_MAX,
+    FILE_SUSPENSIONS_MAX, LOG_EARLIER_MAX, MANIFEST_BYTES_MAX, OBJECT_FRONT_BYTES_MAX, ORIGIN_SHARE_BYTES_MAX,
+    PROOFS_BYTES_MAX,
 };
 use crate::origin::{Origin, OriginProof, origin_of};
 use crate::partners::{Barred, Link, Partner};
@@ -60,7 +63,7 @@ pub struct Sender {
 /// A file that its sender's log vouches for in full.
 #[derive(Debug)]
 pub struct Transfer {
-    /// Who wrote it.
+    /// Who wrote it. It may be suspended, and then only its withdrawals may be applied.
     pub sender: Sender,
     /// Its number, from 1.
     pub number: u64,
@@ -80,6 +83,10 @@ pub struct Transfer {
     pub heads: Heads,
     /// Withdrawals, new and repeated. They come before the objects.
     pub withdrawals: Vec<Withdrawal>,
+    /// Withdrawals of what a restored sender may have sent.
+    pub blind_withdrawals: Vec<BlindWithdrawal>,
+    /// Officers' statements about the sender. Their signatures are not verified yet.
+    pub suspensions: Vec<SignedSuspension>,
     /// Objects, in the sender's order.
     pub objects: Vec<Arrived>,
 }
@@ -102,6 +109,14 @@ pub struct Arrived {
 }
 
 impl Arrived {
+    /// What a blind withdrawal of it would name.
+    pub fn publication(&self) -> PublicationDigest {
+        match self.item {
+            Some(_) => PublicationDigest::of_root(&self.share.object_root),
+            None => PublicationDigest::of_leaf(&self.origin.leaf.leaf),
+        }
+    }
+
     /// The proof for the importer's shares. It is made on demand: the objects of a file share their checkpoints.
     pub fn origin_proof(&self) -> OriginProof {
         let (included, item) = (self.included.clone(), self.item.clone());
@@ -168,6 +183,8 @@ pub fn verify_plaintext(plaintext: impl Read, receiver: &Receiver, known: &Known
         missing_roster,
         heads,
         withdrawals,
+        blind_withdrawals: manifest.blind_withdrawals.unwrap_or_default(),
+        suspensions: manifest.suspensions.unwrap_or_default(),
         objects,
     })
 }
@@ -190,6 +207,8 @@ fn check_counts(manifest: &Manifest, proofs: &Proofs) -> Result<(), FileError> {
         ("records", manifest.records.len(), FILE_RECORDS_MAX),
         ("items", items, FILE_ITEMS_MAX),
         ("repeated withdrawals", manifest.repeated.len(), FILE_REPEATS_MAX),
+        ("blind withdrawals", manifest.blind_withdrawals.as_ref().map_or(0, Vec::len), FILE_BLIND_WITHDRAWALS_MAX),
+        ("suspensions", manifest.suspensions.as_ref().map_or(0, Vec::len), FILE_SUSPENSIONS_MAX),
         ("logs", proofs.logs.len(), FILE_LOGS_MAX),
         ("consistency proofs of one log", earlier, LOG_EARLIER_MAX),
     ];
@@ -306,9 +325,10 @@ fn check_ends(
     if share.link != partner.link {
         return Err(Foreign::Link(share.link));
     }
-    let is_active = sender.status == HubStatus::Active && !chain.taken_out_by_twins().contains(&sender.id);
+    let is_member = matches!(sender.status, HubStatus::Active | HubStatus::Suspended)
+        && !chain.taken_out_by_twins().contains(&sender.id);
     let is_named = partner.sender.is_none_or(|named| named == sender.id);
-    if is_active && is_named && Link::of(sender) == share.link { Ok(()) } else { Err(Foreign::Sender(sender.id)) }
+    if is_member && is_named && Link::of(sender) == share.link { Ok(()) } else { Err(Foreign::Sender(sender.id)) }
 }
 
 fn read_object(

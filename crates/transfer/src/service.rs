@@ -118,12 +118,23 @@ impl Transfers {
         if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
             return Err(ServiceError::usage(format!("the reason must have 1 to {REASON_BYTES_MAX} bytes")));
         }
-        let job = self.imports.iter().find(|job| job.config.partner == partner).ok_or_else(|| {
-            ServiceError::not_found_text(format!("no [[transfer_in]] has the partner `{partner}`"))
-                .hint("`cresset transfer status` lists them")
-        })?;
+        let job = self.import_from(partner)?;
         job.resume(user, reason)?;
         Ok(job.status())
+    }
+
+    /// Takes in a roster file or a suspension that a partner's officers have signed. It blocks.
+    pub fn import_roster(&self, partner: &str, file: &[u8]) -> Result<ImportStatus, ServiceError> {
+        let job = self.import_from(partner)?;
+        job.import_roster(file)?;
+        Ok(job.status())
+    }
+
+    fn import_from(&self, partner: &str) -> Result<&Arc<Job>, ServiceError> {
+        self.imports.iter().find(|job| job.config.partner == partner).ok_or_else(|| {
+            ServiceError::not_found_text(format!("no [[transfer_in]] has the partner `{partner}`"))
+                .hint("`cresset transfer status` lists them")
+        })
     }
 }
 

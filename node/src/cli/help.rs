@@ -127,6 +127,7 @@ pub(super) const HELP: Help = Help {
         "cresset transfer status",
         "cresset transfer resend inside --from 412",
         "cresset transfer resume north --reason \"their hub was restored from a backup\"",
+        "cresset transfer import-roster north se.suspension",
         "cresset taxii status",
         "cresset taxii poll partner",
         "cresset siem status",

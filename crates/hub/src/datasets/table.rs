@@ -126,6 +126,8 @@ datasets! {
         Shared;
     TransferKey = "the transfer key" at "transfer-key/":
         Absent("a key"), RolledBack("if it was made later, partners need the new one"), Shared;
+    TransferMembers = "suspensions of partners' hubs" at "transfer-members/":
+        RowsReported("it is in a statement that a partner's officer has signed"), Replayed, Shared;
     WriterAddresses = "the writer's addresses" at "writer/":
         Absent("addresses and credentials of listeners"), Rebuilt, Shared;
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_federation::Arrived;
 use cresset_policy::Addressing;
 use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::view::verify;
 use cresset_provenance::AppendAnswer;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::withdrawal::Update;
@@ -14,7 +15,7 @@ use crate::catalog::ownership::Import;
 use crate::error::ServiceError;
 use crate::log::is_kept;
 use crate::order::PublishOrder;
-use crate::publish::imported::{self, ForeignView, ImportOutcome, Refusal, Source};
+use crate::publish::imported::{self, ForeignView, ImportOutcome, Refusal, Source, includes};
 use crate::publish::{self, Outcome, Planned, PublishError, Published};
 use crate::sightings;
 use crate::withdrawal::Class;
@@ -26,6 +27,8 @@ struct Name {
     version: ObjectVersion,
     root: ObjectRoot,
     origin: HubId,
+    /// Whether this hub serves this version, and the partner has sent no less of it than that.
+    is_repeat: bool,
 }
 
 /// An object that is to be published.
@@ -50,13 +53,9 @@ impl Imports {
         objects: Vec<Arrived>,
     ) -> Result<Vec<ImportOutcome>, ServiceError> {
         let publisher = &*self.publisher;
-        let name = |Arrived { share, origin, .. }: &Arrived| Name {
-            uuid: share.uuid,
-            version: share.version,
-            root: share.object_root,
-            origin: origin.hub,
-        };
-        let names = Vec::from_iter(objects.iter().map(name));
+        let prefetch = publisher.store.prefetch_records(objects.iter().map(|arrived| arrived.share.uuid));
+        let names = objects.iter().map(|arrived| self.identify(arrived)).collect::<Result<Vec<_>, _>>()?;
+        drop(prefetch);
         let sifted = imported::sift_all(publisher, source, objects)?;
 
         let (mut outcomes, mut views, mut wanted) = (BTreeMap::new(), Vec::new(), Vec::new());
@@ -84,7 +83,8 @@ impl Imports {
                 Err(error) => drop(outcomes.insert(one.place, ImportOutcome::from(error))),
             }
         }
-        imported::screen(publisher, &mut plans)?;
+        // As between peers, the origin answers for what it publishes after its own withdrawals.
+        imported::screen(publisher, &mut plans, &|uuid, _| self.withdrawals.is_withdrawn_by_partner(uuid))?;
         self.prepare_store(&plans, &mut planned)?;
         for (one, outcome) in planned.iter().zip(publish::execute(publisher, plans, &order)) {
             let outcome = match outcome {
@@ -97,6 +97,29 @@ impl Imports {
         Ok(outcomes.into_values().collect())
     }
 
+    fn identify(&self, arrived: &Arrived) -> Result<Name, ServiceError> {
+        let catalog = &self.publisher.catalog;
+        let share = &arrived.share;
+        let mut served = catalog.own_copies(&share.uuid)?;
+        served.retain(|copy| copy.object.version == share.version && copy.standing == ObjectStatus::Own);
+        let mut is_repeat = false;
+        if !served.is_empty()
+            && let Ok(sent) = verify(&arrived.view, share)
+        {
+            is_repeat = true;
+            for copy in served {
+                is_repeat &= catalog.open_if_readable(&copy.object)?.is_none_or(|stored| includes(&sent, &stored));
+            }
+        }
+        Ok(Name {
+            uuid: share.uuid,
+            version: share.version,
+            root: share.object_root,
+            origin: arrived.origin.hub,
+            is_repeat,
+        })
+    }
+
     /// Compares an object with the stored copies, and withdraws those that it shows to be too wide.
     fn judge(
         &self,
@@ -105,7 +128,7 @@ impl Imports {
         name: Name,
         sifted: Result<ForeignView, Refusal>,
     ) -> Result<Verdict, ServiceError> {
-        let (catalog, Name { uuid, version, root, origin }) = (&self.publisher.catalog, name);
+        let (catalog, Name { uuid, version, root, origin, is_repeat }) = (&self.publisher.catalog, name);
         let (own, others): (Vec<_>, Vec<_>) =
             catalog.store.catalog.object_records(&uuid)?.into_iter().partition(|record| record.origin == catalog.me);
         let partner = source.partner.consortium;
@@ -124,6 +147,8 @@ impl Imports {
         let is_live = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
         let mut foreign = match sifted {
             Ok(foreign) => foreign,
+            // An admission is not decided again under a later roster or policy.
+            Err(_) if is_repeat => return Ok(Verdict::Done(ImportOutcome::Unchanged)),
             Err(Refusal::Forbidden(cause)) if own.iter().any(is_live) => {
                 self.withdraw_too_wide(name, "what the partner has sent of it since may not be imported")?;
                 return Ok(Verdict::Done(ImportOutcome::Refused(cause)));
@@ -137,7 +162,10 @@ impl Imports {
         }
         for copy in copies.iter().copied().filter(|copy| is_live(copy)) {
             let Some(stored) = catalog.open_if_readable(&copy.object)? else { continue };
-            if !foreign.includes(&stored) {
+            if !includes(&foreign.view, &stored) {
+                if is_repeat {
+                    return Ok(Verdict::Done(ImportOutcome::Unchanged));
+                }
                 self.withdraw_too_wide(name, "the partner has sent a narrower view of it")?;
                 foreign.is_stored = false;
                 break;
@@ -166,7 +194,7 @@ impl Imports {
     /// Records whose the objects are, and drops the withdrawn copies that they replace. One that is not going out keeps those: they
     /// are all that says that its UUID has an owner.
     fn prepare_store(&self, plans: &[Planned], wanted: &mut [Wanted]) -> Result<(), ServiceError> {
-        let (is_stopped, mut update) = (self.publisher.membership.snapshot().stopped.is_some(), Update::default());
+        let (is_stopped, mut update) = (self.publisher.log.may_log_release().is_err(), Update::default());
         for (planned, Wanted { before, .. }) in plans.iter().zip(wanted) {
             update.cursors.append(&mut before.cursors);
             if planned.suppressed.is_none() && (!is_stopped || planned.plan.releases_nothing()) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::group::{GroupError, open_group_document};
-use cresset_federation::Partners;
+use cresset_federation::{Partner, Partners};
 use cresset_network::transport;
 use cresset_protocol::ids::{ConsortiumId, GroupId, HubId, KeyPeriod, UnixSeconds};
 use cresset_protocol::membership::associate::Associate;
@@ -82,6 +82,17 @@ impl Snapshot {
     /// Whether a hub may be given anything.
     pub fn may_receive(&self, hub: &HubId) -> bool {
         self.roster.hub(hub).is_some_and(|hub| self.status(hub) == HubStatus::Active)
+    }
+
+    /// Whether a hub that has this roster admits objects of an origin. An officer's suspension cuts the origin off, but does not
+    /// affect what it has delivered before.
+    pub fn admits_from(&self, origin: &HubId) -> bool {
+        self.roster.is_active(origin)
+    }
+
+    /// The partners in the roster.
+    pub fn partners(&self) -> Vec<Partner> {
+        Partners::of_roster(&self.roster).unwrap_or_default().all().to_vec()
     }
 
     /// Hubs that the roster lists as active, in ascending id.

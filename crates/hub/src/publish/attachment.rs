@@ -124,9 +124,7 @@ impl Publisher {
         self.first_contact.check(self.log.now())?;
         self.log.leaving.check()?;
         self.disk_takes_writes()?;
-        if let Some(order) = &self.membership.snapshot().stopped {
-            return Err(PublishError::Stopped(order.to_string()).into());
-        }
+        self.log.may_log_release().map_err(PublishError::Halted)?;
         if query.hold_s > Some(HOLD_SECONDS_MAX) {
             return Err(ServiceError::usage(format!(
                 "a publish is held for {} days at most",

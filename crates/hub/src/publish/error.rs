@@ -24,6 +24,7 @@ use super::make::DELIVERY_BYTES_MAX;
 use crate::error::{ErrorKind, ServiceError};
 use crate::inputs::INPUTS_MAX;
 use crate::log::audiences::AudienceError;
+use crate::log::halt::Halt;
 use crate::policy::PolicyError;
 use crate::review::NoteError;
 use crate::suppression::Cause;
@@ -71,8 +72,8 @@ pub enum PublishError {
     TooLarge(u64),
     /// A TLP:RED view exceeds the size limit of a direct delivery.
     DirectTooLarge(usize),
-    /// This hub's operators stopped all releases.
-    Stopped(String),
+    /// This hub releases nothing at the moment.
+    Halted(Halt),
     /// The roster or a recipient's status changed between plan and execution.
     RosterChanged,
     /// Another policy came into force between plan and execution.
@@ -179,10 +180,7 @@ impl Diagnostic for PublishError {
                 ),
                 "publish it in parts",
             ),
-            Self::Stopped(operator) => Problem::hinted(
-                format!("releases are stopped by {operator}"),
-                "nothing was released; `cresset release start` ends it, then publish again",
-            ),
+            Self::Halted(halt) => halt.problem(),
             Self::RosterChanged => Problem::hinted(
                 "the membership changed while this was being published",
                 "publish it again; it was not released",
@@ -283,7 +281,7 @@ impl PublishError {
     pub const fn is_passing(&self) -> bool {
         matches!(
             self,
-            Self::Stopped(_)
+            Self::Halted(Halt::Stopped(_) | Halt::SuspendedByQuorum | Halt::SuspendedTemporarily(_))
                 | Self::RosterChanged
                 | Self::PolicyChanged
                 | Self::Policy(_)

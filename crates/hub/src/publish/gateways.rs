@@ -14,6 +14,7 @@ use super::hold::{HeldPublish, HoldError};
 use super::{PublishError, Publisher, hold, intake, read, read_one};
 use crate::catalog::stored_view::StoredViewError;
 use crate::catalog::{ownership, stored_view};
+use crate::log::halt::Halt;
 
 /// A stored version that establishes who owns an object. It discloses no content.
 pub struct KnownVersion(ObjectRecord);
@@ -45,11 +46,11 @@ impl Publisher {
     pub fn check_ready(&self) -> Result<(), String> {
         self.first_contact.check(self.log.now()).map_err(|error| error.message)?;
         self.log.leaving.check().map_err(|error| error.message)?;
-        let snapshot = self.membership.snapshot();
-        if snapshot.stopped.is_some() {
-            return Err("`cresset orders` says who stopped all releases".to_owned());
-        }
-        self.policy.for_release(&snapshot).map(drop).map_err(|error| error.to_string())
+        self.log.may_log_release().map_err(|halt| match halt {
+            Halt::Stopped(_) => "`cresset orders` says who stopped all releases".to_owned(),
+            halt => halt.to_string(),
+        })?;
+        self.policy.for_release(&self.membership.snapshot()).map(drop).map_err(|error| error.to_string())
     }
 
     /// Whether the policy in force is the one that the roster names, and the hub is not leaving.

@@ -15,6 +15,18 @@ pub(crate) const OUTDATED: &str = "suppression/outdated/";
 
 /// Notes in each plan whether its object is on the suppression list. `user` is the operator who publishes, if any.
 pub(super) fn screen(service: &Publisher, plans: &mut [Planned], user: Option<u32>) -> Result<(), PublishError> {
+    screen_except(service, plans, user, &|_, _| Ok(false))
+}
+
+/// Says whether the content of a withdrawn version may be published again.
+pub(crate) type MayReturn<'a> = &'a dyn Fn(&ObjectUuid, ObjectVersion) -> Result<bool, StoreError>;
+
+pub(super) fn screen_except(
+    service: &Publisher,
+    plans: &mut [Planned],
+    user: Option<u32>,
+    is_exempt: MayReturn<'_>,
+) -> Result<(), PublishError> {
     let Some(mut screening) = service.suppressions.screening()? else { return Ok(()) };
     for planned in plans {
         let object = &planned.parsed.object;
@@ -27,7 +39,7 @@ pub(super) fn screen(service: &Publisher, plans: &mut [Planned], user: Option<u3
             || Ok(has_versions && !intake::is_numbered_here(service, &object.uuid, object.version)?);
         let is_imported = planned.foreign.is_some();
         let may_return = |uuid: &ObjectUuid, version: ObjectVersion| match is_imported {
-            true => service.catalog.may_return(uuid, version),
+            true => Ok(is_exempt(uuid, version)? || service.catalog.may_return(uuid, version)?),
             false => Ok(false),
         };
         let arrival =
@@ -44,6 +56,11 @@ pub(super) fn screen_release(
     user: Option<u32>,
 ) -> Result<(), PublishError> {
     screen(service, plans, user)?;
+    note_outdated(service, plans)
+}
+
+/// Has the served versions withdrawn that are wider than a refused one.
+pub(super) fn note_outdated(service: &Publisher, plans: &[Planned]) -> Result<(), PublishError> {
     for object in plans.iter().filter(|planned| planned.suppressed.is_some()).map(|planned| &planned.parsed.object) {
         if let Some(served) = wider_version(service, object)? {
             let name = format!("{OUTDATED}{}", object.uuid.hyphenated());

@@ -145,7 +145,7 @@ fn prepare<'a>(
 ) -> Result<Prepared, PublishError> {
     let audiences = &service.log.audiences;
     let snapshot = service.membership.snapshot();
-    check_membership(&snapshot, planned)?;
+    check_membership(service, &snapshot, planned)?;
     if is_stuck {
         return Err(PublishError::WriterStuck);
     }
@@ -208,7 +208,7 @@ fn prepare<'a>(
         }
     }
     // Encrypting a large object takes a while.
-    let is_allowed = check_membership(&service.membership.snapshot(), planned);
+    let is_allowed = check_membership(service, &service.membership.snapshot(), planned);
     if let Err(error) = is_allowed.and_then(|()| derived::record(service, planned)) {
         made.granted.iter().for_each(|key| audiences.forget(key));
         return Err(error);
@@ -242,10 +242,10 @@ pub(crate) fn check_quality(service: &Publisher, planned: &Planned) -> Result<()
 }
 
 /// Fails if the membership no longer allows the plan.
-fn check_membership(snapshot: &Snapshot, planned: &Planned) -> Result<(), PublishError> {
+fn check_membership(service: &Publisher, snapshot: &Snapshot, planned: &Planned) -> Result<(), PublishError> {
     // A stop must not keep this hub from obeying a stricter label itself.
-    if let Some(order) = snapshot.stopped.as_ref().filter(|_| !planned.plan.releases_nothing()) {
-        return Err(PublishError::Stopped(order.to_string()));
+    if !planned.plan.releases_nothing() {
+        service.log.may_log_release().map_err(PublishError::Halted)?;
     }
     let mut recipients = planned.plan.views.iter().flat_map(|view| &view.hubs);
     if snapshot.roster.digest() != planned.roster || !recipients.all(|hub| snapshot.may_receive(hub)) {

@@ -116,7 +116,7 @@ impl Succession {
             is_sent &= was_sent(service, &plan.object, notice.held, &view.hubs)?;
         }
         // Nobody is there to approve a notice, and an emergency stop covers it like any release.
-        let may_go = !plan.audit.needs_second_person() && service.membership.snapshot().stopped.is_none();
+        let may_go = !plan.audit.needs_second_person() && service.log.may_log_release().is_ok();
         let is_reached = |hub: &HubId| (is_sent || may_go) && plan.views.iter().any(|view| view.hubs.contains(hub));
         let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
         let groups = [(reached, true), (missed, false)].into_iter().filter(|(hubs, _)| !hubs.is_empty());

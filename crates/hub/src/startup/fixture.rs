@@ -14,11 +14,14 @@ use cresset_network::transport::fixture::{Consortium, NOW, hub_params, name};
 use cresset_policy::detectors::Detectors;
 use cresset_protocol::codec;
 use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{Country, HeaderDigest, LeafIndex, ObjectUuid, PolicyDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::ids::{
+    Country, HeaderDigest, HubId, LeafIndex, ObjectUuid, PolicyDigest, RosterVersion, UnixSeconds,
+};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
 use cresset_protocol::membership::digest::{consortium_id, roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::roster::{HubEntry, Officer, RosterBody, RosterSignature, SignedRoster};
+use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
@@ -119,6 +122,22 @@ impl TestConsortium {
             ..body.clone()
         };
         self.signed_roster(&next)
+    }
+
+    /// The officer's suspension of a hub, for some seconds from the founding. A shorter one lifts a longer one.
+    pub fn suspension(&self, hub: HubId, seconds: u64) -> SignedSuspension {
+        let roster = self.chain.effective();
+        let body = SuspensionBody {
+            consortium: roster.consortium(),
+            roster: roster.digest(),
+            hub,
+            issued: NOW,
+            until: UnixSeconds(NOW.0 + seconds),
+            reason: "token reported lost".into(),
+            role: "officer-1".into(),
+        };
+        let signatures = signatures(&self.officer, &body.signing_bytes());
+        body.sign_with(signatures)
     }
 
     /// The file of a roster version, signed by the officer.
@@ -297,13 +316,17 @@ fn sign(officer: &FileKeyStore, founding: &RosterBody, body: &RosterBody) -> Sig
     sign_bytes(officer, founding, body.version, codec::encode(body))
 }
 
+fn signatures(officer: &FileKeyStore, message: &[u8]) -> OfficerSignatures {
+    OfficerSignatures {
+        p384: officer.sign_p384(&name("officer-p384"), message).unwrap(),
+        ml_dsa_87: officer.sign_ml_dsa_87(&name("officer-ml-dsa"), message).unwrap(),
+    }
+}
+
 fn sign_bytes(officer: &FileKeyStore, founding: &RosterBody, version: RosterVersion, bytes: Vec<u8>) -> SignedRoster {
     let consortium = consortium_id(&codec::encode(founding));
     let message = roster_signing_bytes(&consortium, version, &roster_digest(&bytes));
-    let signatures = OfficerSignatures {
-        p384: officer.sign_p384(&name("officer-p384"), &message).unwrap(),
-        ml_dsa_87: officer.sign_ml_dsa_87(&name("officer-ml-dsa"), &message).unwrap(),
-    };
+    let signatures = signatures(officer, &message);
     SignedRoster::new(bytes, vec![RosterSignature { role: "officer-1".into(), signatures }])
 }
 

@@ -76,10 +76,10 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
 fn announcement(sync: &Replicator, flush: FlushSigned) -> Option<Announcement> {
     let directory = sync.membership.snapshot().directory.clone();
     let is_known = directory.log(&sync.log.id)?.parse_note(&flush.note).is_ok();
-    let stopped = sync.membership.snapshot().stopped.is_some();
+    let may_deliver = sync.log.may_deliver();
     let inline = choose_inline(flush.first, &flush.entries, |_, entry| {
         let header = EnvelopeHeader::from_wire(entry.header.as_ref()?, &sync.log.consortium, &sync.log.id).ok()?;
-        (!stopped && may_gossip(&sync.log, header.terms().relay))
+        (may_deliver && may_gossip(&sync.log, header.terms().relay))
             .then(|| sync.store.envelopes.envelope(&header.digest()).ok().flatten())?
     });
     is_known.then_some(Announcement {

@@ -132,8 +132,7 @@ fn forget_strangers(sync: &Replicator) -> Result<(), ContactsError> {
 fn send(sync: &Replicator) -> Result<(), ContactsError> {
     let Some(mut card) = own(sync)? else { return Ok(()) };
     let snapshot = sync.membership.snapshot();
-    let is_silent = sync.log.leaving.is_ordered() || snapshot.stopped.is_some() || !snapshot.may_receive(&sync.me);
-    if is_silent || sync.first_contact.check(sync.log.now()).is_err() {
+    if sync.log.may_release().is_err() || sync.first_contact.check(sync.log.now()).is_err() {
         return Ok(erase_replaced(sync, &card)?);
     }
     let before = sent(sync)?;

@@ -46,7 +46,7 @@ pub async fn run(sync: Arc<Replicator>) {
         let _ = tokio::time::timeout(OUTBOX_PERIOD, sync.log.outbox.notified()).await;
         let snapshot = sync.membership.snapshot();
         // A restored disk may still queue what was withdrawn since.
-        if snapshot.stopped.is_some() || !sync.log.writer.status().gate_open {
+        if !sync.log.may_deliver() || !sync.log.writer.status().gate_open {
             continue;
         }
         let nobody_tells = snapshot.active().len() <= 2 || start.elapsed() >= TELLING_MAX;
@@ -124,7 +124,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
     let to = queued.to;
     let snapshot = sync.membership.snapshot();
     // A round can begin long after it was woken, and the gate may have closed since.
-    if snapshot.stopped.is_some() || !snapshot.may_receive(&to) || !sync.log.writer.status().gate_open {
+    if !sync.log.may_deliver() || !snapshot.may_receive(&to) || !sync.log.writer.status().gate_open {
         return None;
     }
     let prepared = tokio::task::block_in_place(|| prepare(sync, &queued));

@@ -106,7 +106,7 @@ impl Serve for StoreServer {
                 }
                 // A restored disk may hold what was withdrawn since: nothing of this hub goes out before its log is known to
                 // be the newest, or while its operators stop releases.
-                let is_held = !sync.log.writer.status().gate_open || sync.membership.snapshot().stopped.is_some();
+                let is_held = !sync.log.writer.status().gate_open || !sync.log.may_deliver();
                 if owns(&sync.log, sync.me, &log) && is_held {
                     return Err(Refusal::Busy);
                 }

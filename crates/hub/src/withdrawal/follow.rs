@@ -1,6 +1,7 @@
 //! Reads every log for withdrawals, and stops serving what they name.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Binding, ConsortiumId, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
@@ -200,6 +201,7 @@ impl Withdrawals {
         self.publisher.suppressions.notice_pending();
         self.due.notify_one();
         self.cascading.notify_one();
+        self.revision.fetch_add(1, Ordering::SeqCst);
         tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
         Ok(())
     }

@@ -15,16 +15,25 @@ use super::{Case, Class, Order, Withdrawals};
 use crate::catalog::ownership::{own_versions, versions_taken};
 use crate::error::ServiceError;
 
+/// Who gives the orders that follow from a partner's files.
+const BY_TRANSFER: &str = "a transfer";
+
 /// Whether a version may come back after a withdrawal of this class.
 const fn can_be_taken_back(class: Class) -> bool {
     matches!(class, Class::Error | Class::SourceProtection)
 }
 
 fn order(uuid: &ObjectUuid, class: Class, reason: &str) -> Order {
-    Order { uuid: *uuid, class, reason: reason.to_owned(), by: "a transfer".to_owned() }
+    Order { uuid: *uuid, class, reason: reason.to_owned(), by: BY_TRANSFER.to_owned() }
 }
 
 impl Withdrawals {
+    /// Whether a withdrawn object is an import whose last withdrawal is not known to have been ordered at this hub.
+    pub(crate) fn is_withdrawn_by_partner(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+        Ok(self.publisher.catalog.is_imported(uuid)?
+            && self.recall(uuid)?.is_none_or(|recall| recall.by.is_empty() || recall.by == BY_TRANSFER))
+    }
+
     /// Withdraws the imported versions up to `last` because of what the partner has sent. Returns whether that was news.
     pub(crate) fn withdraw_imported(
         &self,

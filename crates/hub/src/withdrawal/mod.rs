@@ -4,6 +4,7 @@
 //! The logs are the source of truth. Everything here can be derived from them again, which is how a hub that was away or
 //! restored from a backup complies. Own withdrawals are also in the journal, which needs no peer.
 
+mod blind;
 mod cascade;
 mod case;
 mod class;
@@ -25,6 +26,7 @@ mod undelivered;
 mod unshared;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_provenance::Store;
@@ -74,6 +76,8 @@ pub struct Withdrawals {
     due: Notify,
     /// Notified when derived objects may have to follow an input.
     cascading: Notify,
+    /// See [`Self::revision`].
+    revision: AtomicU64,
 }
 
 impl Withdrawals {
@@ -94,6 +98,7 @@ impl Withdrawals {
             recalled: Notify::new(),
             due: Notify::new(),
             cascading: Notify::new(),
+            revision: AtomicU64::new(0),
         }
     }
 

@@ -93,7 +93,7 @@ impl Withdrawals {
         }
         let waits = unconfirmed.as_ref().is_some_and(|waiting| waiting.version == version)
             && !is_confirmed
-            && self.publisher.membership.snapshot().stopped.is_none();
+            && self.log.may_log_release().is_ok();
         let settle = || Ok(unconfirmed.map_or(Ok(()), |waiting| waiting.remove(&self.publisher))?);
         if hubs.is_empty() && !narrowing::restricts_unshared(catalog, previous, new)? {
             return settle();

@@ -6,7 +6,9 @@ use cresset_federation::{Draft, DraftError, Numbers, Withdrawal};
 use cresset_hub::access::{Access, ChangedObjects, Offer, Opened, TransferReader, VerifiableView};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::proofs::Checkpoints;
+use cresset_hub::membership::Snapshot;
 use cresset_hub::withdrawal::Class;
+use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 
@@ -30,6 +32,7 @@ const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;
 /// The work of one step.
 pub(super) struct Batch<'a, 'l> {
     pub(super) access: &'a Access,
+    pub(super) membership: &'a Snapshot,
     pub(super) reader: &'a TransferReader<'a>,
     pub(super) ledger: &'a mut Ledger,
     pub(super) checkpoints: &'a mut Checkpoints<'l>,
@@ -96,7 +99,7 @@ impl Batch<'_, '_> {
         };
         let every = if self.reader.is_volatile() { VOLATILE_SWEEP_EVERY_S } else { SWEEP_EVERY_S };
         let is_due = at.sweep.is_none() && (sweeps || self.now.0.abs_diff(at.swept.0) >= every);
-        let basis = self.reader.basis()?;
+        let basis = sha256(&[&self.reader.basis()?, &self.membership.roster.digest().0]);
         if is_due || basis != at.basis {
             (at.sweep, at.swept, at.basis) = (Some(String::new()), self.now, basis);
         }
@@ -155,7 +158,13 @@ impl Batch<'_, '_> {
     /// Adds what the receiver has to learn about an object. Returns `false` if some of it must wait for the next file.
     fn examine(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         let (old, number) = (self.ledger.entry(uuid)?, self.number());
-        let examined = self.reader.examine(uuid, &old.delivered)?;
+        let mut delivered = old.delivered.clone();
+        if let Some(lost) = self.ledger.state.lost
+            && let Some(version) = self.reader.possibly_delivered(uuid, &delivered, lost.published_until())?
+        {
+            delivered.add(version);
+        }
+        let examined = self.reader.examine(uuid, &delivered)?;
         let found =
             examined.withdrawals.iter().map(|&(version, class)| Retraction::new(version, class, number, self.now));
         let found = Vec::from_iter(found);
@@ -164,7 +173,7 @@ impl Batch<'_, '_> {
             let lacks = examined.offer.as_ref().is_some_and(|offer| old.lacks(&offer.disclosure));
             return Ok(found.iter().all(|withdrawal| old.knows(withdrawal)) && !lacks);
         }
-        let mut entry = Entry { due: examined.again_at, ..old.clone() };
+        let mut entry = Entry { delivered, due: examined.again_at, ..old.clone() };
         let mut resends = self.ledger.state.resends.iter();
         if let Some(&lost) = resends.find(|it| old.file.is_some_and(|file| (it.first..=it.last).contains(&file))) {
             (entry.file, entry.is_lost) = (None, true);
@@ -191,7 +200,15 @@ impl Batch<'_, '_> {
             entry.due = Some(UnixSeconds(0));
             return Ok(true);
         }
-        match self.add(&offer)? {
+        let outcome = if self.membership.admits_from(&offer.handle.origin) {
+            self.add(&offer)?
+        } else if entry.delivered.live.as_ref().is_some_and(|live| live.version < offer.disclosure.version) {
+            Outcome::Withheld
+        } else {
+            // The receiver would refuse it. A roster that reinstates the origin starts a sweep, which finds it again.
+            return Ok(true);
+        };
+        match outcome {
             Outcome::Sent => entry.deliver(offer.disclosure, self.number()),
             Outcome::NotYet => entry.due = entry.due.into_iter().chain([self.reader.retry_at(&offer.handle)]).min(),
             Outcome::NoRoom => {

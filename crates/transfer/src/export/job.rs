@@ -22,9 +22,11 @@ use super::batch::{Batch, Gathered};
 use super::config::ExportConfig;
 use super::directory::{Directory, Partial};
 use super::ledger::{Ledger, SentRosters, State};
+use super::notices::Notices;
 use super::recovery;
 use super::status::ExportStatus;
-use super::terms::{Parties, Terms, halt};
+use super::terms::{Parties, Terms};
+use crate::import::partner_members;
 
 /// The section of the configuration, and the `kind` in status and metrics.
 pub const KIND: &str = "transfer_out";
@@ -64,6 +66,7 @@ struct Memory {
     unsigned: TreeSize,
     /// The last object that no file could carry, since the start or the last resend.
     refused: Option<Problem>,
+    notices: Notices,
 }
 
 /// The connector of a job.
@@ -161,9 +164,19 @@ impl Job {
         permit: P,
     ) -> Result<Progress, Failure> {
         let (log, access) = (&*self.log, &*self.context.access);
+        // Read before the chain, so that the roster which reinstates an origin crosses no later than its objects.
+        let membership = log.membership.snapshot();
+        let members = partner_members(&self.context.storage, key.receiver.consortium)?;
+        let receiver_suspension = members.suspension(&key.receiver.hub, log.now());
         let (chain, accounts) = (log.membership.chain(), self.context.accounts.snapshot());
-        let parties =
-            Parties { config: &self.config, receiver: &key.receiver, log, chain: &chain, accounts: &accounts };
+        let parties = Parties {
+            config: &self.config,
+            receiver: &key.receiver,
+            log,
+            chain: &chain,
+            accounts: &accounts,
+            receiver_suspension,
+        };
         let terms = parties.terms(&mut ledger.state)?;
         self.show_terms(&terms, memory);
         let directory = Directory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
@@ -185,20 +198,34 @@ impl Job {
         let mut gathered = Gathered::default();
         let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
         let (is_paused, started) = (terms.paused.is_some(), Instant::now());
-        let batch =
-            Batch { access, reader: &reader, ledger, checkpoints: &mut checkpoints, is_paused, now, started, gathered };
-        let gathered = batch.gather(!memory.has_swept)?;
+        let batch = Batch {
+            access,
+            membership: &membership,
+            reader: &reader,
+            ledger,
+            checkpoints: &mut checkpoints,
+            is_paused,
+            now,
+            started,
+            gathered,
+        };
+        let mut gathered = batch.gather(!memory.has_swept)?;
         drop(permit);
+        memory.notices.refresh(log, &self.context.withdrawals, ledger)?;
         if let Some(refused) = &gathered.refused {
             memory.refused = Some(Problem::hinted(refused, "its owner can publish it in smaller parts"));
         }
         let progress = if gathered.is_complete { Progress::Idle } else { Progress::More };
         let is_silent = ledger.state.written.is_none_or(|(_, at)| now.0.abs_diff(at.0) >= HEARTBEAT_S);
         let has_rosters = ledger.state.rosters != Some(rosters);
-        if is_silent || has_rosters || !gathered.draft.is_empty() || gathered.fills.is_some() {
+        let has_news = has_rosters || memory.notices.are_unsent || !gathered.draft.is_empty();
+        if is_silent || has_news || gathered.fills.is_some() {
+            // Rosters are repeated for a receiver that may have missed files, and so are the notices.
+            memory.notices.add_to(&mut gathered.draft, has_rosters);
             ledger.state.rosters = Some(rosters);
             let file = Outgoing { key, link: terms.link, chain: &chain, directory: &directory, checkpoints, gathered };
             self.write(file, ledger, memory)?;
+            memory.notices.are_unsent = false;
         }
         ledger.commit()?;
         memory.has_swept = true;
@@ -230,7 +257,7 @@ impl Job {
             DraftError::Write(error) => directory.problem(&error),
             error => Problem::new(error),
         })?;
-        if let Some(reason) = halt(&self.log).filter(|_| objects > 0) {
+        if let Some(reason) = self.log.may_release().err().filter(|_| objects > 0) {
             return Err(Problem::new(format!("file {number} was not written: {reason}")).into());
         }
         let length = partial.finish().map_err(|error| directory.problem(&error))?;
@@ -284,6 +311,7 @@ impl Job {
         let (mut status, totals) = (self.status.lock(), state.totals);
         status.last_file = state.written.map(|(number, _)| number);
         status.last_written = state.written.map(|(_, time)| time.0);
+        status.restored = state.lost.map(|lost| lost.until.0);
         status.resending_from = state.resends.first().map(|files| files.first);
         (status.objects, status.files, status.bytes) = (totals.objects, totals.files, totals.bytes);
         (status.sent, status.withdrawn) = (totals.sent, totals.withdrawn);

@@ -9,6 +9,7 @@ use cresset_hub::access::Boundary;
 use cresset_hub::datasets::Dataset;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, RosterVersion, TreeSize, UnixSeconds};
+use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::{Prefetch, StoreError};
 use minicbor::{Decode, Encode};
 
@@ -65,6 +66,26 @@ pub(super) struct State {
     pub(super) repeat_from: String,
     #[n(11)]
     pub(super) totals: Totals,
+    /// `None` unless the hub was restored.
+    #[n(12)]
+    pub(super) lost: Option<LostPeriod>,
+}
+
+/// A period in which files may have been written whose objects the entries lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct LostPeriod {
+    #[n(0)]
+    pub(super) from: UnixSeconds,
+    #[n(1)]
+    pub(super) until: UnixSeconds,
+}
+
+impl LostPeriod {
+    /// The latest time of publication, by the origin's clock, that an object in those files can have.
+    pub(super) fn published_until(self) -> UnixSeconds {
+        UnixSeconds(self.until.0.saturating_add(CLOCK_SKEW_SECONDS_MAX))
+    }
 }
 
 /// Three positions in the change feed.

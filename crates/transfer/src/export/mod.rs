@@ -9,6 +9,7 @@ mod directory;
 mod entry;
 mod job;
 mod ledger;
+mod notices;
 mod recovery;
 mod status;
 mod terms;

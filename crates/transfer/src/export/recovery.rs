@@ -16,7 +16,7 @@ use cresset_provenance::StoreError;
 
 use super::directory::Directory;
 use super::entry::Retraction;
-use super::ledger::Ledger;
+use super::ledger::{Ledger, LostPeriod};
 
 /// Leaves that are read at a time.
 const PAGE: usize = 4_096;
@@ -43,6 +43,8 @@ pub(super) fn advance(ledger: &mut Ledger, local: &LocalLog, directory: &Directo
         }
         if state.accounted < state.number {
             state.resend(state.accounted + 1);
+            let from = state.lost.map(|lost| lost.from).or(state.written.map(|(_, time)| time));
+            state.lost = Some(LostPeriod { from: from.unwrap_or_default(), until: local.now() });
         }
         directory.discard(state.accounted);
         state.accounted = state.number;

@@ -34,6 +34,8 @@ pub(super) struct Parties<'a> {
     pub(super) log: &'a LocalLog,
     pub(super) chain: &'a RosterChain,
     pub(super) accounts: &'a AccountIndex,
+    /// Why the receiver's own consortium gives it nothing, if so.
+    pub(super) receiver_suspension: Option<&'a str>,
 }
 
 impl Parties<'_> {
@@ -56,9 +58,10 @@ impl Parties<'_> {
         let problem = roster_problem.or(account_problem);
         let ended = partner.as_ref().filter(|partner| !partner.is_in_force(self.log.now()));
         let reasons = [
+            self.log.may_release().err().map(|halt| halt.to_string()),
             problem.as_ref().map(|problem| problem.message.clone()),
             ended.map(|partner| format!("the agreement ended at {}", time(partner.until.0))),
-            halt(self.log).map(str::to_owned),
+            self.receiver_suspension.map(str::to_owned),
         ];
         Ok(Terms {
             boundary: if principal.is_some() { boundary } else { Boundary::Closed },
@@ -110,17 +113,6 @@ impl Parties<'_> {
         };
         Ok((account.map(|account| account.principal()), problem.or_else(|| account.is_none().then(disabled))))
     }
-}
-
-/// Why this hub releases nothing.
-pub(super) fn halt(log: &LocalLog) -> Option<&'static str> {
-    let snapshot = log.membership.snapshot();
-    let reasons = [
-        (snapshot.stopped.is_some(), "releases are stopped"),
-        (log.leaving.is_ordered(), "this hub is leaving the consortium"),
-        (!snapshot.roster.is_active(&log.me), "this hub is not an active member"),
-    ];
-    reasons.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason)
 }
 
 /// Stands in for a revoked account.

@@ -13,11 +13,12 @@ use cresset_hub::imports::{ImportOutcome, Imports, Source};
 use cresset_hub::withdrawal::Class;
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 
+use super::blind;
 use super::entry::Entry;
 use super::history::{History, Place};
 use super::numbers::Numbering;
 use super::state::{Changes, Rows, State, history_name, push_newest};
-use super::status::Skipped;
+use super::status::{Skipped, split_hint};
 
 /// Rows of withdrawals that are read ahead at once.
 const CHUNK: usize = 1_024;
@@ -48,9 +49,23 @@ impl Importer<'_> {
             file.withdrawals.extend(changed.map(|share| Withdrawal::new(share.uuid, share.version, Class::Error)));
             sender.left_out_from = Some(sender.left_out_from.map_or(number, |first| first.min(number)));
         }
-        let histories = if is_needed { self.drop_overtaken(&mut file, &sender.numbering)? } else { BTreeMap::new() };
-        let chain = file.chain_changed.then_some(&file.chain);
-        self.rows.write(&state, Changes { heads: Some(&file.heads), chain, histories })?;
+        let mut changes = Changes::default();
+        if is_needed {
+            let place = Place { sender: file.sender.hub, run: sender.numbering.run, number, time: file.time.0 };
+            changes.publications = blind::resolve(self.rows, &mut file, place)?;
+            changes.histories = self.drop_overtaken(&mut file, place, &sender.numbering)?;
+        }
+        let known = self.rows.members()?;
+        let mut members = known.clone();
+        if let Err(error) = members.update(&file.chain, &file.suspensions, self.hub.now()) {
+            tracing::warn!(partner = self.entry.partner.name, %error, "cannot update the suspensions of a partner's hubs");
+        }
+        if members != known {
+            self.rows.set_members(&members)?;
+        }
+        changes.chain = file.chain_changed.then_some(&file.chain);
+        changes.heads = Some(&file.heads);
+        self.rows.write(&state, changes)?;
         if !is_needed {
             return Ok(());
         }
@@ -80,9 +95,9 @@ impl Importer<'_> {
     fn drop_overtaken(
         &self,
         file: &mut Transfer,
+        place: Place,
         numbering: &Numbering,
     ) -> Result<BTreeMap<ObjectUuid, History>, ServiceError> {
-        let place = Place { sender: file.sender.hub, run: numbering.run, number: file.number, time: file.time.0 };
         let mut changed = BTreeMap::new();
         for withdrawals in std::mem::take(&mut file.withdrawals).chunks(CHUNK) {
             let _ahead = self.rows.values.prefetch(withdrawals.iter().map(|one| history_name(&one.uuid)));
@@ -139,6 +154,10 @@ impl Importer<'_> {
         if objects.is_empty() {
             return Ok(());
         }
+        if let Some(suspension) = self.rows.members()?.suspension(&file.sender.hub, self.hub.now()) {
+            return Err(ServiceError::not_yet(suspension)
+                .hint("its objects are imported when the suspension ends; delete the file if they must not be"));
+        }
         let amber_to = self.amber_to.map(|setting| self.group(setting)).transpose()?;
         if objects.iter().any(|object| object.barred.is_none()) {
             self.imports.announce(&file.chain)?;
@@ -156,7 +175,10 @@ impl Importer<'_> {
             }
         }
         if let Some(cause) = later {
-            return Err(ServiceError::not_yet(cause));
+            return Err(match split_hint(&cause) {
+                (message, Some(hint)) => ServiceError::not_yet(message).hint(hint),
+                (message, None) => ServiceError::not_yet(message),
+            });
         }
         for (uuid, cause) in skipped {
             let (partner, uuid) = (self.entry.partner.name.as_str(), uuid.hyphenated());

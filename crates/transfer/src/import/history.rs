@@ -1,7 +1,7 @@
 //! What the files said last about one object, so that a late or repeated file cannot undo a newer one.
 
 use cresset_federation::Withdrawal;
-use cresset_protocol::ids::{HubId, ObjectVersion};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::log::private::WithdrawCode;
 use minicbor::{Decode, Encode};
 
@@ -25,7 +25,7 @@ pub(super) struct Place {
 
 impl Place {
     /// Each hub of a partner numbers its own files, so only the time compares those of two.
-    fn is_after(&self, other: &Self) -> bool {
+    pub(super) fn is_after(&self, other: &Self) -> bool {
         match self.sender == other.sender {
             true => (self.run, self.number) > (other.run, other.number),
             false => self.time > other.time,
@@ -39,6 +39,17 @@ impl Place {
     }
 }
 
+/// What is known under the digest by which a blind withdrawal names a publication.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(super) enum Publication {
+    /// The last file that had it, and which version of which object it is.
+    #[n(0)]
+    Arrived(#[n(0)] Place, #[n(1)] ObjectUuid, #[n(2)] ObjectVersion),
+    /// This file withdrew it before it had arrived.
+    #[n(1)]
+    Withdrawn(#[n(0)] Place),
+}
+
 /// The newest view of an object, and its withdrawals. It holds no content.
 #[derive(Debug, Default, Encode, Decode)]
 #[cbor(map)]
@@ -50,6 +61,11 @@ pub(super) struct History {
 }
 
 impl History {
+    /// Whether a later file had the same version again.
+    pub(super) fn was_sent_after(&self, place: Place, version: ObjectVersion) -> bool {
+        self.view.is_some_and(|(at, newest)| newest == version && at.is_after(&place))
+    }
+
     /// Notes a view; `false` if a later file has overtaken it.
     pub(super) fn add_view(&mut self, place: Place, version: ObjectVersion) -> bool {
         let is_withdrawn = self.withdrawals.iter().any(|(at, last, _)| at.is_after(&place) && version <= *last);
@@ -92,7 +108,6 @@ impl History {
 #[cfg(test)]
 mod tests {
     use cresset_hub::withdrawal::Class;
-    use cresset_protocol::ids::ObjectUuid;
 
     use super::*;
 

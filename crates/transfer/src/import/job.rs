@@ -14,7 +14,8 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::startup::Services;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{RosterVersion, UnixSeconds};
-use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::suspension::SignedSuspension;
+use cresset_protocol::membership::{RosterChain, RosterFile};
 use parking_lot::Mutex;
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
@@ -66,8 +67,9 @@ struct Work {
     directory: Directory,
     /// The partner's roster chain, as it is stored.
     chain: Option<RosterChain>,
-    /// Our roster's version and the emergency stop. Files that wait are tried again when either changes.
-    terms: (RosterVersion, bool),
+    /// Our roster's version, whether this hub may release, and whether the sender is suspended. Files that wait are tried again when
+    /// one of these changes.
+    terms: (RosterVersion, bool, bool),
 }
 
 /// The scheduled polls of one directory.
@@ -112,8 +114,8 @@ impl Job {
         let (work, entry) = (&mut *guard, self.entry()?);
         let rows = Rows::new(&self.storage, entry.partner.consortium);
         let (mut state, now, membership) = (rows.state()?, self.hub.now().0, self.hub.membership());
-        self.report(&state, work);
-        let terms = (membership.roster.version(), membership.stopped.is_some());
+        self.report(&rows, &state, work)?;
+        let terms = (membership.roster.version(), self.log.may_release().is_ok(), self.status.lock().paused.is_some());
         if std::mem::replace(&mut work.terms, terms) != terms {
             work.directory.retry();
         }
@@ -126,7 +128,7 @@ impl Job {
             state.set_aside.retain(|refusal| listing.set_aside.contains(&refusal.file));
             rows.write(&state, Changes::default())?;
         }
-        self.report(&state, work);
+        self.report(&rows, &state, work)?;
         self.check_not_stopped(&state)?;
         if listing.due.is_empty() {
             return self.key.check().map(|()| Progress::Idle);
@@ -145,7 +147,7 @@ impl Job {
             backlog -= u64::from(is_gone);
             self.handle.set_backlog(backlog);
             let state = rows.state()?;
-            self.report(&state, work);
+            self.report(&rows, &state, work)?;
             self.check_not_stopped(&state)?;
         }
         Ok(if backlog < listing.files { Progress::More } else { Progress::Idle })
@@ -162,9 +164,44 @@ impl Job {
         fork.resumed = Some(Resumed { user, time: self.hub.now().0, reason: reason.to_owned() });
         rows.write(&state, Changes { heads: Some(&heads), ..Changes::default() })?;
         tracing::warn!(partner = self.config.partner, user, reason, "an operator resumed an import after a fork");
-        self.report(&state, &work);
+        self.report(&rows, &state, &work)?;
         self.handle.wake();
         Ok(())
+    }
+
+    /// Takes in a roster file or a suspension of the partner's officers, which its hub may be unwilling to send. It blocks.
+    pub(crate) fn import_roster(&self, bytes: &[u8]) -> Result<(), ServiceError> {
+        let mut work = self.work.lock();
+        let rows = Rows::new(&self.storage, self.entry()?.partner.consortium);
+        let now = self.hub.now();
+        let invalid = |error: &dyn std::fmt::Display| {
+            ServiceError::integrity(format!("not a valid roster or suspension of `{}`: {error}", self.config.partner))
+                .hint("get the partner's newest roster file from its officers, and import that before a suspension")
+        };
+        let statement = SignedSuspension::from_bytes(bytes).ok();
+        let roster_file = || RosterFile::from_bytes(bytes).map_err(|error| invalid(&error));
+        let chain = match (rows.chain()?, &statement) {
+            (Some(chain), Some(_)) => chain,
+            (None, Some(_)) => return Err(invalid(&"its roster has not arrived")),
+            (Some(mut chain), None) => {
+                for roster in roster_file()?.rosters {
+                    chain.accept(&roster, now, &self.verifier).map_err(|error| invalid(&error))?;
+                }
+                chain
+            }
+            (None, None) => RosterChain::verify_file(&rows.partner, &roster_file()?, now, &self.verifier)
+                .map_err(|error| invalid(&error))?,
+        };
+        let mut members = rows.members()?;
+        members.update(&chain, statement.as_slice(), now).map_err(|error| invalid(&error))?;
+        rows.set_members(&members)?;
+        let state = rows.state()?;
+        rows.write(&state, Changes { chain: Some(&chain), ..Changes::default() })?;
+        tracing::info!(partner = self.config.partner, "an operator imported a partner's roster or suspension");
+        work.chain = Some(chain);
+        work.directory.retry();
+        self.handle.wake();
+        self.report(&rows, &state, &work)
     }
 
     fn entry(&self) -> Result<Entry, ServiceError> {
@@ -265,7 +302,10 @@ impl Job {
         format!("cresset transfer resend {} --from {from}", self.hub.id())
     }
 
-    fn report(&self, state: &State, work: &Work) {
+    fn report(&self, rows: &Rows, state: &State, work: &Work) -> Result<(), ServiceError> {
+        let members = rows.members()?;
+        let newest = state.senders.iter().max_by_key(|(_, sender)| sender.numbering.latest);
+        let paused = newest.and_then(|(hub, _)| members.suspension(&hub.parse().ok()?, self.hub.now()));
         let missing = |sender: &SenderState| {
             let gaps = sender.numbering.gaps.clone();
             let resend = self.resend(gaps.first()?.0);
@@ -287,9 +327,11 @@ impl Job {
             set_aside: state.set_aside.clone(),
             skipped: state.skipped.clone(),
             forks: state.forks.clone(),
+            paused: paused.map(str::to_owned),
             ..ImportStatus::default()
         };
         self.handle.set_problem(status.warning());
         *self.status.lock() = status;
+        Ok(())
     }
 }

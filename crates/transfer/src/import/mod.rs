@@ -1,10 +1,12 @@
 //! The receiving side: one connector for each `[[transfer_in]]`, which verifies the files in a directory and imports them.
 
 mod apply;
+mod blind;
 mod directory;
 mod entry;
 mod history;
 mod job;
+mod members;
 mod numbers;
 mod state;
 mod status;
@@ -12,6 +14,7 @@ mod status;
 mod tests;
 
 pub(crate) use job::{Job, Polls};
+pub(crate) use state::partner_members;
 pub use status::{Fork, ImportStatus, Missing, Refusal, Resumed, Skipped, Totals, Trouble};
 
 /// The section of the configuration, and the `kind` in status and metrics.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_crypto::Verifier;
-use cresset_federation::Heads;
+use cresset_federation::{Heads, PublicationDigest};
 use cresset_gateway::storage::{KeyValues, Storage};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
@@ -11,9 +11,11 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, ObjectUuid, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::chain::RosterFile;
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
-use super::history::History;
+use super::history::{History, Publication};
+use super::members::PartnerMembers;
 use super::numbers::Numbering;
 use super::status::{Fork, Refusal, Skipped, Totals};
 
@@ -62,6 +64,7 @@ pub(super) fn push_newest<T>(list: &mut Vec<T>, entry: T, max: usize) {
 pub(super) struct Changes<'a> {
     pub(super) heads: Option<&'a Heads>,
     pub(super) chain: Option<&'a RosterChain>,
+    pub(super) publications: BTreeMap<PublicationDigest, Publication>,
     pub(super) histories: BTreeMap<ObjectUuid, History>,
 }
 
@@ -69,11 +72,17 @@ pub(super) struct Changes<'a> {
 pub(super) struct Rows {
     pub(super) partner: ConsortiumId,
     pub(super) values: KeyValues,
+    /// One row for each partner, under a prefix of their own because they survive a restore.
+    members: KeyValues,
 }
 
 impl Rows {
     pub(super) fn new(storage: &Storage, partner: ConsortiumId) -> Self {
-        Self { partner, values: storage.key_values(Dataset::TransferImports).below(&format!("{partner}/")) }
+        Self {
+            partner,
+            values: storage.key_values(Dataset::TransferImports).below(&format!("{partner}/")),
+            members: storage.key_values(Dataset::TransferMembers),
+        }
     }
 
     pub(super) fn state(&self) -> Result<State, ServiceError> {
@@ -91,6 +100,20 @@ impl Rows {
         RosterChain::verify_file(&self.partner, &file, UnixSeconds(u64::MAX), &Verifier).map(Some).map_err(damaged)
     }
 
+    pub(super) fn members(&self) -> Result<PartnerMembers, ServiceError> {
+        self.members
+            .get(&self.partner.to_string())?
+            .map_or(Ok(PartnerMembers::default()), |bytes| minicbor::decode(&bytes).map_err(damaged))
+    }
+
+    pub(super) fn set_members(&self, members: &PartnerMembers) -> Result<(), ServiceError> {
+        Ok(self.members.set(&self.partner.to_string(), &codec::encode(members))?)
+    }
+
+    pub(super) fn publication(&self, digest: &PublicationDigest) -> Result<Option<Publication>, ServiceError> {
+        self.values.get(&publication_name(digest))?.map(|bytes| minicbor::decode(&bytes).map_err(damaged)).transpose()
+    }
+
     pub(super) fn history(&self, uuid: &ObjectUuid) -> Result<History, ServiceError> {
         let bytes = self.values.get(&history_name(uuid))?;
         bytes.map_or(Ok(History::default()), |bytes| codec::decode(&bytes, HISTORY_BYTES_MAX).map_err(damaged))
@@ -100,9 +123,21 @@ impl Rows {
         let mut rows = vec![(STATE.to_owned(), serde_json::to_vec(state).map_err(ServiceError::internal)?)];
         rows.extend(changes.heads.map(|heads| (HEADS.to_owned(), heads.to_bytes())));
         rows.extend(changes.chain.map(|chain| (CHAIN.to_owned(), chain.to_file().to_bytes())));
+        rows.extend(
+            changes.publications.iter().map(|(digest, known)| (publication_name(digest), codec::encode(known))),
+        );
         rows.extend(changes.histories.iter().map(|(uuid, history)| (history_name(uuid), codec::encode(history))));
         Ok(self.values.apply(rows.into_iter().map(|(name, value)| (name, Some(value))))?)
     }
+}
+
+/// What this hub has learned about the hubs of a partner. That is nothing unless it imports from that partner.
+pub(crate) fn partner_members(storage: &Storage, partner: ConsortiumId) -> Result<PartnerMembers, ServiceError> {
+    Rows::new(storage, partner).members()
+}
+
+pub(super) fn publication_name(digest: &PublicationDigest) -> String {
+    format!("publication/{}", HEXLOWER.encode(&digest.0))
 }
 
 pub(super) fn history_name(uuid: &ObjectUuid) -> String {

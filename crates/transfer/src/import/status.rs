@@ -30,6 +30,9 @@ pub struct ImportStatus {
     pub skipped: Vec<Skipped>,
     /// The newest logs with two histories. The import is stopped until the last one is resumed.
     pub forks: Vec<Fork>,
+    /// Why no object is imported from the hub that sent last, if its own consortium has suspended or removed it.
+    #[serde(default)]
+    pub paused: Option<String>,
 }
 
 /// Counts since the first file.
@@ -80,6 +83,18 @@ pub struct Skipped {
     pub file: u64,
     /// Why.
     pub cause: String,
+}
+
+impl Skipped {
+    /// The cause, and what to do about it.
+    pub fn cause_and_hint(&self) -> (&str, Option<&str>) {
+        split_hint(&self.cause)
+    }
+}
+
+/// Takes the text of a [`Problem`] apart.
+pub(super) fn split_hint(text: &str) -> (&str, Option<&str>) {
+    text.rsplit_once("\nhint: ").map_or((text, None), |(message, hint)| (message, Some(hint)))
 }
 
 /// A log of the partner that has signed two histories.
@@ -180,7 +195,9 @@ impl ImportStatus {
             Problem::hinted(format!("{files} missing"), hint)
         };
         let waiting = self.waiting.first().map(|file| refusal("waits", file));
+        let paused = |reason| Problem::hinted(reason, "no object is imported from it; ask the partner's officers");
         waiting
+            .or_else(|| self.paused.as_ref().map(paused))
             .or_else(|| self.silent.then(silence))
             .or_else(|| self.set_aside.last().map(|file| refusal("was set aside", file)))
             .or_else(|| self.missing.first().map(gap))

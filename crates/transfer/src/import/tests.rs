@@ -1,5 +1,8 @@
 //! Two consortia: the files of one real hub, carried to another by a test that loses, repeats, reorders and damages them.
 
+mod membership;
+mod restore;
+
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -40,7 +43,8 @@ struct Parcel {
 
 /// The hub that sends. Its transfer runs by itself.
 struct Sender {
-    _running: DropGuard,
+    running: DropGuard,
+    task: tokio::task::JoinHandle<()>,
     transfers: Arc<Transfers>,
     hub: TestGateway,
     folder: TempDir,
@@ -87,14 +91,25 @@ fn list(hub: &TestGateway, partner: Partner) {
 impl Sender {
     fn on(hub: TestGateway, receiver: &Receiver) -> Self {
         hub.account(AccountKind::Organisation, &[]);
-        let (folder, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("inside.key"), receiver.transfers.key().unwrap().to_text()).unwrap();
+        Self::run(hub, folder)
+    }
+
+    async fn stop(self) -> (TestGateway, TempDir) {
+        drop(self.running);
+        self.task.await.unwrap();
+        (self.hub, self.folder)
+    }
+
+    fn run(hub: TestGateway, folder: TempDir) -> Self {
+        let stop = CancellationToken::new();
         let (key_file, directory) = (folder.path().join("inside.key"), folder.path().to_owned());
-        fs::write(&key_file, receiver.transfers.key().unwrap().to_text()).unwrap();
         let config =
             ExportConfig { name: "inside".into(), account: "a client".into(), key_file, directory, partner: None };
         let transfers = Arc::new(Transfers::new(&hub.context, &hub.hub.services, &[config], &[]));
-        tokio::spawn(transfers.clone().run(stop.clone()));
-        Self { _running: stop.drop_guard(), transfers, hub, folder }
+        let task = tokio::spawn(transfers.clone().run(stop.clone()));
+        Self { running: stop.drop_guard(), task, transfers, hub, folder }
     }
 
     fn status(&self) -> ExportStatus {

@@ -94,8 +94,13 @@ impl Delivered {
         self.versions.is_empty()
     }
 
+    /// The highest version that crossed.
+    pub(super) fn newest(&self) -> Option<ObjectVersion> {
+        self.versions.last().copied()
+    }
+
     /// Whether a version crossed. One that is too old to be remembered counts.
-    pub(super) fn includes(&self, version: ObjectVersion) -> bool {
+    pub fn includes(&self, version: ObjectVersion) -> bool {
         let is_forgotten = self.versions.len() == VERSIONS_MAX && self.versions.first() > Some(&version);
         is_forgotten || self.versions.contains(&version)
     }

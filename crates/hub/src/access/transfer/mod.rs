@@ -8,6 +8,7 @@ use cresset_interop::TransferScope;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectStatus;
 
 use super::boundary::Boundary;
 use super::decision::{Grant, Visibility};
@@ -69,6 +70,37 @@ impl TransferReader<'_> {
         }
         examined.withdrawals = self.retractions(uuid, delivered, examined.offer.as_ref(), is_hidden)?;
         Ok(examined)
+    }
+
+    /// The newest replaced version that was published until a time and may cross, if it is newer than all that are known to have
+    /// crossed. After a restore the receiver may have it, and must give it up if the current version is stricter.
+    pub fn possibly_delivered(
+        &self,
+        uuid: &ObjectUuid,
+        delivered: &Delivered,
+        until: UnixSeconds,
+    ) -> Result<Option<Disclosure>, StoreError> {
+        let store = &self.reader.access.log.store;
+        let mut records = store.catalog.object_records(uuid)?;
+        records.retain(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped));
+        let current = records.iter().map(|record| record.object.version).max();
+        records.retain(|record| {
+            let version = Some(record.object.version);
+            record.standing != ObjectStatus::Withdrawn && delivered.newest() < version && version < current
+        });
+        records.sort_by_key(|record| (record.object.version, record.units));
+        for record in records.into_iter().rev() {
+            if store.logs.entry(&record.object.log, record.object.index).is_ok_and(|entry| entry.leaf.time > until) {
+                continue;
+            }
+            let handle = ObjectHandle::from(record);
+            let Some(grant) = self.decide(&handle)?.0.grant() else { continue };
+            let offer = Offer { disclosure: Disclosure::of(&handle, &grant), handle, grant };
+            if matches!(self.open(&offer)?, Opened::View(_)) {
+                return Ok(Some(offer.disclosure));
+            }
+        }
+        Ok(None)
     }
 
     /// Changes with everything that answers depend on, other than the object and the time.

@@ -1,5 +1,6 @@
 //! Two consortia with real logs and files. AT of north sends; AT of south imports, and EE of south receives.
 
+mod admission;
 mod import;
 mod origin;
 mod withdrawal;

@@ -113,14 +113,14 @@ impl ForeignView {
         };
         redact_attributes(&self.payload, self.view.share(), &numbered).map(Cow::Owned)
     }
+}
 
-    /// Whether it has every field of another view of the same root.
-    pub(crate) fn includes(&self, other: &VerifiedView) -> bool {
-        let (hasher, mut paths) = (RandomState::new(), HashSet::new());
-        for unit in self.view.units().iter() {
-            paths.extend(unit.attributes.iter().map(|field| hasher.hash_one(&field.path)));
-        }
-        let is_included = |field: &Attribute| paths.contains(&hasher.hash_one(&field.path));
-        other.units().iter().all(|unit| unit.attributes.iter().all(is_included))
+/// Whether a view has every field of another view of the same root.
+pub(crate) fn includes(view: &VerifiedView, other: &VerifiedView) -> bool {
+    let (hasher, mut paths) = (RandomState::new(), HashSet::new());
+    for unit in view.units().iter() {
+        paths.extend(unit.attributes.iter().map(|field| hasher.hash_one(&field.path)));
     }
+    let is_included = |field: &Attribute| paths.contains(&hasher.hash_one(&field.path));
+    other.units().iter().all(|unit| unit.attributes.iter().all(is_included))
 }

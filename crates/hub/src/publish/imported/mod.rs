@@ -18,7 +18,7 @@ use super::{Planned, Planner, PublishError, Publisher, returning};
 use crate::order::PublishOrder;
 use crate::parallel;
 
-pub(crate) use foreign::ForeignView;
+pub(crate) use foreign::{ForeignView, includes};
 pub(crate) use sift::Refusal;
 
 /// Whom a file comes from.
@@ -99,7 +99,12 @@ pub(crate) fn plan_all(
     Ok(parallel::PUBLISH.map(views, plan))
 }
 
-/// Notes in each plan whether its object is on the suppression list.
-pub(crate) fn screen(service: &Publisher, plans: &mut [Planned]) -> Result<(), PublishError> {
-    returning::screen_release(service, plans, None)
+/// Notes in each plan whether its object is on the suppression list, apart from the exempt withdrawals.
+pub(crate) fn screen(
+    service: &Publisher,
+    plans: &mut [Planned],
+    is_exempt: returning::MayReturn<'_>,
+) -> Result<(), PublishError> {
+    returning::screen_except(service, plans, None, is_exempt)?;
+    returning::note_outdated(service, plans)
 }

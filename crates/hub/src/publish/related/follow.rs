@@ -245,7 +245,7 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
         Change::None | Change::Wider => release(order.clone(), None)?,
         Change::Stricter | Change::Mixed => match release(order.clone(), Some(0)) {
             // Nobody is there to approve it. The restriction must not wait, so the rest of the document does.
-            Err(error) if error.kind == ErrorKind::Invalid || service.membership.snapshot().stopped.is_some() => {
+            Err(error) if error.kind == ErrorKind::Invalid || service.log.may_log_release().is_err() => {
                 recall_whole(&error)?
             }
             answer => answer?,

@@ -67,8 +67,7 @@ impl NextVersion {
 
     /// What publishing it would do.
     pub(super) fn describe(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
-        let is_blocked =
-            self.planned.plan.audit.needs_second_person() || service.membership.snapshot().stopped.is_some();
+        let is_blocked = self.planned.plan.audit.needs_second_person() || service.log.may_log_release().is_err();
         let effect = match self.change {
             Change::None | Change::Wider => Effect::Released,
             _ if is_blocked => Effect::Recalled,

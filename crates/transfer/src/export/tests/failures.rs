@@ -92,6 +92,7 @@ async fn no_number_is_used_again_after_a_restore() {
         fixture.withdraw(3, Class::Error);
         rows.apply(rows.names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
         rows.apply(backup.into_iter().map(|(name, value)| (name, Some(value)))).unwrap();
+        let withdrawn = files[1].objects[0].publication();
         let records: Vec<LeafIndex> = files.iter().map(|file| file.objects[0].origin.index).collect();
         for index in records.into_iter().filter(|_| !has_openings) {
             log.store().logs.erase_opening(&log.id, index).unwrap();
@@ -103,6 +104,8 @@ async fn no_number_is_used_again_after_a_restore() {
         assert_eq!(objects(&files), [2]);
         // Only the opening says that the withdrawn object had crossed.
         assert_eq!(withdrawals(&files), Vec::from_iter(has_openings.then(|| withdrawal(3, Class::Error))));
+        let blind = Vec::from_iter(files[0].blind_withdrawals.iter().map(|blind| (blind.publication, blind.class.0)));
+        assert_eq!(blind, Vec::from_iter((!has_openings).then_some((withdrawn, Class::Error))));
     }
 }
 

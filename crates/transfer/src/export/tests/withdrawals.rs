@@ -136,3 +136,24 @@ async fn many_withdrawals_are_repeated_in_turn_and_for_thirty_days() {
     assert!(first.contains(&object(count - 1)) && second.contains(&object(count - 1)));
     assert_eq!(repeats(count - 1 + REPEAT_SECONDS), BTreeSet::from([object(count - 1)]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_withdrawals_and_the_statement_cross_while_an_officer_suspends_the_hub() {
+    let mut fixture = Fixture::bridge(Tlp::Green).await;
+    let job = fixture.job();
+    let log = fixture.log().clone();
+    fixture.publish(1, &[GREEN], &[domain("one.example", &[])]).await;
+    fixture.run(&job);
+    let statements = [fixture.hub.hub.suspension(log.me, 3_600)];
+    log.membership.accept_suspensions(&statements, log.now()).unwrap();
+    fixture.publish(2, &[GREEN], &[domain("two.example", &[])]).await;
+    fixture.withdraw(1, Class::Error);
+    let files = fixture.run(&job);
+    assert_eq!((objects(&files), withdrawals(&files)), (Vec::new(), vec![withdrawal(1, Class::Error)]));
+    assert_eq!(files[0].suspensions, statements);
+    assert!(job.status().paused.unwrap().contains("suspended by `officer-1`"));
+
+    fixture.hub.hub.pass(1);
+    log.membership.accept_suspensions(&[fixture.hub.hub.suspension(log.me, 1)], log.now()).unwrap();
+    assert_eq!(objects(&fixture.run(&job)), [2]);
+}

@@ -1,0 +1,74 @@
+//! Whether this hub may release anything, to peers and partners alike. Withdrawals never depend on it.
+
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_protocol::membership::roster::HubStatus;
+use thiserror::Error;
+
+use super::LocalLog;
+
+/// Why this hub releases nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Halt {
+    /// The emergency stop, with who ordered it and why.
+    #[error("releases are stopped")]
+    Stopped(String),
+    /// Its operators have ordered it to leave.
+    #[error("this hub is leaving the consortium")]
+    Leaving,
+    /// It was removed, or has left.
+    #[error("this hub is no longer a member of the consortium")]
+    NotMember,
+    /// The roster lists it as suspended.
+    #[error("this hub is suspended by the quorum of officers")]
+    SuspendedByQuorum,
+    /// One officer or a conflict of rosters has suspended it, as the text says.
+    #[error("this hub is {0}")]
+    SuspendedTemporarily(String),
+}
+
+impl Diagnostic for Halt {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Stopped(order) => Problem::hinted(
+                format!("{self} by {order}"),
+                "nothing was released; `cresset release start` ends it, then publish again",
+            ),
+            Self::SuspendedByQuorum | Self::SuspendedTemporarily(_) => {
+                Problem::hinted(self, "nothing was released; publish again when the officers have reinstated it")
+            }
+            Self::Leaving | Self::NotMember => Problem::new(self),
+        }
+    }
+}
+
+impl LocalLog {
+    /// Whether content may leave this hub now.
+    pub fn may_release(&self) -> Result<(), Halt> {
+        let snapshot = self.membership.snapshot();
+        if let Some(order) = &snapshot.stopped {
+            return Err(Halt::Stopped(order.to_string()));
+        }
+        if self.leaving.is_ordered() {
+            return Err(Halt::Leaving);
+        }
+        match (snapshot.roster.hub(&self.me).map(|hub| hub.status), snapshot.barred.get(&self.me)) {
+            (Some(HubStatus::Active), None) => Ok(()),
+            (Some(HubStatus::Active), Some(block)) => Err(Halt::SuspendedTemporarily(block.to_string())),
+            (Some(HubStatus::Suspended), _) => Err(Halt::SuspendedByQuorum),
+            _ => Err(Halt::NotMember),
+        }
+    }
+
+    /// Whether a release may be logged now. During a temporary suspension it may, and leaves the hub when that ends.
+    pub(crate) fn may_log_release(&self) -> Result<(), Halt> {
+        match self.may_release() {
+            Err(Halt::SuspendedTemporarily(_)) => Ok(()),
+            decision => decision,
+        }
+    }
+
+    /// Whether releases that are logged already may be delivered now. A leaving hub still hands over the end of its log.
+    pub(crate) fn may_deliver(&self) -> bool {
+        matches!(self.may_release(), Ok(()) | Err(Halt::Leaving))
+    }
+}

@@ -1,0 +1,58 @@
+//! Names withdrawn publications for a transfer that has lost the record of what it sent.
+//!
+//! A restored hub never gets an object back that was withdrawn meanwhile, so it cannot learn its UUID. It does get the withdrawn leaf.
+
+use std::cmp::Reverse;
+use std::sync::atomic::Ordering;
+
+use cresset_federation::{BlindWithdrawal, PublicationDigest};
+use cresset_protocol::ids::UnixSeconds;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRef, ObjectStatus};
+
+use super::{Case, Withdrawals};
+
+impl Withdrawals {
+    /// A number that changes whenever a withdrawal is applied. It starts again with the process.
+    pub fn revision(&self) -> u64 {
+        self.revision.load(Ordering::SeqCst)
+    }
+
+    /// The withdrawals since one time of what was published until another, newest first, without the copies that are tracked.
+    pub fn blind_withdrawals(
+        &self,
+        withdrawn_since: UnixSeconds,
+        published_until: UnixSeconds,
+        is_tracked: impl Fn(&ObjectRef) -> Result<bool, StoreError>,
+    ) -> Result<Vec<BlindWithdrawal>, StoreError> {
+        let mut cases = self.cases()?;
+        cases.retain(|case| case.since >= withdrawn_since);
+        cases.sort_by_key(|case| Reverse(case.since));
+        let mut withdrawals = Vec::new();
+        for case in cases {
+            if !case.object.as_ref().map_or(Ok(false), &is_tracked)?
+                && let Some(publication) = self.publication(&case, published_until)?
+            {
+                withdrawals.push(BlindWithdrawal { publication, class: case.class });
+            }
+        }
+        Ok(withdrawals)
+    }
+
+    fn publication(&self, case: &Case, until: UnixSeconds) -> Result<Option<PublicationDigest>, StoreError> {
+        let leaf = match self.store.logs.entry(&case.log, case.index) {
+            Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
+            entry => entry?.leaf,
+        };
+        if leaf.time > until {
+            return Ok(None);
+        }
+        if case.origin != self.log.me {
+            return Ok(Some(PublicationDigest::of_leaf(&leaf.hash())));
+        }
+        // An imported version that has come back has the same root as its dropped copy.
+        let copy = case.object.map_or(Ok(None), |object| self.store.objects.object(&object))?;
+        let copy = copy.filter(|copy| copy.standing == ObjectStatus::Withdrawn);
+        Ok(copy.map(|copy| PublicationDigest::of_root(&copy.object_root)))
+    }
+}

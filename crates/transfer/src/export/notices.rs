@@ -1,0 +1,63 @@
+//! What files tell beside their items: blind withdrawals after a restore, and officers' suspensions of this hub.
+
+use cresset_federation::{BlindWithdrawal, Draft};
+use cresset_hub::log::LocalLog;
+use cresset_hub::withdrawal::Withdrawals;
+use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::limits::STATEMENT_BYTES_MAX;
+use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
+use cresset_provenance::StoreError;
+
+use super::ledger::Ledger;
+
+/// An object can cross after its withdrawal, until that reaches this hub. So blind withdrawals go back this far before the lost files.
+const WITHDRAWAL_DELAY_S: u64 = 86_400;
+
+/// The current notices. They are derived again after a restart.
+#[derive(Default)]
+pub(super) struct Notices {
+    blind: Vec<BlindWithdrawal>,
+    /// The revision of the hub's withdrawals that `blind` was derived from.
+    revision: Option<u64>,
+    suspensions: Vec<SignedSuspension>,
+    /// Whether they have changed since the last file.
+    pub(super) are_unsent: bool,
+}
+
+impl Notices {
+    pub(super) fn refresh(
+        &mut self,
+        log: &LocalLog,
+        withdrawals: &Withdrawals,
+        ledger: &Ledger,
+    ) -> Result<(), StoreError> {
+        let is_about_this_hub = |statement: &&SignedSuspension| {
+            codec::decode::<SuspensionBody>(&statement.body, STATEMENT_BYTES_MAX).is_ok_and(|body| body.hub == log.me)
+        };
+        let suspensions =
+            Vec::from_iter(log.membership.snapshot().suspensions.iter().filter(is_about_this_hub).cloned());
+        self.are_unsent |= suspensions != self.suspensions;
+        self.suspensions = suspensions;
+
+        let revision = Some(withdrawals.revision());
+        if let Some(lost) = ledger.state.lost.filter(|_| revision != self.revision) {
+            let since = UnixSeconds(lost.from.0.saturating_sub(WITHDRAWAL_DELAY_S));
+            let blind = withdrawals.blind_withdrawals(since, lost.published_until(), |copy| {
+                Ok(ledger.entry(&copy.uuid)?.delivered.includes(copy.version))
+            })?;
+            self.are_unsent |= blind != self.blind;
+            self.blind = blind;
+            self.revision = revision;
+        }
+        Ok(())
+    }
+
+    /// Adds them to a file. Blind withdrawals can be many, so unchanged ones go only into a file that `repeats_all`.
+    pub(super) fn add_to(&self, draft: &mut Draft, repeats_all: bool) {
+        draft.set_suspensions(&self.suspensions);
+        if self.are_unsent || repeats_all {
+            draft.set_blind_withdrawals(&self.blind);
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Matches a restored sender's blind withdrawals with the objects that it has sent, in whichever order their files arrive.
+
+use std::collections::BTreeMap;
+
+use cresset_federation::{PublicationDigest, Transfer, Withdrawal};
+use cresset_hub::error::ServiceError;
+
+use super::history::{Place, Publication};
+use super::state::{Rows, publication_name};
+
+/// Rows that are read ahead at once.
+const CHUNK: usize = 1_024;
+
+/// Turns the blind withdrawals of known publications into ordinary ones, and drops the objects that a later file has withdrawn blindly.
+/// Returns the rows to store.
+pub(super) fn resolve(
+    rows: &Rows,
+    file: &mut Transfer,
+    place: Place,
+) -> Result<BTreeMap<PublicationDigest, Publication>, ServiceError> {
+    let mut changed = BTreeMap::new();
+    for withdrawals in file.blind_withdrawals.chunks(CHUNK) {
+        let _ahead = rows.values.prefetch(withdrawals.iter().map(|blind| publication_name(&blind.publication)));
+        for blind in withdrawals {
+            match rows.publication(&blind.publication)? {
+                Some(Publication::Arrived(at, uuid, version)) if !rows.history(&uuid)?.was_sent_after(at, version) => {
+                    file.withdrawals.push(Withdrawal { uuid, version, class: blind.class });
+                }
+                Some(_) => {}
+                None => drop(changed.insert(blind.publication, Publication::Withdrawn(place))),
+            }
+        }
+    }
+    let _ahead = rows.values.prefetch(file.objects.iter().map(|object| publication_name(&object.publication())));
+    for object in std::mem::take(&mut file.objects) {
+        let digest = object.publication();
+        match rows.publication(&digest)? {
+            Some(Publication::Withdrawn(at) | Publication::Arrived(at, ..)) if at.is_after(&place) => {}
+            _ => {
+                changed.insert(digest, Publication::Arrived(place, object.share.uuid, object.share.version));
+                file.objects.push(object);
+            }
+        }
+    }
+    Ok(changed)
+}

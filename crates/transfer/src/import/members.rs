@@ -1,0 +1,110 @@
+//! Which hubs of a partner are suspended or removed, by the same signed rosters and statements that its own hubs obey.
+
+use std::collections::BTreeSet;
+
+use cresset_crypto::Verifier;
+use cresset_hub::membership::Block;
+use cresset_protocol::ids::{HubId, RosterDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::limits::SUSPENSION_INTERVAL_SECONDS;
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::roster::HubStatus;
+use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionError, Suspensions};
+use minicbor::{Decode, Encode};
+
+/// The officers' statements, and what follows from them and the roster. The result is stored, so that reading it verifies nothing.
+#[derive(Clone, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct PartnerMembers {
+    #[n(0)]
+    statements: Vec<SignedSuspension>,
+    #[n(1)]
+    exclusions: Vec<Exclusion>,
+    /// The newest roster that they follow from.
+    #[n(2)]
+    roster: Option<(RosterVersion, RosterDigest)>,
+}
+
+/// A period in which no object is taken from a hub, or sent to it.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+struct Exclusion {
+    #[n(0)]
+    hub: HubId,
+    #[n(1)]
+    from: UnixSeconds,
+    /// `None` if only another roster ends it.
+    #[n(2)]
+    until: Option<UnixSeconds>,
+    #[n(3)]
+    reason: String,
+}
+
+impl PartnerMembers {
+    /// Why a hub is not active now, as a sentence.
+    pub(crate) fn suspension(&self, hub: &HubId, now: UnixSeconds) -> Option<&str> {
+        let applies = |it: &&Exclusion| it.hub == *hub && it.from <= now && it.until.is_none_or(|until| now < until);
+        self.exclusions.iter().find(applies).map(|exclusion| exclusion.reason.as_str())
+    }
+
+    /// Takes in the partner's chain and further statements. An invalid statement is reported, and does not block the rest.
+    pub(super) fn update(
+        &mut self,
+        chain: &RosterChain,
+        statements: &[SignedSuspension],
+        now: UnixSeconds,
+    ) -> Result<(), SuspensionError> {
+        let newest = chain.current();
+        // The stored chain goes back with a restore, and must not reinstate anybody.
+        if let Some((_, digest)) = self.roster.filter(|(version, _)| *version > newest.version()) {
+            return Err(SuspensionError::UnknownRoster(digest));
+        }
+        self.roster = Some((newest.version(), newest.digest()));
+        let mut suspensions = Suspensions::new();
+        let mut accept =
+            |statement: &SignedSuspension, now| suspensions.accept(statement.verify(chain, now, &Verifier)?);
+        for known in &self.statements {
+            // It was checked against the clock when it arrived, but its officer may have been replaced since.
+            if let Err(error) = accept(known, UnixSeconds(u64::MAX)) {
+                tracing::info!(%error, "a partner's suspension no longer counts");
+            }
+        }
+        let mut outcome = Ok(());
+        for statement in statements.iter().filter(|statement| !self.statements.contains(statement)) {
+            outcome = outcome.and(accept(statement, now).map(drop));
+        }
+        suspensions.retain(|known| now.0.saturating_sub(known.body().issued.0) < SUSPENSION_INTERVAL_SECONDS);
+        self.statements = suspensions.iter().map(|known| known.signed().clone()).collect();
+        self.exclusions = exclusions(chain, &suspensions);
+        outcome
+    }
+}
+
+fn exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<Exclusion> {
+    let roster = chain.effective();
+    let disputed = chain.taken_out_by_twins();
+    let mut exclusions = Vec::new();
+    let mut exclude = |hub: HubId, from, until, state: String| {
+        let domain = roster.hub(&hub).map_or("", |hub| hub.domain.as_str());
+        exclusions.push(Exclusion { hub, from, until, reason: format!("the partner's hub {domain} is {state}") });
+    };
+    for hub in roster.hubs() {
+        let state = match hub.status {
+            HubStatus::Active if disputed.contains(&hub.id) => Block::Disputed.to_string(),
+            HubStatus::Active => continue,
+            HubStatus::Suspended => "suspended by the quorum of officers".to_owned(),
+            _ => "no longer a member".to_owned(),
+        };
+        exclude(hub.id, UnixSeconds(0), None, state);
+    }
+    // An officer can suspend only so many hubs at a time, so a statement may begin to count when another one ends.
+    let starts = BTreeSet::from_iter(suspensions.iter().map(|known| known.body().until).chain([UnixSeconds(0)]));
+    let mut listed = BTreeSet::new();
+    for from in starts {
+        for (hub, body) in suspensions.counting(roster.active_hubs().count(), from) {
+            if listed.insert((hub, body.until)) {
+                exclude(hub, from, Some(body.until), Block::Suspended(body.clone()).to_string());
+            }
+        }
+    }
+    exclusions
+}
