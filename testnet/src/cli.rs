@@ -97,11 +97,11 @@ enum Command {
         /// Size of the file in `attachments`, in MiB. The run needs three times as much room.
         #[arg(long, default_value_t = 96, value_parser = clap::value_parser!(u64).range(64..65_536))]
         mib: u64,
-        /// Parts of `restore`, separated by commas; all if absent.
+        /// Parts of `restore` or `bridged`, separated by commas; all if absent. An unknown name lists them.
         #[arg(long, value_name = "PARTS", value_delimiter = ',')]
-        only: Vec<restore::Part>,
+        only: Vec<String>,
         /// Directory with the programs that `upgrade` starts from; the current ones if absent. Repeat it, oldest first, to run
-        /// hubs of different releases side by side.
+        /// hubs of different releases side by side. In `bridged`, the partner runs them.
         #[arg(long, value_name = "DIRECTORY")]
         from: Vec<PathBuf>,
         /// Directory with the frozen releases whose data `upgrade` goes on with; testnet/releases if absent.
@@ -198,6 +198,8 @@ enum Scenario {
     Formats,
     /// Events cross a bridge and an air gap, redacted and with a verified origin, while files are lost and hubs killed.
     Transfers,
+    /// Withdrawal, erasure, suspension and restore with a bridge attached: the far hub serves what a near one serves.
+    Bridged,
     /// Three consortia with bridges to each other: every event arrives once, then there is silence.
     TransferRing,
     /// Hubs learn who else has a value without showing it; absence, approval, quotas and the audit.
@@ -246,6 +248,7 @@ fn run(command: Command) -> Result<()> {
             in_directory(dir, "renewal", keep, renewal::run)
         }
         Command::Scenario { scenario: Scenario::Restore, dir, keep, seed, rounds, only, .. } => {
+            let only = parts(&only);
             in_directory(dir, "restore", keep, |directory| restore::run(directory, rounds, seed, &only))
         }
         Command::Scenario { scenario: Scenario::DiskLoss, dir, keep, .. } => {
@@ -285,6 +288,12 @@ fn run(command: Command) -> Result<()> {
         Command::Scenario { scenario: Scenario::Transfers, dir, keep, seed, .. } => {
             in_directory(dir, "transfers", keep, |directory| transfers::run(directory, seed))
         }
+        Command::Scenario { scenario: Scenario::Bridged, dir, keep, only, from, .. } => {
+            let only = parts(&only);
+            in_directory(dir, "bridged", keep, |directory| {
+                transfers::bridged::run(directory, &only, from.last().map(PathBuf::as_path))
+            })
+        }
         Command::Scenario { scenario: Scenario::TransferRing, dir, keep, .. } => {
             in_directory(dir, "transfer-ring", keep, transfer_ring::run)
         }
@@ -322,6 +331,16 @@ fn print_ports(count: u16) -> Result<()> {
     let taken: Vec<String> = (0..count).map(|_| Ok(ports::take()?.to_string())).collect::<Result<_>>()?;
     println!("{}", taken.join(" "));
     Ok(())
+}
+
+/// Parses `--only`, whose values depend on the scenario. An unknown one ends the program like any other usage error.
+fn parts<P: ValueEnum>(names: &[String]) -> Vec<P> {
+    let refuse = |name: &str| -> P {
+        let known = P::value_variants().iter().filter_map(|part| Some(part.to_possible_value()?.get_name().to_owned()));
+        let message = format!("invalid part `{name}`; this scenario has {}\n", Vec::from_iter(known).join(", "));
+        clap::Error::raw(clap::error::ErrorKind::InvalidValue, message).exit()
+    };
+    names.iter().map(|name| P::from_str(name, false).unwrap_or_else(|_| refuse(name))).collect()
 }
 
 /// Runs a story in a directory, and removes it unless it is to be kept or the story failed.

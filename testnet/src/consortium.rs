@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::answers::Shown;
 use crate::hub::Hub;
 use crate::network::Network;
+use crate::officers::Officers;
 use crate::process::{Lifetime, Programs, run};
 use crate::story::Story;
 use crate::topology::Topology;
@@ -61,6 +62,10 @@ impl<'a> Consortium<'a> {
 
     pub(crate) fn hub(&self, n: usize) -> Hub<'a> {
         self.network.hub(n)
+    }
+
+    pub(crate) fn officers(&self) -> Officers<'_> {
+        Officers { programs: self.programs, topology: self.topology, consortium: &self.id, version: self.version }
     }
 
     /// The file of the roster in force.

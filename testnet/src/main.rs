@@ -26,6 +26,7 @@ mod matching;
 mod misp;
 mod month;
 mod network;
+mod officers;
 mod preload;
 mod process;
 mod release;

@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use self::cases::{Case, Loss, Probe};
-use super::standing::officers::Officers;
 use crate::eventually::eventually;
 use crate::hub::PENDING;
 use crate::misp::client::Client;
 use crate::network::Network;
+use crate::officers::Officers;
 use crate::process::{self, Lifetime, Programs};
 use crate::story::Story;
 use crate::topology::Topology;

@@ -2,7 +2,6 @@
 
 mod brake;
 mod cuts;
-pub(super) mod officers;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,12 +10,12 @@ use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 
 use self::cuts::Cuts;
-use self::officers::Officers;
 use crate::audit;
 use crate::fixture;
 use crate::founding;
 use crate::logged::logged;
 use crate::network::Network;
+use crate::officers::Officers;
 use crate::process::{Lifetime, Programs};
 use crate::sim::SeededRandom;
 use crate::story::Story;

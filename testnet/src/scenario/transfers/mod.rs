@@ -1,5 +1,6 @@
 //! Two consortia with a bridge, and an isolated hub behind an air gap. The scenario is the program that moves the files.
 
+pub(crate) mod bridged;
 mod crossing;
 mod faults;
 mod spool;

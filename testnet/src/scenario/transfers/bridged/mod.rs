@@ -1,0 +1,174 @@
+//! Takes things away in one consortium, and demands that a hub behind a bridge serves what a hub next to the owner serves.
+
+mod removal;
+mod suspension;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
+use serde_json::{Value, json};
+
+use super::tap::Tap;
+use crate::consortium::{self, BRIDGE, BRIDGE_ACCOUNT, Consortium, DEADLINE, MEMBER};
+use crate::fixture;
+use crate::hub::Hub;
+use crate::process::Programs;
+use crate::story::Story;
+
+/// The hub of the west that the north is compared with.
+const NEAR: usize = 2;
+
+/// A part of the scenario. Each can run alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Part {
+    /// Withdrawals of every class cross, in both directions
+    Withdrawal,
+    /// Corrected versions cross after the withdrawal of the wrong ones
+    Correction,
+    /// A false-positive report says whom it does not reach
+    Messages,
+    /// One officer suspends the bridge
+    Suspension,
+    /// The quorum suspends the bridge
+    Quorum,
+    /// A suspended bridge does not stop itself
+    Compromise,
+    /// A resend while the origin is suspended
+    Resend,
+    /// The bridge is restored from an older backup
+    Restore,
+    /// A value that the bridge has erased keeps arriving
+    Erasure,
+}
+
+impl Part {
+    /// The parts that a partner of release 0.3.0 passes.
+    const WITH_OLD_PARTNER: &[Self] = &[Self::Withdrawal, Self::Suspension, Self::Resend];
+}
+
+struct Bridged<'a> {
+    directory: &'a Path,
+    west: Consortium<'a>,
+    north: Consortium<'a>,
+    tap: Tap,
+    /// The events that were ever within the ceiling.
+    events: BTreeSet<String>,
+}
+
+/// Runs some parts, or all, in a new directory. The north runs the programs in `partner`, if given.
+pub(crate) fn run(directory: &Path, only: &[Part], partner: Option<&Path>) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let partner = partner.map(Programs::in_directory).transpose()?;
+    let west = consortium::lay_out(directory, "west", &["AT", "LU", "EE"])?;
+    let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
+    let story = Story::new();
+    println!("Bridged: the west (AT, EE, bridge LU) and the north (FI, bridge SE). FI must serve what EE serves.");
+    let mut scene = story.step("Found two consortia with a bridge", || {
+        let mut scene = Bridged {
+            directory,
+            west: Consortium::start("west", &programs, &west)?,
+            north: Consortium::start("north", partner.as_ref().unwrap_or(&programs), &north)?,
+            tap: Tap::create(directory, "tap")?,
+            events: BTreeSet::new(),
+        };
+        scene.connect()?;
+        Ok(scene)
+    })?;
+    let all = if partner.is_some() { Part::WITH_OLD_PARTNER } else { Part::value_variants() };
+    for part in if only.is_empty() { all } else { only } {
+        let title = part.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string));
+        story.step(&title.unwrap_or_default(), || {
+            match part {
+                Part::Withdrawal => scene.withdrawal(),
+                Part::Correction => scene.correction(),
+                Part::Messages => scene.messages(),
+                Part::Suspension => scene.suspension(),
+                Part::Quorum => scene.quorum(),
+                Part::Compromise => scene.compromise(),
+                Part::Resend => scene.resend(),
+                Part::Restore => scene.restore(),
+                Part::Erasure => scene.erasure(),
+            }?;
+            scene.converge()
+        })?;
+    }
+    scene.west.network.stop_all()?;
+    scene.north.network.stop_all()
+}
+
+impl Bridged<'_> {
+    fn connect(&mut self) -> Result<()> {
+        let Self { west, north, tap, .. } = self;
+        west.appoint_bridge(&[(north.name, &north.id), (tap.name, &tap.consortium())])?;
+        north.appoint_bridge(&[(west.name, &west.id)])?;
+        consortium::link(west, north)?;
+        consortium::link(north, west)?;
+        tap.attach(west.hub(BRIDGE), BRIDGE_ACCOUNT)?;
+        west.reconfigure(BRIDGE)?;
+        north.reconfigure(BRIDGE)
+    }
+
+    /// Writes events into one file.
+    fn write(&self, events: &[Value]) -> Result<PathBuf> {
+        let file = self.directory.join("events.json");
+        std::fs::write(&file, json!({ "response": events }).to_string())?;
+        Ok(file)
+    }
+
+    /// Publishes TLP:GREEN events in one command, and returns their UUIDs.
+    fn publish_all(&mut self, hub: Hub<'_>, events: &[Value]) -> Result<Vec<String>> {
+        hub.publish(&self.write(events)?, &["--lane", "urgent"])?;
+        let uuids = Vec::from_iter(events.iter().filter_map(|event| Some(event["Event"]["uuid"].as_str()?.to_owned())));
+        self.events.extend(uuids.clone());
+        Ok(uuids)
+    }
+
+    fn publish(&mut self, hub: Hub<'_>, name: &str) -> Result<String> {
+        self.publish_all(hub, &[fixture::small(name).1])?.pop().context("the event has no UUID")
+    }
+
+    /// Publishes an event at a hub of the west, and waits until the near and the far hub serve it.
+    fn cross(&mut self, hub: usize, name: &str) -> Result<String> {
+        let uuid = self.publish(self.west.hub(hub), name)?;
+        self.west.arrives(NEAR, &uuid)?;
+        self.north.arrives(MEMBER, &uuid)?;
+        Ok(uuid)
+    }
+
+    /// Waits until the far hub serves the same versions of the events as the near one does within the ceiling.
+    fn converge(&mut self) -> Result<()> {
+        self.west.network.wait_until_equal()?;
+        let served = |hub: Hub<'_>, only_green: bool| -> Result<BTreeMap<String, u64>> {
+            let list: Value = hub.ask(&["list", "--limit", "1000"])?;
+            let objects = list["objects"].as_array().context("no list of objects")?.iter();
+            let objects = objects.filter(|object| !only_green || object["tlp"] == "TLP:GREEN");
+            let versions = objects.filter_map(|it| Some((it["uuid"].as_str()?.to_owned(), it["version"].as_u64()?)));
+            Ok(versions.filter(|(uuid, _)| self.events.contains(uuid)).collect())
+        };
+        self.north.network.wait(MEMBER, "what the near hub serves", DEADLINE, |hub| {
+            let near = served(self.west.hub(NEAR), true)?;
+            let far = served(hub, false)?;
+            ensure!(!near.is_empty() && far == near, "it serves {far:?}, and the near hub {near:?}");
+            Ok(Some(()))
+        })
+    }
+
+    /// Waits until the far hub has withdrawn an event with this class.
+    fn is_withdrawn_as(&mut self, uuid: &str, class: &str) -> Result<()> {
+        self.north.network.wait(MEMBER, &format!("the withdrawal of {uuid}"), DEADLINE, |hub| {
+            let withdrawals: Value = hub.ask(&["withdrawals", uuid])?;
+            ensure!(withdrawals["received"][0]["class"] == class, "it is not `{class}`: {withdrawals}");
+            Ok(Some(()))
+        })
+    }
+
+    fn stop_releases(&self) -> Result<()> {
+        self.west.hub(BRIDGE).text(&["release", "stop", "--reason", "exercise"]).map(drop)
+    }
+
+    fn start_releases(&self) -> Result<()> {
+        self.west.hub(BRIDGE).text(&["release", "start", "--reason", "exercise"]).map(drop)
+    }
+}

@@ -1,0 +1,135 @@
+//! Withdrawals, corrections and erasures, also across a restore of the bridge.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use super::{Bridged, NEAR};
+use crate::consortium::{self, BRIDGE, DEADLINE, MEMBER};
+use crate::eventually::eventually;
+use crate::withdrawal::withdraw;
+use crate::{disk, fixture};
+
+const CLASSES: [&str; 4] = ["error", "personal-data", "source-protection", "legal-order"];
+
+impl Bridged<'_> {
+    pub(super) fn withdrawal(&mut self) -> Result<()> {
+        let owner = self.west.hub(MEMBER);
+        let uuids = self.publish_all(owner, &CLASSES.map(|class| fixture::small(class).1))?;
+        let northern = self.publish(self.north.hub(MEMBER), "northern")?;
+        self.cross(MEMBER, "stays")?;
+        self.west.arrives(NEAR, &northern)?;
+        self.converge()?;
+        withdraw(self.north.hub(MEMBER), &northern, "error", "exercise")?;
+        uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| withdraw(owner, uuid, class, "exercise"))?;
+        uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| self.is_withdrawn_as(uuid, class))?;
+        self.west.drops(&northern)
+    }
+
+    pub(super) fn correction(&mut self) -> Result<()> {
+        let [wrong, right, erased, kept] =
+            ["wrnog@post.example", "right@post.example", "gone@post.example", "kept@post.example"];
+        let owner = self.west.hub(MEMBER);
+        let events = [1, 2, 3].map(|n| with_mailboxes(&format!("corrected {n}"), &[wrong, erased, kept]));
+        let uuids = self.publish_all(owner, &events)?;
+        self.converge()?;
+        let rectify: &[&str] = &["subject", "rectify", wrong, "--to", right, "--yes"];
+        let erase: &[&str] = &["subject", "erase", erased, "--republish", "--yes"];
+        for (command, gone) in [(rectify, wrong), (erase, erased)] {
+            // So the withdrawals arrive before the corrected versions.
+            self.stop_releases()?;
+            owner.text(command)?;
+            uuids.iter().try_for_each(|uuid| self.north.drops(uuid))?;
+            self.start_releases()?;
+            for uuid in &uuids {
+                let far = self.north.arrives(MEMBER, uuid)?.native.to_string();
+                ensure!(far.contains(right) && far.contains(kept) && !far.contains(gone), "the far hub serves {far}");
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn messages(&mut self) -> Result<()> {
+        let uuid = self.cross(MEMBER, "disputed")?;
+        let reporters = [
+            (self.north.hub(MEMBER), Some("cannot reach the object's author")),
+            (self.north.hub(BRIDGE), Some("cannot reach the object's author")),
+            (self.west.hub(MEMBER), Some("`north` may have this object and is not told")),
+            (self.west.hub(NEAR), None),
+        ];
+        for (hub, expected) in reporters {
+            let sent: Value = hub.ask(&["alert", "false-positive", &uuid, "--text", "Shared hosting"])?;
+            let warnings = sent["warnings"].to_string();
+            let is_right = expected.map_or(warnings == "[]", |expected| warnings.contains(expected));
+            ensure!(is_right, "{} warns {warnings}", hub.site.name);
+        }
+        Ok(())
+    }
+
+    pub(super) fn restore(&mut self) -> Result<()> {
+        let owner = self.west.hub(MEMBER);
+        let bridge = self.west.hub(BRIDGE);
+        let backup = self.directory.join("backup");
+        bridge.backup(&backup)?;
+        let uuids = self.publish_all(owner, &CLASSES.map(|class| fixture::small(&format!("forgotten {class}")).1))?;
+        let (relabelled, event) = fixture::small("relabelled");
+        self.publish_all(owner, std::slice::from_ref(&event))?;
+        let unchanged = self.cross(MEMBER, "unchanged")?;
+        self.converge()?;
+
+        self.west.network.wait_until_equal()?;
+        self.west.network.stop(BRIDGE)?;
+        uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| withdraw(owner, uuid, class, "exercise"))?;
+        let mut stricter: Value = serde_json::from_str(&event.to_string().replace("tlp:green", "tlp:amber"))?;
+        stricter["Event"]["timestamp"] = json!("1790000001");
+        owner.publish(&self.write(&[stricter])?, &["--lane", "urgent", "--to", "LU,EE"])?;
+        disk::remove(&bridge.site.data())?;
+        bridge.text(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.west.id])?;
+        bridge.recover()?;
+        self.west.network.restart(BRIDGE)?;
+        self.west.network.wait_until_connected()?;
+
+        uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| self.is_withdrawn_as(uuid, class))?;
+        self.is_withdrawn_as(&relabelled, "source-protection")?;
+        ensure!(self.north.hub(MEMBER).show(&unchanged)?.is_some(), "the far hub has lost an unchanged event");
+        ensure!(consortium::outgoing(bridge, "north")?["restored"].is_u64(), "the status does not show the restore");
+        Ok(())
+    }
+
+    pub(super) fn erasure(&mut self) -> Result<()> {
+        const MAILBOX: &str = "kim.sample@post.example";
+        let owner = self.west.hub(MEMBER);
+        // The first event waits at the bridge, so no file at all may have the value.
+        self.stop_releases()?;
+        let first = self.publish_all(owner, &[with_mailboxes("erased", &[MAILBOX])])?;
+        self.west.arrives(BRIDGE, &first[0])?;
+        self.west.hub(BRIDGE).text(&["subject", "erase", MAILBOX, "--yes"])?;
+        self.start_releases()?;
+        let events = Vec::from_iter((0..100).map(|n| with_mailboxes(&format!("erased {n}"), &[MAILBOX])));
+        events.chunks(20).try_for_each(|events| self.publish_all(owner, events).map(drop))?;
+        let domains =
+            Vec::from_iter(events.iter().filter_map(|event| event["Event"]["Attribute"][0]["value"].as_str()));
+        let files = eventually("the rest of each event in a file", DEADLINE, || {
+            let files = self.tap.plaintexts()?.concat();
+            Ok(domains.iter().all(|domain| files.contains(domain)).then_some(files))
+        })?;
+        ensure!(!files.contains(MAILBOX), "a transfer file has the erased value");
+        self.converge()?;
+        ensure!(self.north.hub(MEMBER).search(MAILBOX)? == 0, "the far hub has the erased value");
+        Ok(())
+    }
+}
+
+/// An event with a domain and these senders.
+fn with_mailboxes(name: &str, mailboxes: &[&str]) -> Value {
+    let (_, mut event) = fixture::small(name);
+    let domain = event["Event"]["Attribute"][0].clone();
+    let senders = mailboxes.iter().map(|mailbox| {
+        let mut sender = domain.clone();
+        sender["uuid"] = json!(fixture::uuid_of(&format!("{mailbox} in {name}")));
+        sender["type"] = json!("email-src");
+        sender["value"] = json!(mailbox);
+        sender
+    });
+    event["Event"]["Attribute"] = std::iter::once(domain.clone()).chain(senders).collect();
+    event
+}
