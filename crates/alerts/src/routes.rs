@@ -11,9 +11,8 @@ use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, Gateway, HttpError, read_as};
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Output, Reader};
 use cresset_hub::error::ServiceError;
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -191,7 +190,7 @@ async fn read<T: Serialize + Send + 'static>(
     work: impl FnOnce(&Alerts, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Reply {
     let (started, access) = (Instant::now(), alerts.access.clone());
-    let found = read_as(&access, caller, Surface::Misp, move |reader| Ok(work(&alerts, reader)?)).await;
+    let found = read_as(&access, caller, Output::INTERACTIVE, move |reader| Ok(work(&alerts, reader)?)).await;
     pad_search(started).await;
     Ok(Json(found?).into_response())
 }

@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, AuthorisedView, ObjectHandle, Query, Reader};
+use cresset_hub::access::{Access, AuthorisedView, ObjectHandle, Output, Query, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::Sightings;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE, Message};
-use cresset_policy::Surface;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
@@ -77,7 +76,7 @@ impl Alerts {
 
     /// The reader of an author.
     pub fn reader(&self, of: &Author) -> Reader<'_> {
-        self.access.reader(of.principal(), Surface::Misp, Arc::downgrade(&self.alive))
+        self.access.reader(of.principal(), Output::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
     /// Runs work that blocks. It takes no read permit: an alert must not queue behind exports.

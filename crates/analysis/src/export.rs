@@ -1,6 +1,6 @@
 //! Answers as files.
 
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Marks, Output, Reader};
 use cresset_interop::spreadsheet::quote;
 use cresset_policy::Surface;
 use serde::{Deserialize, Serialize};
@@ -16,9 +16,9 @@ pub enum Export {
     Json,
 }
 
-/// What policy is asked about for an answer. The caller makes its reader for this surface.
-pub fn surface(export: Option<Export>) -> Surface {
-    if export == Some(Export::Csv) { Surface::Csv } else { Surface::Misp }
+/// What the caller makes its reader for.
+pub fn output(export: Option<Export>) -> Output {
+    if export == Some(Export::Csv) { Output::staff(Surface::Csv, Marks::Exercise) } else { Output::INTERACTIVE }
 }
 
 /// A row of CSV in which no cell is a formula.

@@ -75,13 +75,13 @@ pub struct LookupRow {
     pub benign: Option<String>,
 }
 
-/// Looks up each value of a list. The reader is one for the [`surface`](crate::export::surface) of the request. It blocks.
+/// Looks up each value of a list. The reader is one for the [`output`](crate::export::output) of the request. It blocks.
 pub fn look_up(
     context: &GatewayContext,
     reader: &Reader<'_>,
     request: &LookupRequest,
 ) -> Result<LookupTable, AnalysisError> {
-    let (values, reader) = (request.distinct_values()?, narrowed(reader, request.export));
+    let (values, reader) = (request.distinct_values()?, narrowed(reader, request.export).unmarked());
     let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| value_terms(value)).unzip();
     let limit = (OBJECTS_SHARED / values.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
     let found = reader.find_with(&terms, limit, |shown, matcher| {

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, Gateway, GatewayContext, HttpError, RESULT_COUNT, read_as};
-use cresset_policy::Surface;
+use cresset_hub::access::Output;
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -21,7 +21,7 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::export::{Export, surface};
+use crate::export::{Export, output};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
 use crate::profile::{Profile, ProfileRequest, profile};
 use crate::related::{RelatedObjects, related};
@@ -79,7 +79,7 @@ fn routes() -> OpenApiRouter<GatewayContext> {
 async fn objects(State(context): State<GatewayContext>, caller: Caller, body: Body) -> Result<Response, HttpError> {
     let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let (access, export, started) = (context.access.clone(), request.export, Instant::now());
-    let page = read_as(&access, caller, surface(export), move |reader| Ok(search(&context, reader, &request)?)).await?;
+    let page = read_as(&access, caller, output(export), move |reader| Ok(search(&context, reader, &request)?)).await?;
     // The index also finds hidden objects, and ruling one out takes a moment.
     pad_search(started).await;
     let mut response = respond(&page, export, SearchPage::to_csv);
@@ -104,7 +104,7 @@ async fn values(State(context): State<GatewayContext>, caller: Caller, body: Bod
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
     let (access, export, started) = (context.access.clone(), request.export, Instant::now());
     let table =
-        read_as(&access, caller, surface(export), move |reader| Ok(look_up(&context, reader, &request)?)).await?;
+        read_as(&access, caller, output(export), move |reader| Ok(look_up(&context, reader, &request)?)).await?;
     pad_search(started).await;
     Ok(respond(&table, export, LookupTable::to_csv))
 }
@@ -125,7 +125,8 @@ async fn subject_profile(
 ) -> Result<Json<Profile>, HttpError> {
     let request: ProfileRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let (access, started) = (context.access.clone(), Instant::now());
-    let found = read_as(&access, caller, Surface::Misp, move |reader| Ok(profile(&context, reader, &request)?)).await?;
+    let found =
+        read_as(&access, caller, Output::INTERACTIVE, move |reader| Ok(profile(&context, reader, &request)?)).await?;
     pad_search(started).await;
     Ok(Json(found))
 }
@@ -144,7 +145,8 @@ async fn related_objects(
     Path(uuid): Path<String>,
 ) -> Result<Json<RelatedObjects>, HttpError> {
     let (access, started) = (context.access.clone(), Instant::now());
-    let found = read_as(&access, caller, Surface::Misp, move |reader| Ok(related(&context, reader, &uuid)?)).await?;
+    let found =
+        read_as(&access, caller, Output::INTERACTIVE, move |reader| Ok(related(&context, reader, &uuid)?)).await?;
     let Some(found) = found else {
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such object."));

@@ -23,6 +23,9 @@ pub struct ObjectRow {
     pub uuid: String,
     /// Shortened; empty if it has none, or if that is withheld.
     pub title: String,
+    /// Whether it has exercise data; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exercise: bool,
     /// Such as `misp`, `stix`, `csaf` or `alert`.
     pub format: String,
     /// The strictest label of what is shown, such as `TLP:AMBER`.
@@ -92,6 +95,7 @@ impl ObjectRow {
         Self {
             uuid: handle.object.uuid.hyphenated(),
             title: heading.title,
+            exercise: grant.shows_exercise(),
             format: short_name(handle.media_type().unwrap_or_default()).to_owned(),
             tlp: grant.strictest_tlp(),
             country: origin_country(context, handle, grant).map(|country| country.to_string()),

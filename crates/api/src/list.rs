@@ -54,6 +54,9 @@ pub struct ListedObject {
     pub units: u64,
     /// Shortened; `None` if the object is removed or cannot be read.
     pub title: Option<String>,
+    /// Whether it has exercise data; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exercise: bool,
     /// Name of the organisation that created it.
     pub source: String,
     /// Tags on the object as a whole.

@@ -72,6 +72,9 @@ pub struct FoundObject {
     pub imported_from: Option<String>,
     /// Its title.
     pub title: String,
+    /// Whether it has exercise data; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exercise: bool,
     /// How firmly its leaf is anchored.
     pub anchoring: Anchoring,
     /// The units; of a crowd the first ones.

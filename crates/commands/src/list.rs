@@ -6,7 +6,7 @@ use clap::Args;
 use cresset_api::client::{Client, Query};
 use cresset_api::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 use cresset_cli::period;
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{clean, mark_exercise, time};
 use jiff::Timestamp;
 
 use crate::{CommandError, ExitCode, Outcome, Output};
@@ -148,7 +148,7 @@ fn row(object: &ListedObject) -> String {
         (ObjectChange::Stored, Some(title)) => format!("{title} ({})", object.format),
     };
     let from = if object.own { "self" } else { &object.country };
-    let (from, title) = marked(from, object.imported_from.as_deref(), &title);
+    let (from, title) = marked(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
     columns([&stored, &from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])
 }
 

@@ -76,7 +76,7 @@ fn text(profile: &Profile) -> String {
     }
     let mut objects = Table::new(4);
     for one in &profile.objects {
-        objects.row([&one.uuid, one.tlp.label(), title(one)]);
+        objects.row([&one.uuid, one.tlp.label(), &title(one)]);
     }
     let tables = [("Reported by", reporters), ("Sightings", sightings), ("Seen with", seen_with), ("Objects", objects)];
     let sections: String = tables.iter().map(|(title, table)| table.section(title)).collect();

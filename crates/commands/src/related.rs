@@ -6,7 +6,7 @@ use cresset_analysis::related::{RelatedObject, RelatedObjects};
 use cresset_api::client::Client;
 use cresset_api::pivot::{RELATED_ROUTE, RelatedRequest};
 use cresset_api::reading::AsAccount;
-use cresset_hub::text::{clean, through, time};
+use cresset_hub::text::{clean, mark_exercise, through, time};
 
 use crate::{Outcome, Output, Table};
 
@@ -34,12 +34,12 @@ fn text(answer: &RelatedObjects) -> String {
         (total, _) => format!("{total} related objects"),
     };
     let hits: String = answer.related.iter().map(hit).collect();
-    format!("{}: {count}\n{hits}\n{}\n", clean(title(&answer.object)), answer.coverage.note())
+    format!("{}: {count}\n{hits}\n{}\n", clean(&title(&answer.object)), answer.coverage.note())
 }
 
 fn hit(hit: &RelatedObject) -> String {
     let (object, mut facts) = (&hit.object, Table::new(2));
-    facts.row(["title", title(object)]);
+    facts.row(["title", &title(object)]);
     facts.row(["object", &format!("{}  {}", object.uuid, object.tlp.label())]);
     let from = reporter(object.country.as_deref(), object.imported_from.as_deref(), object.organisation.as_deref());
     facts.row(["from", &from]);
@@ -56,8 +56,8 @@ fn hit(hit: &RelatedObject) -> String {
     format!("\n{}", facts.render())
 }
 
-pub(crate) fn title(object: &ObjectRow) -> &str {
-    if object.title.is_empty() { "(no title)" } else { &object.title }
+pub(crate) fn title(object: &ObjectRow) -> String {
+    mark_exercise(if object.title.is_empty() { "(no title)" } else { &object.title }, object.exercise)
 }
 
 /// A hub's country, the origin of an import and an organisation, each of which policy can withhold.

@@ -14,6 +14,7 @@ use cresset_constituents::{
 };
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
+use cresset_hub::access::{Marks, Output};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 
@@ -79,7 +80,7 @@ async fn of_object(
     Path(id): Path<String>,
     query: Fields,
 ) -> PageResult {
-    let audience = audience(concerns, &viewer, &id, Surface::Misp).await?;
+    let audience = audience(concerns, &viewer, &id, Output::INTERACTIVE).await?;
     let (total, excluded) = (audience.count(), audience.excluded());
     let pages = total.div_ceil(ACCOUNTS_PER_PAGE).max(1);
     let number = query.text("page").parse().unwrap_or(1_usize).clamp(1, pages);
@@ -93,7 +94,7 @@ async fn of_object(
 }
 
 async fn of_object_as_csv(State(concerns): State<Arc<Concerns>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    let audience = audience(concerns, &viewer, &id, Surface::Csv).await?;
+    let audience = audience(concerns, &viewer, &id, Output::staff(Surface::Csv, Marks::Exercise)).await?;
     viewer.blocking(move || Ok(download("constituents", &audience.object.uuid, audience_csv(&audience)))).await
 }
 
@@ -103,7 +104,7 @@ async fn of_account(
     Path(id): Path<String>,
     query: Fields,
 ) -> PageResult {
-    let (account, found) = newest(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE, Surface::Misp).await?;
+    let (account, found) = newest(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE, Output::INTERACTIVE).await?;
     let rows =
         found.items.into_iter().map(|it| (it.object, Cell::new(it.reasons, it.readable.unwrap_or(Readable::All))));
     render(&AccountPage {
@@ -121,17 +122,18 @@ async fn of_account_as_csv(
     Path(id): Path<String>,
     query: Fields,
 ) -> PageResult {
-    let (account, found) = newest(concerns, &viewer, &id, &query, ITEMS_MAX, Surface::Csv).await?;
+    let (account, found) =
+        newest(concerns, &viewer, &id, &query, ITEMS_MAX, Output::staff(Surface::Csv, Marks::Exercise)).await?;
     // The name says when there are older objects than the file has.
     let name = if found.more { "newest-concerns" } else { "concerns" };
     Ok(download(name, &account.id.to_string(), format!("\u{feff}{}", items_csv(&found.items, true))))
 }
 
-async fn audience(concerns: Arc<Concerns>, viewer: &Viewer, id: &str, surface: Surface) -> Result<Audience, PageError> {
+async fn audience(concerns: Arc<Concerns>, viewer: &Viewer, id: &str, output: Output) -> Result<Audience, PageError> {
     let id = ObjectUuid::parse_hyphenated(id).map_err(|_| PageError::not_found())?;
     let hint = "Check the address. Withdrawn objects and TLP:RED are not compared with constituents' assets.";
     viewer
-        .read_for(surface, move |reader| {
+        .read_for(output, move |reader| {
             concerns.audience(reader, &id)?.ok_or_else(|| PageError::not_found().hint(hint))
         })
         .await
@@ -143,11 +145,11 @@ async fn newest(
     id: &str,
     query: &Fields,
     limit: usize,
-    surface: Surface,
+    output: Output,
 ) -> Result<(Arc<Account>, Items), PageError> {
     let account = concerns.account(id).filter(|account| account.is_constituent()).ok_or_else(PageError::not_found)?;
     let selection = Selection { since: 0, cursor: query.optional("before"), limit };
-    let read = viewer.read_for(surface, move |reader| {
+    let read = viewer.read_for(output, move |reader| {
         let found = concerns.newest(reader, &account, &selection)?;
         Ok((account, found))
     });

@@ -70,11 +70,11 @@ impl Concerns {
         let Some(handle) = reader.current(id)? else { return Ok(None) };
         let Some(object) = self.head(reader, &handle)? else { return Ok(None) };
         let ((accounts, matcher), mut views) = (self.matcher(), Views::new(&self.access, &handle, true));
-        let (viewer, surface, mut rows) = (reader.principal(), reader.surface(), Vec::new());
-        let candidates = views.subjects(viewer, surface)?.map(|subjects| matcher.candidates(&subjects));
+        let (viewer, output, mut rows) = (reader.principal(), reader.output(), Vec::new());
+        let candidates = views.subjects(viewer, output)?.map(|subjects| matcher.candidates(&subjects));
         for account in candidates.iter().flatten().filter_map(|id| accounts.get(id)) {
             let Some(assets) = account.assets.as_deref() else { continue };
-            let reasons = views.reasons(viewer, surface, assets)?;
+            let reasons = views.reasons(viewer, output, assets)?;
             if !reasons.is_empty() {
                 let readable = Readable::of(&reasons, &views.own_reasons(account)?);
                 rows.push((account.clone(), reasons, readable));

@@ -28,7 +28,7 @@ use utoipa_axum::routes;
 use crate::csv::items_csv;
 use crate::feed::{Items, Selection};
 use crate::service::Concerns;
-use crate::views::SURFACE;
+use crate::views::OUTPUT;
 
 const FEED_ITEMS: usize = 100;
 const PAGE_ITEMS: usize = 20;
@@ -153,7 +153,7 @@ async fn feed(
     let selection = Selection { since, cursor: options.cursor, limit: options.limit.unwrap_or(FEED_ITEMS) };
     let (started, access, account) = (Instant::now(), concerns.access.clone(), caller.clone());
     let read = move |reader: &Reader<'_>| Ok(concerns.oldest(reader, &account, &selection)?);
-    let found = read_as(&access, caller, SURFACE, read).await;
+    let found = read_as(&access, caller, OUTPUT, read).await;
     pad_search(started).await;
     let found = found?;
     let headers = [
@@ -188,7 +188,7 @@ async fn page(
     let selection = Selection { since: 0, cursor, limit: PAGE_ITEMS };
     let (started, access, account) = (Instant::now(), concerns.access.clone(), caller.clone());
     let read = move |reader: &Reader<'_>| Ok(concerns.newest(reader, &account, &selection)?);
-    let found = read_as(&access, caller, SURFACE, read).await;
+    let found = read_as(&access, caller, OUTPUT, read).await;
     pad_search(started).await;
     let found = found?;
     // What an organisation has registered is not public.

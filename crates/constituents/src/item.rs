@@ -96,7 +96,7 @@ impl Concerns {
     ) -> Result<Option<Item>, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(None) };
         let mut views = Views::new(&self.access, handle, true);
-        let reasons = views.reasons(reader.principal(), reader.surface(), assets)?;
+        let reasons = views.reasons(reader.principal(), reader.output(), assets)?;
         if reasons.is_empty() {
             return Ok(None);
         }

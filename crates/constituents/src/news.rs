@@ -21,7 +21,7 @@ impl Concerns {
         let candidates = match only {
             Some(account) => [account].into(),
             None => {
-                let subjects = views.subjects(reader.principal(), reader.surface())?;
+                let subjects = views.subjects(reader.principal(), reader.output())?;
                 subjects.map(|subjects| matcher.candidates(&subjects)).unwrap_or_default()
             }
         };

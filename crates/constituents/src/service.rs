@@ -5,13 +5,13 @@ use std::sync::{Arc, Weak};
 use cresset_analysis::exploited::Exploited;
 use cresset_gateway::accounts::{Account, AccountIndex, Accounts};
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, AccountId, Principal, Reader};
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_hub::access::{Access, AccountId, Output, Principal, Reader};
+use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::Mutex;
 
 use crate::matcher::Matcher;
-use crate::views::SURFACE;
+use crate::views::OUTPUT;
 
 /// Says what concerns whom. Its methods block.
 pub struct Concerns {
@@ -50,14 +50,14 @@ impl Concerns {
 
     /// Reads what an account's feed has.
     pub fn reader_of(&self, account: &Account) -> Reader<'_> {
-        self.access.reader(account.principal(), SURFACE, Arc::downgrade(&self.alive))
+        self.access.reader(account.principal(), OUTPUT, Arc::downgrade(&self.alive))
     }
 
     /// Reads as a person of the hub's own organisation who is not cleared for TLP:RED.
     pub fn operator(&self) -> Reader<'_> {
         let (account, client) = (AccountId::of_connector("concerns"), Client::new(ClientKind::Person));
         let principal = Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None };
-        self.access.reader(principal, Surface::Misp, Arc::downgrade(&self.alive))
+        self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
     /// The accounts with their matcher, which is built again after each change of them.

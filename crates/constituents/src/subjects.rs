@@ -47,7 +47,7 @@ pub(crate) struct Subjects {
     hosts: Vec<Host>,
     reports: Vec<Report>,
     pub(crate) advisory: Option<Advisory>,
-    /// Whether the object as a whole is about victims, so that assets can hide all of it.
+    /// Whether the object as a whole is telemetry or about victims, so that assets can hide all of it.
     pub(crate) is_personal: bool,
     bytes: usize,
 }

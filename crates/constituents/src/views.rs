@@ -4,16 +4,17 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{Access, AuthorisedView, ObjectHandle, Principal, Reader};
+use cresset_hub::access::{Access, AuthorisedView, Marks, ObjectHandle, Output, Principal, Reader};
 use cresset_interop::assets::{Asset, Assets};
 use cresset_policy::{Client, Surface};
+use cresset_protocol::object::cti::ObjectKind;
 use cresset_provenance::StoreError;
 
 use crate::reason::Reason;
 use crate::subjects::{FORMATS, Subjects};
 
-/// What constituents' feeds and notifications are to policy.
-pub(crate) const SURFACE: Surface = Surface::Feed;
+/// Constituents' feeds and notifications.
+pub(crate) const OUTPUT: Output = Output::outside(Surface::Feed, Marks::Exercise);
 
 /// Accounts with the same product share its reasons.
 pub(crate) type Reasons = Vec<Arc<Reason>>;
@@ -23,7 +24,7 @@ pub(crate) struct Views<'a> {
     access: &'a Access,
     handle: &'a ObjectHandle,
     is_current: bool,
-    by_client: HashMap<(Client, Surface), Option<u64>>,
+    by_client: HashMap<(Client, Output), Option<u64>>,
     /// By the digest of a grant.
     subjects: HashMap<u64, Arc<Subjects>>,
     products: HashMap<(u64, String), Reasons>,
@@ -37,18 +38,13 @@ impl<'a> Views<'a> {
     }
 
     /// What policy shows a principal, before its assets narrow it.
-    pub(crate) fn subjects(&mut self, who: &Principal, surface: Surface) -> Result<Option<Arc<Subjects>>, StoreError> {
-        Ok(self.open(who, surface)?.and_then(|digest| self.subjects.get(&digest).cloned()))
+    pub(crate) fn subjects(&mut self, who: &Principal, output: Output) -> Result<Option<Arc<Subjects>>, StoreError> {
+        Ok(self.open(who, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
     }
 
     /// The reasons for some assets in that.
-    pub(crate) fn reasons(
-        &mut self,
-        who: &Principal,
-        surface: Surface,
-        assets: &Assets,
-    ) -> Result<Reasons, StoreError> {
-        let opened = self.open(who, surface)?.and_then(|digest| Some((digest, self.subjects.get(&digest)?)));
+    pub(crate) fn reasons(&mut self, who: &Principal, output: Output, assets: &Assets) -> Result<Reasons, StoreError> {
+        let opened = self.open(who, output)?.and_then(|digest| Some((digest, self.subjects.get(&digest)?)));
         let Some((digest, subjects)) = opened else { return Ok(Vec::new()) };
         let Some(advisory) = &subjects.advisory else {
             return Ok(subjects.hosts_inside(assets).into_iter().map(Arc::new).collect());
@@ -64,12 +60,12 @@ impl<'a> Views<'a> {
     }
 
     /// The reasons that an account's own `Reader` shows it. That shows every unit with a host inside the assets, unless it hides the
-    /// object as a whole, which it can only do to one that is about victims as a whole.
+    /// object as a whole, which it can only do to telemetry and to what is about victims as a whole.
     pub(crate) fn own_reasons(&mut self, account: &Account) -> Result<Reasons, StoreError> {
         let (Some(assets), principal) = (account.assets.as_deref(), account.principal()) else { return Ok(Vec::new()) };
-        let mut reasons = self.reasons(&principal, SURFACE, assets)?;
-        if !reasons.is_empty() && self.subjects(&principal, SURFACE)?.is_some_and(|subjects| subjects.is_personal) {
-            let reader = self.reader(principal, SURFACE);
+        let mut reasons = self.reasons(&principal, OUTPUT, assets)?;
+        if !reasons.is_empty() && self.subjects(&principal, OUTPUT)?.is_some_and(|subjects| subjects.is_personal) {
+            let reader = self.reader(principal, OUTPUT);
             let grant = match self.is_current {
                 true => reader.visibility(self.handle)?.grant(),
                 false => reader.superseded_grant(self.handle)?,
@@ -79,17 +75,17 @@ impl<'a> Views<'a> {
         Ok(reasons)
     }
 
-    fn reader(&self, principal: Principal, surface: Surface) -> Reader<'a> {
-        self.access.reader(principal, surface, Arc::downgrade(&self.alive)).without_red()
+    fn reader(&self, principal: Principal, output: Output) -> Reader<'a> {
+        self.access.reader(principal, output, Arc::downgrade(&self.alive)).without_red()
     }
 
     /// The key of the subjects; `None` if there are none to see.
-    fn open(&mut self, who: &Principal, surface: Surface) -> Result<Option<u64>, StoreError> {
-        let client = (who.client.clone(), surface);
+    fn open(&mut self, who: &Principal, output: Output) -> Result<Option<u64>, StoreError> {
+        let client = (who.client.clone(), output);
         if let Some(known) = self.by_client.get(&client) {
             return Ok(*known);
         }
-        let (reader, handle) = (self.reader(Principal { assets: None, ..who.clone() }, surface), self.handle);
+        let (reader, handle) = (self.reader(who.clone(), output).ignoring_assets(), self.handle);
         let grant = match self.is_current {
             _ if !handle.media_type().is_some_and(|format| FORMATS.contains(&format)) => None,
             true => reader.visibility(handle)?.grant(),
@@ -97,7 +93,11 @@ impl<'a> Views<'a> {
         };
         let digest = grant.map(|grant| grant.digest());
         if let Some(digest) = digest.filter(|digest| !self.subjects.contains_key(digest)) {
-            let read = |shown: AuthorisedView| Subjects::of(self.access.formats(), shown.view());
+            let read = |shown: AuthorisedView| {
+                let mut subjects = Subjects::of(self.access.formats(), shown.view());
+                subjects.is_personal |= shown.grant().kind() == ObjectKind::Telemetry;
+                subjects
+            };
             let subjects = match self.is_current {
                 true => reader.derive(handle, |shown| Some(read(shown)))?,
                 false => reader.open_superseded(handle)?.map(read).map(Arc::new),

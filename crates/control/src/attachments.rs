@@ -14,11 +14,10 @@ use cresset_api::attachments::{AppendQuery, ApprovalQuery, AttachmentList, Attac
 use cresset_api::plans::{PlanAnswer, PlanQuery};
 use cresset_attachments::{Attachments, Download, Finish, NewUpload, Selection, Summary, Uploader};
 use cresset_gateway::body::drain_body;
-use cresset_hub::access::{Access, Reader};
+use cresset_hub::access::{Access, Output, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::response::PublishAnswer;
-use cresset_policy::Surface;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::task::block_in_place;
@@ -168,7 +167,7 @@ impl Service {
         let request = Arc::new(());
         let waiting = Arc::downgrade(&request);
         let reading = blocking(move || {
-            work(&self.attachments, &self.access.reader(Author::operator().principal(), Surface::Misp, waiting))
+            work(&self.attachments, &self.access.reader(Author::operator().principal(), Output::INTERACTIVE, waiting))
         });
         reading.await.map_err(|error| match error.kind {
             ErrorKind::NotFound => {

@@ -192,6 +192,7 @@ impl ObjectList {
             units: record.units,
             tags: tags.map(|tag| tag.name.clone()).collect(),
             source: summary.as_ref().map(|summary| summary.source_name.clone()).unwrap_or_default(),
+            exercise: summary.iter().flat_map(|summary| &summary.classes).any(|class| class.exercise),
             title: summary.map(|summary| summary.title),
         }))
     }

@@ -10,7 +10,7 @@ use cresset_api::listing::{Explanation, ListingAnswer, ListingOrder, ReportVerdi
 use cresset_api::search::SearchOrder;
 use cresset_feeds::{BlockLists, Standing};
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AccountId, ObjectHandle, Principal, Reader};
+use cresset_hub::access::{AccountId, Marks, ObjectHandle, Output, Principal, Reader};
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{Detector, SCORE_MAX};
 use cresset_hub::error::ServiceError;
@@ -60,7 +60,11 @@ impl Listing {
         let found = self.search.search(SearchOrder { values: order.values, limit: order.limit })?.values;
         let (guard, request) = (self.context.publisher.benign.guard(), Arc::new(()));
         // Reading TLP:RED would be logged as if the account had done it.
-        let reader = self.context.access.reader(principal, Surface::BlockList, Arc::downgrade(&request)).without_red();
+        let reader = self
+            .context
+            .access
+            .reader(principal, Output::machine(Surface::BlockList, Marks::None), Arc::downgrade(&request))
+            .without_red();
         let detector = Detector::new(&reader, &self.context.sightings)?.with_scores().with_min_score(order.min_score);
 
         let mut explanations = Vec::new();

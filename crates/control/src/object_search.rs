@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use cresset_analysis::export::surface;
+use cresset_analysis::export::output;
 use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
 use cresset_analysis::search::{SearchPage, SearchRequest, search};
 use cresset_api::reading::AsAccount;
@@ -14,7 +14,7 @@ use crate::reading::read_as_account;
 
 pub async fn objects(State(context): State<GatewayContext>, body: Body) -> Answer<SearchPage> {
     let AsAccount { account, request } = read_json::<AsAccount<SearchRequest>>(body, REQUEST_BYTES_MAX).await?;
-    let page = read_as_account(&context, account.as_deref(), surface(request.export), move |context, reader| {
+    let page = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
         Ok(search(context, reader, &request)?)
     });
     Ok(Json(page.await?))
@@ -23,7 +23,7 @@ pub async fn objects(State(context): State<GatewayContext>, body: Body) -> Answe
 pub async fn values(State(context): State<GatewayContext>, body: Body) -> Answer<LookupTable> {
     // JSON writes a line break or a backslash in two bytes.
     let AsAccount { account, request } = read_json::<AsAccount<LookupRequest>>(body, 2 * LIST_BYTES_MAX).await?;
-    let table = read_as_account(&context, account.as_deref(), surface(request.export), move |context, reader| {
+    let table = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
         Ok(look_up(context, reader, &request)?)
     });
     Ok(Json(table.await?))

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AccountId, Principal, Reader};
+use cresset_hub::access::{AccountId, Output, Principal, Reader};
 use cresset_hub::error::ServiceError;
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::http::blocking;
@@ -16,7 +16,7 @@ use crate::http::blocking;
 pub async fn read_as_account<T: Send + 'static>(
     context: &GatewayContext,
     account: Option<&str>,
-    surface: Surface,
+    output: Output,
     work: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
     let principal = principal_of(context, account)?;
@@ -24,7 +24,7 @@ pub async fn read_as_account<T: Send + 'static>(
     let (context, waiting) = (context.clone(), Arc::downgrade(&request));
     blocking(move || {
         let _permit = permit;
-        let reader = context.access.reader(principal, surface, waiting).without_red();
+        let reader = context.access.reader(principal, output, waiting).without_red();
         work(&context, &reader)
     })
     .await

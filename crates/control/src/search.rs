@@ -76,19 +76,21 @@ impl Search {
                 let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
                 let schema = self.catalog.formats.schema(&record.format);
                 let (title, units) = (title(schema, view.units()), found_units(schema, view.units(), matcher));
-                results
-                    .extend(units.into_iter().map(|(number, units)| (number, (record.clone(), title.clone(), units))));
+                let exercise = view.units().markings().any(|marking| marking.exercise);
+                results.extend(
+                    units.into_iter().map(|(number, units)| (number, (record.clone(), title.clone(), exercise, units))),
+                );
             }
             Ok(Some(results))
         })?;
         let (mut values, snapshot) = (Vec::with_capacity(found.len()), self.objects.log.membership.snapshot());
         for ((value, sought), Found { results, more }) in order.values.into_iter().zip(sought).zip(found) {
             let mut objects = Vec::with_capacity(results.len());
-            for (record, title, units) in results {
+            for (record, title, exercise, units) in results {
                 let anchoring = self.logs.anchoring(&record.object.log, record.object.index)?;
                 let (summary, hub) = (self.objects.summary(&record), Some(record.origin));
                 let imported_from = self.catalog.imported_from(&snapshot, &record)?;
-                objects.push(FoundObject { summary, hub, imported_from, title, anchoring, units });
+                objects.push(FoundObject { summary, hub, imported_from, title, exercise, anchoring, units });
             }
             let (kind, reported_by) = (sought.kind().to_owned(), reporting_hubs(&objects));
             values.push(SoughtValue { value, kind, objects, reported_by, more });
@@ -97,9 +99,11 @@ impl Search {
     }
 }
 
-/// One country for each hub, sorted.
+/// One country for each hub, sorted. An exercise is not a report.
 fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
-    let hubs = BTreeSet::from_iter(objects.iter().map(|found| (&found.summary.country, found.hub)));
+    let hubs = BTreeSet::from_iter(
+        objects.iter().filter(|found| !found.exercise).map(|found| (&found.summary.country, found.hub)),
+    );
     hubs.into_iter().map(|(country, _)| country.clone()).collect()
 }
 

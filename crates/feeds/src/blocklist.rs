@@ -29,6 +29,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, HttpError, read_as};
+use cresset_hub::access::{Marks, Output};
 use cresset_hub::publish::submit::options;
 use cresset_hub::{detection, duration};
 use cresset_interop::blocklist::{KINDS, Syntax};
@@ -134,7 +135,7 @@ async fn serve(lists: Arc<BlockLists>, wanted: Wanted, syntax: Syntax) -> Result
     // A client of the text list may take every line for a value.
     let has_comments = comments.unwrap_or(syntax != Syntax::Text);
     let (started, access, filter) = (Instant::now(), lists.context.access.clone(), Filter { syntax, ..filter });
-    let response = read_as(&access, caller, surface, move |reader| {
+    let response = read_as(&access, caller, Output::machine(surface, Marks::None), move |reader| {
         let list = lists.list(reader, &filter)?;
         let is_withheld_by_pap = list.len() == 0 && lists.is_withheld_by_pap(reader, &filter)?;
         Ok(Answer { list, is_withheld_by_pap, has_comments, known_etags: &known_etags, now: lists.now() }.respond())

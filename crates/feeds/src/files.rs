@@ -7,7 +7,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{Listed, Query, Reader};
+use cresset_hub::access::{Listed, Marks, Output, Query, Reader};
 use cresset_interop::files::{FileKind, file_of};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -38,7 +38,7 @@ pub(crate) async fn list(
     caller: Caller,
 ) -> Result<Json<Vec<ListedFile>>, HttpError> {
     let started = Instant::now();
-    let files = read_as(&context.access, caller, Surface::Feed, listed).await;
+    let files = read_as(&context.access, caller, Output::machine(Surface::Feed, Marks::None), listed).await;
     pad_search(started).await;
     files.map(Json)
 }
@@ -72,7 +72,10 @@ pub(crate) async fn download(
     Path(uuid): Path<String>,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
-    let found = read_as(&context.access, caller, Surface::Feed, move |reader| open(reader, &uuid)).await?;
+    let found = read_as(&context.access, caller, Output::machine(Surface::Feed, Marks::None), move |reader| {
+        open(reader, &uuid)
+    })
+    .await?;
     let Some((file, tlp)) = found else {
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such file."));

@@ -12,7 +12,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::{AuthorisedView, Memo, Query, Reader};
+use cresset_hub::access::{AuthorisedView, Marks, Memo, Output, Query, Reader};
 use cresset_hub::publish::submit::options;
 use cresset_interop::files::{CheckedFile, FileKind, RuleSet};
 use cresset_policy::Surface;
@@ -97,8 +97,10 @@ async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKin
     let defined = define.as_deref().unwrap_or_default().split(',').map(str::trim);
     let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
     let (started, access) = (Instant::now(), context.access.clone());
-    let written =
-        read_as(&access, caller, Surface::Feed, move |reader| write(&context, reader, kind, set, ceiling)).await;
+    let written = read_as(&access, caller, Output::machine(Surface::Feed, Marks::None), move |reader| {
+        write(&context, reader, kind, set, ceiling)
+    })
+    .await;
     pad_search(started).await;
     let (text, strictest) = written?;
     let headers = [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "private, no-cache")];

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use cresset_hub::access::{Access, AccountId, Principal, Reader};
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_hub::access::{Access, AccountId, Output, Principal, Reader};
+use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::caller::Caller;
 use crate::error::HttpError;
 
-/// Reads on a blocking thread, as this caller and for this surface. Scans stop when the request is dropped.
+/// Reads on a blocking thread, as this caller and for this output. Scans stop when the request is dropped.
 /// A public route has `None` as its caller: policy then decides what anybody may see.
 pub async fn read_as<T: Send + 'static>(
     access: &Arc<Access>,
     caller: impl Into<Option<Caller>>,
-    surface: Surface,
+    output: Output,
     work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let caller: Option<Caller> = caller.into();
@@ -23,7 +23,7 @@ pub async fn read_as<T: Send + 'static>(
     let work = move || {
         let _permit = permit;
         let principal = caller.as_ref().map_or_else(anybody, |caller| caller.principal());
-        work(&access.reader(principal, surface, waiting))
+        work(&access.reader(principal, output, waiting))
     };
     tokio::task::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?
 }

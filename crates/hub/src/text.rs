@@ -75,6 +75,11 @@ pub fn with_imports(hubs: &str, imported_from: &[String]) -> String {
     }
 }
 
+/// A title as lists show it, so that an exercise does not look real.
+pub fn mark_exercise(title: &str, is_exercise: bool) -> String {
+    if is_exercise { format!("[EXERCISE] {title}") } else { title.to_owned() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::{CHUNK_BYTES, Streaming};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Marks, Output, Reader};
 use cresset_hub::detection::{self, Detector};
 use cresset_hub::duration;
 use cresset_policy::Surface;
@@ -75,7 +75,7 @@ pub(crate) async fn get(
         let (page, progress) = read_page(&context, reader, &options, consumer.as_ref())?;
         Ok((page, consumer.zip(Some(progress))))
     };
-    let (page, consumer) = read_as(&access, caller, Surface::Intelmq, read).await?;
+    let (page, consumer) = read_as(&access, caller, Output::machine(Surface::Intelmq, Marks::Exercise), read).await?;
     pad_search(started).await;
     let headers = [
         ("content-type", "application/x-ndjson".to_owned()),

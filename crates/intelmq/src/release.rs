@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, Organisation};
 use cresset_gateway::submissions::NewSubmission;
-use cresset_hub::access::{AccountId, Action};
+use cresset_hub::access::{AccountId, Action, Marks, Output};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::Claim;
@@ -121,7 +121,11 @@ impl Releaser {
         let (organisation, media_type) = (account.organisation.uuid, INTELMQ_MEDIA_TYPE);
         block_in_place(|| publisher.claim(&Claim { organisation, object: batch.uuid, media_type, version: None }))?;
         publisher.release(request).await?;
-        let reader = access.reader(account.principal(), Surface::Intelmq, std::sync::Weak::new());
+        let reader = access.reader(
+            account.principal(),
+            Output::machine(Surface::Intelmq, Marks::Exercise),
+            std::sync::Weak::new(),
+        );
         Ok(block_in_place(|| reader.record(Action::Published, &batch.uuid))?)
     }
 

@@ -103,7 +103,7 @@ pub fn holding(
     reader: &Reader<'_>,
     about: &ObjectUuid,
 ) -> Result<Option<Holding>, ServiceError> {
-    let reader = reader.without_red();
+    let reader = reader.without_red().unmarked();
     let handle = reader.current(about)?.filter(|handle| handle.origin != me && handle.has_purpose(REVEAL_PURPOSE));
     let Some(opened) = handle.map(|handle| reader.open(&handle)).transpose()?.flatten() else { return Ok(None) };
     let schema = access.formats().schema(&opened.view().share().media_type);

@@ -9,12 +9,11 @@ use cresset_gateway::accounts::Accounts;
 use cresset_gateway::connector::{Handle, Schedule};
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Direction, GatewayContext, HubInfo};
-use cresset_hub::access::{Access, ObjectHandle, Principal, Reader};
+use cresset_hub::access::{Access, ObjectHandle, Output, Principal, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_interop::matching::{MATCH_MEDIA_TYPE, MatchMessage};
-use cresset_policy::Surface;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -62,7 +61,7 @@ pub struct Matching {
     pub(crate) message_health: Handle,
     pub(crate) stop: CancellationToken,
     /// A reader stops scanning when this is gone.
-    alive: Arc<()>,
+    pub(crate) alive: Arc<()>,
 }
 
 /// The own objects that may be matchable, so that not all have to be looked through each time.
@@ -112,7 +111,7 @@ impl Matching {
 
     /// A reader of all content, as somebody.
     pub fn reader(&self, principal: Principal) -> Reader<'_> {
-        self.access.reader(principal, Surface::Misp, Arc::downgrade(&self.alive))
+        self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
     /// The reader of offers, queries and replies.

@@ -2,14 +2,15 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
 
 use cresset_gateway::connector::AccountPin;
-use cresset_hub::access::{AccountId, ObjectHandle, Principal, Query, Reader};
+use cresset_hub::access::{AccountId, Marks, ObjectHandle, Output, Principal, Query, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::membership::Snapshot;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::observable::of_unit_in;
-use cresset_policy::{Client, ClientKind};
+use cresset_policy::{Client, ClientKind, Surface};
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::{ObjectKind, UnitKind};
@@ -42,9 +43,11 @@ pub(crate) struct Tagged {
 impl Matching {
     /// The reader whose view is offered.
     pub(crate) fn offer_reader(&self, setting: Option<&str>) -> Result<Reader<'_>, ServiceError> {
+        let output = Output::outside(Surface::Misp, Marks::None);
+        let reader = |principal| self.access.reader(principal, output, Arc::downgrade(&self.alive));
         let Some(setting) = setting else {
             let (account, client) = (AccountId::of_connector("matching"), Client::new(ClientKind::Organisation));
-            return Ok(self.reader(Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None }));
+            return Ok(reader(Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None }));
         };
         let pinned = self.pins.get(setting)?.and_then(|id| String::from_utf8(id).ok());
         let mut pin = AccountPin { setting: setting.to_owned(), id: pinned.clone() };
@@ -57,7 +60,7 @@ impl Matching {
             return Err(ServiceError::usage(format!("the account `{setting}` is disabled"))
                 .hint("`cresset account enable` enables it"));
         }
-        Ok(self.reader(account.principal()).without_red())
+        Ok(reader(account.principal()).without_red())
     }
 
     /// The objects to offer, the most recently stored first.
@@ -153,9 +156,7 @@ fn may_offer(marking: &Marking, now: u64) -> bool {
     marking.tlp != Tlp::Red
         && marking.pap != Pap::Red
         && marking.held.is_none()
-        && !marking.exercise
         && marking.identifier_role.is_none_or(|role| role == IdentifierRole::Attacker)
-        && marking.not_before.is_none_or(|end| end.0 <= now)
         && marking.destroy_by.is_none_or(|end| end.0 > now)
 }
 

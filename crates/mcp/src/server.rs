@@ -3,7 +3,7 @@
 use cresset_analysis::AnalysisError;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
-use cresset_policy::Surface;
+use cresset_hub::access::Output;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, Implementation, JsonObject, ListToolsResult,
     PaginatedRequestParams, ServerCapabilities, ServerConfig,
@@ -31,9 +31,8 @@ pub(crate) struct Server {
 impl Server {
     async fn call(&self, tool: &'static Tool, arguments: JsonObject) -> Result<CallToolResult, HttpError> {
         let (context, started) = (self.context.clone(), Instant::now());
-        // The account's ordinary reader, narrowed: an assistant must not get what a rule keeps from the account itself.
-        let outcome = read_as(&self.context.access, self.caller.clone(), Surface::Misp, move |reader| {
-            Ok(tool.call(&context, &reader.clone().for_assistant(), arguments))
+        let outcome = read_as(&self.context.access, self.caller.clone(), Output::ASSISTANT, move |reader| {
+            Ok(tool.call(&context, reader, arguments))
         });
         let outcome = outcome.await?;
         // Ruling out a hidden object takes a moment.

@@ -8,13 +8,12 @@ use cresset_gateway::config::EventFormat;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::storage::Storage;
 use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
-use cresset_hub::access::Follower;
+use cresset_hub::access::{Follower, Output};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
 use cresset_interop::misp::server::EventName;
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use futures::future::BoxFuture;
 use thiserror::Error;
@@ -138,7 +137,7 @@ impl Gateway for MispGateway {
 
     fn may_withdraw(&self, account: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
         let request = Arc::new(());
-        let reader = self.events().reader(account, Surface::Misp, Arc::downgrade(&request)).for_event(object);
+        let reader = self.events().reader(account, Output::INTERACTIVE, Arc::downgrade(&request)).for_event(object);
         let own = reader.own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
         // Otherwise it came through another gateway.
         let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cresset_alerts::{AlertEntry, Alerts, Filter, MessageEntry};
 use cresset_constituents::Concerns;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{Access, AccountId, AuthorisedView, Matcher, Principal, Reader, Term};
+use cresset_hub::access::{Access, AccountId, AuthorisedView, Marks, Matcher, Output, Principal, Reader, Term};
 use cresset_hub::error::ServiceError;
 use cresset_interop::observable::Sought;
 use cresset_interop::topic::Topic;
@@ -59,14 +59,18 @@ impl Sources {
 
     /// Reads objects; it sees nothing of TLP:RED.
     pub(crate) fn reader(&self) -> Reader<'_> {
-        self.access.reader(self.principal.clone(), Surface::Misp, Arc::downgrade(&self.alive))
+        self.access.reader(
+            self.principal.clone(),
+            Output::outside(Surface::Misp, Marks::Exercise),
+            Arc::downgrade(&self.alive),
+        )
     }
 
     /// For the lists of [`Alerts`] only, which leave out TLP:RED content. The duty officer must hear that such an alert has come.
     pub(crate) fn listing_reader(&self) -> Reader<'_> {
         let mut principal = self.principal.clone();
         principal.client.cleared = principal.client.kind.is_own();
-        self.access.reader(principal, Surface::Misp, Arc::downgrade(&self.alive))
+        self.access.reader(principal, Output::outside(Surface::Misp, Marks::Exercise), Arc::downgrade(&self.alive))
     }
 
     /// The current version of an alert; `None` if it is withdrawn or hidden.
@@ -92,10 +96,14 @@ impl Sources {
 
     /// The watched values that the visible part of an object has.
     pub(crate) fn watched_in(&self, object: &AuthorisedView) -> BTreeSet<&str> {
+        self.watched_positions(object).into_iter().filter_map(|at| self.watched.get(at)).map(String::as_str).collect()
+    }
+
+    /// Their positions in the watch list, which, unlike the values, may be stored unencrypted.
+    pub(crate) fn watched_positions(&self, object: &AuthorisedView) -> BTreeSet<usize> {
         let schema = self.access.formats().schema(&object.view().share().media_type);
         let matcher = Matcher::new(&self.terms);
-        let numbers = object.view().units().iter().flat_map(|unit| matcher.values_in(schema, &unit));
-        numbers.filter_map(|number| self.watched.get(number)).map(String::as_str).collect()
+        object.view().units().iter().flat_map(|unit| matcher.values_in(schema, &unit)).collect()
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct Label {
     /// To sharing groups, countries or hubs.
     is_limited: bool,
     is_anonymous: bool,
-    /// Exercise data, what waits for review, and identifiers of anybody but an attacker.
+    /// What waits for review, and identifiers of anybody but an attacker.
     is_excluded: bool,
     embargo_ends: u64,
 }
@@ -51,9 +51,7 @@ impl Label {
                 || !marking.not_releasable_to.is_empty()
                 || !marking.not_releasable_to_hubs.is_empty(),
             is_anonymous: marking.strip_attribution,
-            is_excluded: marking.exercise
-                || marking.held.is_some()
-                || marking.identifier_role > Some(IdentifierRole::Attacker),
+            is_excluded: marking.held.is_some() || marking.identifier_role > Some(IdentifierRole::Attacker),
             embargo_ends: marking.not_before.map_or(0, |end| end.0),
         }
     }
@@ -87,7 +85,6 @@ mod tests {
             (Handling { groups: Some(BTreeSet::new()), ..green() }, [true, false, false]),
             (Handling { releasable_to: Some(BTreeSet::new()), ..green() }, [true, false, false]),
             (Handling { identifier_role: Some(IdentifierRole::Victim), ..green() }, [false; 3]),
-            (Handling { exercise: true, ..green() }, [false; 3]),
             (Handling::new(Tlp::Red), [false; 3]),
         ] {
             let label = Label::of(&Marking::stated(handling).unwrap());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cresset_alerts::Alerts;
 use cresset_analysis::exploited::Exploited;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Principal, Reader};
+use cresset_hub::access::{Marks, Output, Principal, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_policy::Surface;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -105,7 +105,14 @@ impl Reports {
         let waiting = Arc::downgrade(&request);
         let read = move || {
             let _permit = permit;
-            work(&reports, reports.context.access.reader(principal, Surface::Misp, waiting).without_red())
+            work(
+                &reports,
+                reports
+                    .context
+                    .access
+                    .reader(principal, Output::staff(Surface::Misp, Marks::None), waiting)
+                    .without_red(),
+            )
         };
         tokio::task::spawn_blocking(read).await.map_err(ServiceError::internal)?
     }

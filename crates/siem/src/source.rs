@@ -210,7 +210,7 @@ impl Source<'_> {
     }
 
     fn may_send(&self, indicator: &Indicator) -> bool {
-        indicator.to_detect && !indicator.marking.exercise && listed_tlp(indicator) <= self.config.tlp
+        indicator.to_detect && listed_tlp(indicator) <= self.config.tlp
     }
 
     /// The number of values guards against a later release that reads others from the same version.

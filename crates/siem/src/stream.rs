@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::connector::{self, AccountPin, Connector, Failure, Trigger};
-use cresset_hub::access::Principal;
+use cresset_hub::access::{Marks, Output, Principal};
 use cresset_hub::detection::Detector;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -187,7 +187,9 @@ impl Stream {
         objects: &mut BTreeSet<ObjectUuid>,
     ) -> Result<Batch, StoreError> {
         let (GatewayContext { access, hub, sightings, .. }, request) = (&self.context, Arc::new(()));
-        let reader = principal.map(|principal| access.reader(principal, Surface::IdsRules, Arc::downgrade(&request)));
+        let reader = principal.map(|principal| {
+            access.reader(principal, Output::machine(Surface::IdsRules, Marks::None), Arc::downgrade(&request))
+        });
         let (change, mut batch) = (self.sweep.observe(reader.as_ref())?, Batch::default());
         if change == Change::Nothing && objects.is_empty() {
             return Ok(batch);

@@ -43,9 +43,9 @@ impl Evidence {
         if let Subject::Value { sought, itself, .. } = subject {
             let is_sought =
                 |value: &Observable| sought.accepts(value) || value.parts().iter().any(|it| sought.accepts(it));
-            // An exercise says nothing about the real world.
-            let real = indicators(schema, view).filter(|indicator| !indicator.marking.exercise);
-            let found = Vec::from_iter(real.filter(|indicator| indicator.observables.iter().any(is_sought)));
+            let found = Vec::from_iter(
+                indicators(schema, view).filter(|indicator| indicator.observables.iter().any(is_sought)),
+            );
             let attributes = HashSet::<ObjectUuid>::from_iter(found.iter().map(|indicator| indicator.uuid));
             visible.retain(|one| attributes.contains(&one.reported.sighting.attribute));
 

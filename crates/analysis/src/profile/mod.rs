@@ -47,7 +47,7 @@ pub fn profile(
         return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
     }
     // TLP:RED is opened only on request, and must not show in what is said about a value that travels further.
-    let reader = &reader.of_all_formats().without_red();
+    let reader = &reader.of_all_formats().without_red().unmarked();
     let query = Query { terms: vec![subject.terms()], ..Query::default() };
     let timeline = Timeline { query, ..Timeline::default() };
     let matcher = Matcher::new(&timeline.query.terms);

@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Direction, Listed, Matcher, Position, Reader, Term, Timeline};
 use cresset_hub::catalog::PREFIX_CHARS_INDEXED;
-use cresset_hub::text::time;
+use cresset_hub::text::{mark_exercise, time};
 use cresset_interop::words::Words;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
@@ -57,7 +57,7 @@ pub struct Hit {
     pub snippet: Option<Snippet>,
 }
 
-/// Answers a search. The reader is one for the [`surface`](crate::export::surface) of the request. It blocks.
+/// Answers a search. The reader is one for the [`output`](crate::export::output) of the request. It blocks.
 pub fn search(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -92,7 +92,7 @@ impl SearchPage {
         for Hit { object, snippet } in &self.hits {
             csv += &csv_row([
                 &object.uuid,
-                &object.title,
+                &mark_exercise(&object.title, object.exercise),
                 &object.format,
                 object.tlp.label(),
                 object.country.as_deref().unwrap_or_default(),

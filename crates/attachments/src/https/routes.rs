@@ -10,8 +10,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, HttpError, read_as};
-use cresset_hub::access::Reader;
-use cresset_policy::Surface;
+use cresset_hub::access::{Output, Reader};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -140,7 +139,7 @@ async fn read<T: Send + 'static>(
     work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let (started, attachments) = (Instant::now(), routes.attachments.clone());
-    let found = read_as(&routes.access, caller, Surface::Misp, move |reader| work(&attachments, reader)).await;
+    let found = read_as(&routes.access, caller, Output::INTERACTIVE, move |reader| work(&attachments, reader)).await;
     // A hidden attachment must take as long as an absent one.
     let is_absent = found.as_ref().is_err_and(HttpError::is_not_found);
     if is_absent {

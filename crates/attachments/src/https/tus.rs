@@ -10,11 +10,10 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::accounts::{Account, KeyScope};
 use cresset_gateway::{Caller, HttpError};
-use cresset_hub::access::Action;
+use cresset_hub::access::{Action, Output};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_interop::attachment::ATTACHMENT_BYTES_MAX;
-use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -197,7 +196,7 @@ impl AttachmentRoutes {
             let answer = self.attachments.uploads().finish(by, &upload.id, Finish::default()).await?;
             let record = || {
                 self.access
-                    .reader(account.principal(), Surface::Misp, Weak::new())
+                    .reader(account.principal(), Output::INTERACTIVE, Weak::new())
                     .record(Action::Published, &upload.id)
             };
             if !upload.is_finished

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use cresset_gateway::Gateway;
-use cresset_hub::access::{Access, AccountId, DefaultPap, Principal, Reader};
+use cresset_hub::access::{Access, AccountId, DefaultPap, Output, Principal, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::Services;
@@ -26,7 +26,7 @@ use cresset_hub::startup::fixture::TestHub;
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::Formats;
 use cresset_policy::detectors::NationalSources;
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::log::public::EraseCause;
 use futures::{Stream, TryStreamExt};
@@ -149,7 +149,7 @@ impl Side {
         let (account, client) =
             (AccountId::of_connector("a test"), Client { cleared: true, ..Client::new(ClientKind::Person) });
         let principal = Principal { account, organisation: ObjectUuid([1; 16]), client, assets: None };
-        self.access.reader(principal, Surface::Misp, Arc::downgrade(&self.request))
+        self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.request))
     }
 
     fn path(&self, kind: Kind, id: &ObjectUuid) -> PathBuf {

@@ -1,7 +1,7 @@
 //! Uploads, and what becomes of their manifests at their own hub.
 
 use aws_lc_rs::digest::{SHA256, digest};
-use cresset_hub::access::{Query, Term};
+use cresset_hub::access::{Output, Query, Term};
 use cresset_hub::subject::{FindRequest, Rest};
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, ContentKey};
 use cresset_interop::observable::Sought;
@@ -191,7 +191,8 @@ async fn a_manifest_is_found_and_read_without_its_key_and_cannot_be_forged() {
     let reader = side.reader();
     assert_eq!(ContentKey::from_view(reader.get(&id).unwrap().unwrap().view()), None);
     assert_eq!(ContentKey::from_view(reader.as_author(true).get(&id).unwrap().unwrap().view()), None);
-    assert!(side.open(&reader.clone().for_assistant(), &id).is_err());
+    let assistant = side.access.reader(reader.principal().clone(), Output::ASSISTANT, Arc::downgrade(&side.request));
+    assert!(side.open(&assistant, &id).is_err());
 
     let found = |value: &str| {
         let query = Query { terms: vec![vec![Term::Value(Sought::read(value))]], ..Query::default() };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_api::listing::Explanation;
 use cresset_api::search::{FoundObject, SearchAnswer, SoughtValue};
-use cresset_hub::text::{clean, through, time, with_imports};
+use cresset_hub::text::{clean, mark_exercise, through, time, with_imports};
 
 use super::publish::short_tlp;
 use super::table::Table;
@@ -53,7 +53,8 @@ fn in_full(value: &SoughtValue) -> String {
 fn object(found: &FoundObject) -> String {
     let summary = &found.summary;
     let mut facts = Table::new(2);
-    facts.row(["title", if found.title.is_empty() { "(none)" } else { &found.title }]);
+    let title = if found.title.is_empty() { "(none)" } else { &found.title };
+    facts.row(["title", &mark_exercise(title, found.exercise)]);
     facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
     let hub = format!("{} ({})", summary.country, summary.origin);
     facts.row(["from", &through(found.imported_from.as_deref(), hub)]);
@@ -75,8 +76,8 @@ fn overview(values: &[SoughtValue]) -> String {
         let origins = BTreeSet::from_iter(value.objects.iter().filter_map(|found| found.imported_from.clone()));
         let countries = with_imports(&Vec::from_iter(countries).join(" "), &Vec::from_iter(origins));
         let first = value.objects.iter().map(|found| found.summary.stored_at).min().map(time).unwrap_or_default();
-        let title = value.objects.first().map(|found| found.title.as_str()).unwrap_or_default();
-        table.row([&value.value, &count, &countries, &first, title]);
+        let title = value.objects.first().map(|found| mark_exercise(&found.title, found.exercise)).unwrap_or_default();
+        table.row([&value.value, &count, &countries, &first, &title]);
     }
     table.render()
 }
@@ -113,6 +114,7 @@ mod tests {
             hub: None,
             imported_from: None,
             title: "Beacons".into(),
+            exercise: false,
             anchoring: Anchoring { level: Level::Confirmed, confirmed_by: vec!["LU".into()], of: 2 },
             units: vec![FoundUnit {
                 unit: UnitLabel { position: 2, label: "attribute ip-dst".into(), tlp: "GREEN".into() },

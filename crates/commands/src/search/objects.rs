@@ -6,7 +6,7 @@ use cresset_analysis::search::{Hit, SearchPage, SearchRequest, Sort};
 use cresset_api::client::Client;
 use cresset_api::reading::AsAccount;
 use cresset_api::search::OBJECTS_ROUTE;
-use cresset_hub::text::clean;
+use cresset_hub::text::{clean, mark_exercise};
 use cresset_interop::passage::Place;
 
 use super::{INDEXING, SearchArguments, conclude};
@@ -99,7 +99,7 @@ fn row(Hit { object, snippet }: &Hit) -> String {
     let place =
         snippet.as_ref().filter(|snippet| snippet.field != Place::Title.name() && snippet.line() != object.title);
     let place = place.map(|snippet| format!("  {}: {}\n", clean(&snippet.field), clean(&snippet.line())));
-    let (from, title) = marked(from, object.imported_from.as_deref(), &title);
+    let (from, title) = marked(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
     columns([&minute(object.stored_at), &from, tlp, &object.uuid, &title]) + &place.unwrap_or_default()
 }
 

@@ -4,6 +4,7 @@ use cresset_alerts::{AlertEntry, AlertKind, HubName, MessageEntry, MessageKind, 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
+use cresset_hub::text::mark_exercise;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_matching::Holding;
 use cresset_protocol::ids::ObjectUuid;
@@ -107,14 +108,15 @@ impl ShowMessage for MessageEntry {
     }
 
     fn excerpt(&self) -> String {
-        match &self.message {
+        let text = match &self.message {
             None => "Open TLP:RED message (logged)".to_owned(),
             Some(message) if message.text.trim().is_empty() => "Message with a withheld text".to_owned(),
             Some(message) => match message.text.char_indices().nth(EXCERPT_CHARS) {
                 Some((end, _)) => format!("{}…", message.text.get(..end).unwrap_or_default()),
                 None => message.text.clone(),
             },
-        }
+        };
+        mark_exercise(&text, self.message.as_ref().is_some_and(|message| message.exercise))
     }
 }
 

@@ -6,9 +6,9 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::{Caller, GatewayContext, read_as};
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Output, Reader};
 use cresset_hub::log::two_person::SignInMethod;
-use cresset_policy::{ClientKind, Surface};
+use cresset_policy::ClientKind;
 
 use super::error::PageError;
 use super::nav::Nav;
@@ -91,17 +91,17 @@ impl Viewer {
         &self,
         work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {
-        self.read_for(Surface::Misp, work).await
+        self.read_for(Output::INTERACTIVE, work).await
     }
 
     /// The same for what leaves the console in another form, about which policy may decide differently.
     pub async fn read_for<T: Send + 'static>(
         &self,
-        surface: Surface,
+        output: Output,
         work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {
         let caller = Caller::new(self.account.clone(), None);
-        read_as(&self.context().access, caller, surface, |reader| Ok(work(reader))).await?
+        read_as(&self.context().access, caller, output, |reader| Ok(work(reader))).await?
     }
 
     /// The same session with its account as it is now; `None` once it has ended.

@@ -2,6 +2,7 @@
 
 use cresset_gateway::HubInfo;
 use cresset_hub::access::{Grant, ObjectHandle, Reader};
+use cresset_hub::text::mark_exercise;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -32,7 +33,7 @@ impl Named {
             None if handle.is_withdrawn => "TLP:RED object",
             None => CLOSED,
         };
-        Ok(Some(Self { title: title.to_owned(), handle, tlp }))
+        Ok(Some(Self { title: mark_exercise(title, open.as_ref().is_some_and(Grant::shows_exercise)), handle, tlp }))
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::AuthorisedView;
 use cresset_hub::catalog::title;
-use cresset_hub::text::clean;
+use cresset_hub::text::{clean, mark_exercise};
 use cresset_interop::fields::text;
 use cresset_interop::observable::values_in;
 use cresset_policy::render::kind_name;
@@ -64,7 +64,8 @@ pub(super) fn at(context: &GatewayContext, shown: &AuthorisedView, positions: &[
 
 /// The title of what is shown.
 pub(crate) fn heading(context: &GatewayContext, shown: &AuthorisedView) -> String {
-    Some(title(schema(context, shown), shown.view().units())).filter(|it| !it.is_empty()).unwrap_or(UNTITLED.into())
+    let title = title(schema(context, shown), shown.view().units());
+    mark_exercise(if title.is_empty() { UNTITLED } else { &title }, shown.grant().shows_exercise())
 }
 
 pub(crate) fn schema<'c>(context: &'c GatewayContext, shown: &AuthorisedView) -> &'c dyn Schema {

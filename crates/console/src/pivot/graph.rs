@@ -82,7 +82,7 @@ impl Graph {
             features.push(Node { y, class, label: shortened(&text, FEATURE_CHARS), full_label: text, url });
         }
         let objects = hits.iter().enumerate().map(|(number, hit)| {
-            let full_label = title(&hit.object).to_owned();
+            let full_label = title(&hit.object);
             let country = hit.object.imported_from.as_deref().or(hit.object.country.as_deref());
             let label = country.map_or_else(|| full_label.clone(), |country| format!("{country} · {full_label}"));
             let (y, url) = (place(number, hits.len()), format!("/objects/{}", hit.object.uuid));
@@ -112,7 +112,7 @@ impl TimeLine {
                 x: format!("{:.1}%", 3.0 + 94.0 * share),
                 y: place(countries.iter().position(|country| *country == source(object)).unwrap_or(0)),
                 is_subject: object.uuid == answer.object.uuid,
-                label: title(object).to_owned(),
+                label: title(object),
             }
         });
         let format = if last - first < 2 * 86_400 { "%-d %b, %H:%M" } else { "%-d %b %Y" };

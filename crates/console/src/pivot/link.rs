@@ -1,6 +1,7 @@
 //! Values, topics and objects as the pages of this module name them.
 
 use cresset_analysis::{Mention, ObjectRow};
+use cresset_hub::text::mark_exercise;
 use cresset_interop::topic::TopicKind;
 
 use crate::frame::Page;
@@ -25,8 +26,8 @@ impl Link {
     }
 }
 
-pub(super) fn title(object: &ObjectRow) -> &str {
-    if object.title.is_empty() { "Untitled" } else { &object.title }
+pub(super) fn title(object: &ObjectRow) -> String {
+    mark_exercise(if object.title.is_empty() { "Untitled" } else { &object.title }, object.exercise)
 }
 
 /// Where an object is from.

@@ -9,7 +9,7 @@ use axum::Router;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use cresset_analysis::export::{Export, surface};
+use cresset_analysis::export::{Export, output};
 use cresset_analysis::{AnalysisError, QueryError};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_search;
@@ -39,7 +39,7 @@ async fn ask<T: Send + 'static>(
     question: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, AnalysisError> + Send + 'static,
 ) -> Result<Result<T, QueryError>, PageError> {
     let (context, with_red, started) = (viewer.context().clone(), form.has("red", "yes"), Instant::now());
-    let answer = viewer.read_for(surface(export(form)), move |reader| {
+    let answer = viewer.read_for(output(export(form)), move |reader| {
         match question(&context, &if with_red { reader.clone() } else { reader.without_red() }) {
             Ok(answer) => Ok(Ok(answer)),
             Err(AnalysisError::Query(fault)) => Ok(Err(fault)),

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_api::export::Titles;
-use cresset_hub::access::{Access, AccountId, Principal};
+use cresset_hub::access::{Access, AccountId, Marks, Output, Principal};
+use cresset_hub::text::mark_exercise;
 use cresset_policy::{Client, ClientKind, Surface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -35,7 +36,8 @@ impl TitlesFile {
             assets: None,
         };
         let request = Arc::new(());
-        let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request)).without_embargoed();
+        let reader =
+            access.reader(principal, Output::outside(Surface::Misp, Marks::Exercise), Arc::downgrade(&request));
         let mut file = Self::default();
         for object in objects {
             let Some(handle) = reader.current(object)? else { continue };
@@ -43,6 +45,7 @@ impl TitlesFile {
             let Some(title) = reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
                 continue;
             };
+            let title = mark_exercise(title, grant.shows_exercise());
             let line = format!("{}\n", json!({ "object": object.hyphenated(), "title": title }));
             if file.text.len() + line.len() > BYTES_MAX {
                 file.is_full = true;

@@ -14,7 +14,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, HttpError, read_as};
-use cresset_hub::access::{Reader, Term};
+use cresset_hub::access::{Marks, Output, Reader, Term};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_interop::observable::{CveId, Sought};
 use cresset_policy::Surface;
@@ -162,7 +162,7 @@ async fn read(
         let reader = reader.clone().of_format(CSAF_MEDIA_TYPE);
         work(&provider, &Catalogue { reader, key: provider.key()?, hub: provider.hub.id(), ceiling })
     };
-    let mut response = read_as(&access, caller, Surface::Csaf, work).await?;
+    let mut response = read_as(&access, caller, Output::machine(Surface::Csaf, Marks::Exercise), work).await?;
     // A withdrawn advisory must not live on in a proxy.
     response.headers_mut().insert(header::CACHE_CONTROL, header::HeaderValue::from_static("no-store"));
     Ok(response)

@@ -5,11 +5,11 @@ use axum::http::StatusCode;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Right, TestGateway};
-use cresset_hub::access::{AccountId, Principal, Query};
+use cresset_hub::access::{AccountId, Output, Principal, Query};
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::Format;
 use cresset_interop::csaf::{CSAF_MEDIA_TYPE, CsafFormat};
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
@@ -36,7 +36,7 @@ fn held_by(peer: &GatewayContext) -> String {
     let principal =
         Principal { account: AccountId::of_connector("test"), organisation: ObjectUuid([1; 16]), client, assets: None };
     let request = Arc::new(());
-    let reader = peer.access.reader(principal, Surface::Misp, Arc::downgrade(&request));
+    let reader = peer.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request));
     let shown = reader.scan(&Query::default()).filter_map(|handle| reader.open(&handle.unwrap()).unwrap());
     shown.map(|shown| String::from_utf8(CsafFormat.rebuild(shown.view()).unwrap()).unwrap()).collect()
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cresset_hub::access::{AccountId, Principal, Reader, Removal};
+use cresset_hub::access::{AccountId, Marks, Output, Principal, Reader, Removal};
 use cresset_hub::error::ServiceError;
 use cresset_interop::blocklist::Form;
 use cresset_policy::{Client, Surface};
@@ -194,7 +194,7 @@ impl BlockLists {
     fn own_reader(&self, request: Weak<()>) -> Reader<'_> {
         let (account, organisation) = (AccountId::of_connector("block lists"), ObjectUuid([0; 16]));
         let principal = Principal { account, organisation, client: Client::ORGANISATION, assets: None };
-        self.context.access.reader(principal, Surface::BlockList, request)
+        self.context.access.reader(principal, Output::machine(Surface::BlockList, Marks::None), request)
     }
 
     /// Also updates [`Self::waiting`]. A limit takes a pass over all values, so without `all_limits` it is 0 unless values wait.

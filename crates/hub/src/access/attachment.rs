@@ -22,7 +22,7 @@ impl Reader<'_> {
     pub fn manifest(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedManifest>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
         let Some(whole) = self.access.verified(handle)? else { return Ok(None) };
-        let key = ContentKey::from_view(&whole).filter(|_| grant.shows_all() && !self.decider.is_assistant);
+        let key = ContentKey::from_view(&whole).filter(|_| grant.shows_all() && !self.decider.output.is_assistant());
         let is_anonymous = grant.is_anonymous();
         let shown = self.authorise(handle, grant, whole);
         let Some(manifest) = shown.and_then(|shown| Manifest::from_view(shown.view())) else { return Ok(None) };

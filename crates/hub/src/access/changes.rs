@@ -233,7 +233,7 @@ impl Reader<'_> {
         let mut inputs = codec::encode(&(self.decider.engine.bundles(), roster, &self.decider.client, self.surface()));
         // Appended only where they apply, so that the cursors of other readers stay valid.
         inputs.extend(self.principal().assets.iter().flat_map(|assets| assets.digest()));
-        inputs.extend(self.decider.is_assistant.then_some(1_u8));
+        inputs.extend(self.decider.output.is_assistant().then_some(1_u8));
         HEXLOWER.encode(domain::NATIVE.digest(&[&inputs]).get(..8).unwrap_or_default())
     }
 }

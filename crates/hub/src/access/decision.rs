@@ -21,12 +21,10 @@ use super::boundary::Boundary;
 use super::cache::{Memo, Profile, Verdict};
 use super::handle::ObjectHandle;
 use super::narrowing::{Narrowing, VictimIndex};
+use super::output::Output;
 use crate::catalog::Classification;
 use crate::log::LocalLog;
 use crate::log::anchoring::Confirmations;
-
-/// The strictest TLP that an assistant reads, whatever policy says: what it reads goes to whoever runs its model.
-const ASSISTANT_TLP_MAX: Tlp = Tlp::Amber;
 
 /// Says whether a field of the unit at a position of a whole view is shown.
 pub(super) type Filter<'a> = &'a dyn Fn(usize, &Unit, &Attribute) -> bool;
@@ -50,20 +48,16 @@ pub struct Grant {
     narrowing: Option<Arc<Narrowing>>,
 }
 
-/// Decides for one principal and surface, under one state of the policy.
+/// Decides for one principal and output, under one state of the policy.
 #[derive(Clone)]
 pub(crate) struct Decider<'a> {
     pub(super) log: &'a LocalLog,
     pub(super) engine: Arc<Engine>,
     pub(super) client: Client,
-    pub(super) surface: Surface,
+    pub(super) output: Output,
     pub(super) ignores_pap: bool,
-    /// Whether what is under embargo is hidden even from the own organisation.
-    pub(super) hides_embargoed: bool,
     /// Whether `train` has to permit, too.
     pub(super) is_training: bool,
-    /// Whether an export to an assistant has to be permitted, too.
-    pub(super) is_assistant: bool,
     /// What the units also have to cross, in a transfer.
     pub(super) boundary: Option<Boundary>,
     /// Each log is looked up once for a request.
@@ -112,6 +106,11 @@ impl Grant {
     pub fn strictest_tlp(&self) -> Tlp {
         let shown = self.profile.summary.classes.iter().zip(&self.verdict).filter(|(_, shown)| shown.is_some());
         shown.map(|(class, _)| class.tlp).max().unwrap_or(Tlp::Red)
+    }
+
+    /// Whether anything that is shown belongs to an exercise.
+    pub fn shows_exercise(&self) -> bool {
+        self.profile.summary.classes.iter().zip(&self.verdict).any(|(class, shown)| class.exercise && shown.is_some())
     }
 
     /// An opaque number that changes when policy or assets show more or less of the version.
@@ -273,7 +272,7 @@ impl Decider<'_> {
     /// The obligations under which another hub's sighting is shown; `None` if it is hidden.
     pub(crate) fn sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> Option<BTreeSet<Obligation>> {
         let class = MarkingClass::from(marking);
-        let obligations = self.decide(&class, self.surface, &self.situation(hub, stored)?)?;
+        let obligations = self.decide(&class, self.output.surface(), &self.situation(hub, stored)?)?;
         keeps_times(&class, &obligations).then_some(obligations)
     }
 
@@ -284,7 +283,7 @@ impl Decider<'_> {
         if class.pap == Pap::Amber {
             class.pap = Pap::Green;
         }
-        let obligations = self.situation(hub, stored).and_then(|it| self.decide(&class, self.surface, &it));
+        let obligations = self.situation(hub, stored).and_then(|it| self.decide(&class, self.output.surface(), &it));
         obligations.is_some_and(|obligations| keeps_times(&class, &obligations))
     }
 
@@ -322,10 +321,10 @@ impl Decider<'_> {
         let defaulted = default_pap.filter(|_| class.pap == Pap::Amber).map(with_pap);
         let class = defaulted.as_ref().unwrap_or(class);
         if !self.ignores_pap {
-            return self.decide(class, self.surface, situation);
+            return self.decide(class, self.output.surface(), situation);
         }
         let mut obligations = self.decide(class, Surface::Misp, situation)?;
-        obligations.extend(self.decide(&with_pap(class.pap.min(Pap::Green)), self.surface, situation)?);
+        obligations.extend(self.decide(&with_pap(class.pap.min(Pap::Green)), self.output.surface(), situation)?);
         Some(obligations)
     }
 
@@ -333,16 +332,13 @@ impl Decider<'_> {
         for turn in [class.not_before, class.destroy_by].into_iter().flatten().filter(|time| *time > situation.now) {
             self.expires.fetch_min(turn.0, Ordering::Relaxed);
         }
-        if self.hides_embargoed && class.not_before.is_some_and(|end| end > situation.now) {
-            return None;
-        }
-        if self.is_assistant && is_kept_from_assistants(class) {
+        if !self.output.admits(class, situation.now) {
             return None;
         }
         let (class, client, situation) = (class.clone(), self.client.clone(), situation.clone());
         let training = self.is_training.then(|| DecisionInput::train(class.clone(), client.clone(), situation.clone()));
         let assistant = || DecisionInput::export_to_assistant(class.clone(), client.clone(), situation.clone());
-        let assistant = self.is_assistant.then(assistant);
+        let assistant = self.output.is_assistant().then(assistant);
         let input = match (self.client.kind, surface) {
             // A person only reads; a system acts on what it fetches and passes it on.
             (ClientKind::Person, Surface::Misp) => DecisionInput::serve(class, client, situation),
@@ -371,10 +367,4 @@ fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool
 /// Whether its units may identify somebody other than an attacker.
 fn is_personal(class: &MarkingClass) -> bool {
     class.identifier_role > IdentifierRole::Attacker
-}
-
-/// What is limited to the own organisation is as narrow as TLP:AMBER+STRICT under any label. It includes what a MISP server adds for
-/// its own users, such as the titles of related events, whose labels it does not state.
-fn is_kept_from_assistants(class: &MarkingClass) -> bool {
-    class.tlp > ASSISTANT_TLP_MAX || class.groups.as_ref().is_some_and(BTreeSet::is_empty)
 }

@@ -1,6 +1,6 @@
 //! Policy-enforced reads of stored objects, whatever their format.
 //!
-//! [`Access`] makes a [`Reader`] for one [`Principal`] and one surface. The reader asks the policy engine about every unit on every
+//! [`Access`] makes a [`Reader`] for one [`Principal`] and one [`Output`]. The reader asks the policy engine about every unit on every
 //! read, and is the only source of an [`AuthorisedView`]. Gateways have no other way to an object's content.
 //!
 //! Decisions are made on the catalog's summaries: an object is opened only to be returned or to confirm a match, a hidden one never.
@@ -23,6 +23,7 @@ mod inventory;
 mod lineage;
 mod list;
 mod narrowing;
+mod output;
 mod principal;
 mod reach;
 mod reader;
@@ -43,6 +44,7 @@ pub use handle::ObjectHandle;
 pub use history::{Unavailable, UnitHistory};
 pub use inventory::{ChangedObjects, LiveVersion};
 pub use list::{Description, Listed};
+pub use output::{Marks, Output};
 pub use principal::Principal;
 pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, Step};
 pub use service::{Access, AnchoringSummary, READERS_MAX};

@@ -42,6 +42,11 @@ impl VictimIndex {
         let classes = victims.units().map(|(number, _)| by_unit.get(number).copied()).collect::<Option<_>>()?;
         Some(Self { victims, classes, size: view_size(view) })
     }
+
+    /// Whether one of the victims lies inside the assets.
+    pub(super) fn any_inside(&self, assets: &Assets) -> bool {
+        self.victims.units().any(|(_, identifiers)| identifiers.iter().any(|value| assets.covers(value)))
+    }
 }
 
 impl Narrowing {

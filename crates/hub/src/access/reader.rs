@@ -8,6 +8,7 @@ use cresset_interop::Category;
 use cresset_interop::attachment::without_key;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -18,6 +19,7 @@ use super::cache::{Memo, Profile};
 use super::decision::{Decider, Grant, Visibility};
 use super::handle::ObjectHandle;
 use super::narrowing::VictimIndex;
+use super::output::Output;
 use super::principal::Principal;
 use super::service::Access;
 
@@ -34,7 +36,7 @@ pub struct AuthorisedView {
     view: VerifiedView,
 }
 
-/// Reads for one principal and surface, under the policy that was in force when it was made. Every call blocks.
+/// Reads for one principal and output, under the policy that was in force when it was made. Every call blocks.
 #[derive(Clone)]
 pub struct Reader<'a> {
     pub(super) access: &'a Access,
@@ -42,6 +44,7 @@ pub struct Reader<'a> {
     pub(crate) decider: Decider<'a>,
     pub(super) media_type: Option<&'static str>,
     is_author: bool,
+    ignores_assets: bool,
     request: Weak<()>,
 }
 
@@ -78,21 +81,19 @@ impl AuthorisedView {
 
 impl Access {
     /// A reader of all formats. Its scans stop when `request` is dropped, because nobody waits for the result.
-    pub fn reader(&self, principal: Principal, surface: Surface, request: Weak<()>) -> Reader<'_> {
+    pub fn reader(&self, principal: Principal, output: Output, request: Weak<()>) -> Reader<'_> {
         let decider = Decider {
             log: &self.log,
             engine: self.policy.current(),
             client: principal.client.clone(),
-            surface,
+            output,
             ignores_pap: false,
-            hides_embargoed: false,
             is_training: false,
-            is_assistant: false,
             boundary: None,
             confirmations: Arc::default(),
             expires: Arc::new(AtomicU64::new(u64::MAX)),
         };
-        Reader { access: self, principal, decider, media_type: None, is_author: false, request }
+        Reader { access: self, principal, decider, media_type: None, is_author: false, ignores_assets: false, request }
     }
 }
 
@@ -108,13 +109,6 @@ impl Reader<'_> {
         self
     }
 
-    /// Reads only what policy also lets an assistant have, and never TLP:RED, TLP:AMBER+STRICT or what is limited to the own
-    /// organisation, whatever policy says.
-    pub fn for_assistant(mut self) -> Self {
-        self.decider.is_assistant = true;
-        self
-    }
-
     /// The same for objects of every format.
     pub fn of_all_formats(&self) -> Self {
         Self { media_type: None, ..self.clone() }
@@ -122,10 +116,8 @@ impl Reader<'_> {
 
     /// The same under the policy that is in force now.
     pub fn refreshed(&self) -> Self {
-        let mut reader = self.access.reader(self.principal.clone(), self.surface(), self.request.clone());
+        let mut reader = self.access.reader(self.principal.clone(), self.output(), self.request.clone());
         reader.decider.is_training = self.decider.is_training;
-        reader.decider.is_assistant = self.decider.is_assistant;
-        reader.decider.hides_embargoed = self.decider.hides_embargoed;
         Self { media_type: self.media_type, ..reader }
     }
 
@@ -135,9 +127,24 @@ impl Reader<'_> {
         Self { decider: Decider { ignores_pap: true, ..self.decider.clone() }, ..self.clone() }
     }
 
-    /// The same without what is under embargo, for a system that passes on what it gets and knows no embargoes.
-    pub fn without_embargoed(&self) -> Self {
-        Self { decider: Decider { hides_embargoed: true, ..self.decider.clone() }, ..self.clone() }
+    /// The same for a caller that turns out to pass on what it gets: its output goes [outside](Output::outside).
+    pub fn passed_on(&self) -> Self {
+        let mut reader = self.clone();
+        reader.decider.output = self.output().passed_on();
+        reader
+    }
+
+    /// The same for a part of the output that carries [no marks](super::Marks::None), such as a count or a verdict.
+    pub fn unmarked(&self) -> Self {
+        let mut reader = self.clone();
+        reader.decider.output = self.output().unmarked();
+        reader
+    }
+
+    /// Also reads what the principal's assets, or the lack of them, would hide. For matching one view against the assets of many
+    /// accounts: an account's own reader must confirm what is served.
+    pub fn ignoring_assets(self) -> Self {
+        Self { ignores_assets: true, ..self }
     }
 
     /// The same without the principal's clearance, for pages that open TLP:RED only on request.
@@ -158,9 +165,14 @@ impl Reader<'_> {
         &self.principal
     }
 
+    /// Where the results go.
+    pub fn output(&self) -> Output {
+        self.decider.output
+    }
+
     /// What the results are used for.
     pub fn surface(&self) -> Surface {
-        self.decider.surface
+        self.output().surface()
     }
 
     /// Whether nobody waits for the result any more.
@@ -301,14 +313,23 @@ impl Reader<'_> {
         if handle.record.as_deref().is_some_and(|record| !self.covers(record) && self.is_internal(record)) {
             return Ok(Visibility::Hidden);
         }
-        if self.is_author && !self.decider.is_assistant && handle.origin == self.access.log.me {
+        if self.is_author && !self.decider.output.is_assistant() && handle.origin == self.access.log.me {
             return Ok(Visibility::Visible(Grant::everything(profile)));
         }
         let Some(grant) = self.decider.grant(handle, profile) else { return Ok(Visibility::Hidden) };
-        let Some(assets) = self.principal.assets.as_deref().filter(|_| grant.may_show_victims()) else {
+        if self.ignores_assets {
             return Ok(Visibility::Visible(grant));
+        }
+        // Telemetry that cannot be compared with assets, such as a packet capture, counts as somebody else's.
+        let needs_own_victim =
+            grant.kind() == ObjectKind::Telemetry && !self.output().admits_all_telemetry(&self.decider.client);
+        let Some(assets) = self.principal.assets.as_deref().filter(|_| grant.may_show_victims()) else {
+            return Ok(if needs_own_victim { Visibility::Hidden } else { Visibility::Visible(grant) });
         };
         let Some(victims) = self.victims(handle, &grant, draft)? else { return Ok(Visibility::Unreadable) };
+        if needs_own_victim && !victims.any_inside(assets) {
+            return Ok(Visibility::Hidden);
+        }
         Ok(grant.within(victims, assets).map_or(Visibility::Hidden, Visibility::Visible))
     }
 

@@ -264,15 +264,14 @@ impl<'a> Detector<'a> {
 
     fn read_source(&self, object: &ObjectUuid) -> Result<Option<Source>, StoreError> {
         // TLP:RED is opened only on request, and must not show in the score of a value that travels further.
-        let reader = self.reader.without_red();
+        let reader = self.reader.without_red().unmarked();
         let Some(handle) = reader.current(object)? else { return Ok(None) };
         let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
         let make = |authorised: AuthorisedView| {
             let view = authorised.view();
             let all = indicators(self.sightings.catalog.formats.schema(&view.share().media_type), view);
             let mut reports = Vec::new();
-            // An exercise says nothing about the real world.
-            for indicator in all.filter(|indicator| indicator.to_detect && !indicator.marking.exercise) {
+            for indicator in all.filter(|indicator| indicator.to_detect) {
                 let report = Report::of(&indicator, handle.stored);
                 reports.extend(values_of(&indicator).into_iter().map(|value| (value, indicator.uuid, report)));
             }

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::Services;
 use super::fixture::{TestHub, replicate};
-use crate::access::{Access, AccountId, DefaultPap, Principal, Query, Reader, Term};
+use crate::access::{Access, AccountId, DefaultPap, Marks, Output, Principal, Query, Reader, Term};
 use crate::ingest::Disposition;
 use crate::publish::hold;
 use crate::publish::request::PublishQuery;
@@ -70,7 +70,7 @@ fn reader<'a>(access: &'a Access, request: &Arc<()>) -> Reader<'a> {
     let account = AccountId::generate().unwrap();
     let principal =
         Principal { account, organisation: ObjectUuid([1; 16]), client: Client::ORGANISATION, assets: None };
-    access.reader(principal, Surface::Taxii, Arc::downgrade(request))
+    access.reader(principal, Output::machine(Surface::Taxii, Marks::Exercise), Arc::downgrade(request))
 }
 
 fn read(reader: &Reader<'_>, formats: &Formats) -> Option<Value> {

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::connector::{AccountPin, PinError};
-use cresset_hub::access::{Checkpoint, Reader};
+use cresset_hub::access::{Checkpoint, Marks, Output, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::log::read_only::ReadOnlyLogs;
 use cresset_policy::Surface;
@@ -161,7 +161,11 @@ impl Exporter<'_> {
 
     /// Files are an export like CSV: policy keeps TLP:RED out of them, whoever reads.
     fn reader(&self, account: &Account, request: &Arc<()>) -> Reader<'_> {
-        let reader = self.context.access.reader(account.principal(), Surface::Csv, Arc::downgrade(request));
+        let reader = self.context.access.reader(
+            account.principal(),
+            Output::machine(Surface::Csv, Marks::All),
+            Arc::downgrade(request),
+        );
         if self.content == Content::Training { reader.for_training() } else { reader }
     }
 }

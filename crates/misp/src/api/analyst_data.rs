@@ -47,7 +47,7 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) ->
         let rules = params::one_or_many(&rules).iter().filter_map(Value::as_str);
         let (refused, wanted): (Vec<&str>, Vec<&str>) = rules.partition(|rule| rule.starts_with('!'));
         let mut versions = Versions::new();
-        let reader = reader.without_embargoed();
+        let reader = reader.passed_on();
         reader.each_annotation(Listing::Published, &|kind, _| kind.is_analyst_data(), &mut |one| {
             let names =
                 ["name", "uuid"].map(|key| one.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
@@ -79,7 +79,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
         let is_wanted =
             |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
         let (mut lines, mut bytes) = (Vec::new(), 0);
-        reader.without_embargoed().each_annotation(Listing::Published, &is_wanted, &mut |one| {
+        reader.passed_on().each_annotation(Listing::Published, &is_wanted, &mut |one| {
             let line = json!({ kind.key(): one.into_portable() });
             bytes += line.to_string().len();
             lines.push(line);

@@ -131,7 +131,7 @@ pub(super) async fn search(
             }
             json!({ "GalaxyCluster": fields })
         };
-        let reader = &if is_server { reader.without_embargoed() } else { reader.clone() };
+        let reader = &if is_server { reader.passed_on() } else { reader.clone() };
         let all = gather(reader, events.as_deref(), &|_| true)?.into_values();
         let found = all.map(|cluster| (cluster.to_fields(), cluster)).filter(|(fields, _)| matches(fields));
         Ok(found.skip(page.skipped()).take(page.taken()).map(line).collect::<Vec<_>>())
@@ -150,7 +150,7 @@ pub(super) async fn search(
 pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, params: Params) -> JsonResult {
     let is_server = is_server(&caller, &headers);
     let work = move |reader: &EventReader<'_>| {
-        let reader = &if is_server { reader.without_embargoed() } else { reader.clone() };
+        let reader = &if is_server { reader.passed_on() } else { reader.clone() };
         Ok(find(reader, &params.subject)?.to_fields())
     };
     let mut fields = api.look_up(&caller, work).await?;

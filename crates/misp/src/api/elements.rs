@@ -57,9 +57,13 @@ pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, 
         let found = reader.with_other_formats().locate(Listing::AsAuthor, kind, name)?.ok_or_else(|| none(kind))?;
         let mut fields = found.element().ok_or_else(|| none(kind))?.fields.clone();
         fields.insert("event_uuid".into(), found.event.uuid().hyphenated().into());
-        Ok(fields)
+        // Beside the element, so that a client which edits it does not send the mark back.
+        Ok(match reader.shows_exercise(found.event.uuid())? {
+            true => json!({ kind.key(): fields, "exercise": true }),
+            false => json!({ kind.key(): fields }),
+        })
     };
-    Ok(Json(json!({ kind.key(): api.look_up(&caller, work).await? })))
+    api.look_up(&caller, work).await.map(Json)
 }
 
 /// Adds the elements that `make` returns as JSON to an event; returns them as the caller then sees them.

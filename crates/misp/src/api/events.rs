@@ -8,6 +8,7 @@ use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use cresset_gateway::{Caller, RESULT_COUNT};
+use cresset_hub::access::Output;
 use cresset_interop::misp::server::{
     Criteria, DocumentWriter, EventName, Fields, ServedEvent, SightingsByAttribute, is_true,
 };
@@ -144,7 +145,7 @@ pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
     beside: Fields,
     find: impl FnOnce(&EventReader<'_>) -> Result<Option<(EventView, C)>> + Send + 'static,
 ) -> Result<Response> {
-    let response = stream(api, caller, Surface::Misp, move |reader, out| {
+    let response = stream(api, caller, Output::INTERACTIVE, move |reader, out| {
         let (event, change) = find(reader)?.ok_or_else(ApiError::event_not_found)?;
         write(&event, change, &beside, out)
     });

@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_hub::access::Query;
+use cresset_hub::access::{Marks, Output, Query};
 use cresset_interop::misp::server::{EventName, Fields, is_unexported, portable_uuid};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -30,7 +30,7 @@ use crate::reader::EventReader;
     )
 )]
 pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
-    let tagged = api.events.read(caller, Surface::Feed, |reader| {
+    let tagged = api.events.read(caller, Output::outside(Surface::Feed, Marks::Exercise), |reader| {
         let reader = &reader.for_pull();
         reader.tagged(Some("manifest"), known_etags(headers), || build_manifest(reader))
     });

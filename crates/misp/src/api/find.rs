@@ -97,7 +97,7 @@ pub(super) async fn find(State(api): Api, caller: Caller, params: Params) -> Res
         let terms: Vec<Vec<Term>> = sought.iter().map(|sought| vec![Term::Value(sought.clone())]).collect();
         let look =
             |handle: &ObjectHandle, event: &EventView, matcher: &Matcher<'_>| holders(reader, handle, event, matcher);
-        let found = reader.with_other_formats().find(&terms, EVENTS_MAX, look)?;
+        let found = reader.with_other_formats().unmarked().find(&terms, EVENTS_MAX, look)?;
         let finding = |((value, sought), Found { results, more }): ((String, Sought), Found<Holder>)| Finding {
             value,
             kind: sought.kind(),

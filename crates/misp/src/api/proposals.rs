@@ -46,7 +46,7 @@ pub(super) async fn index(
     // Servers that pull ask for those since a time, and take what is published.
     let listing = if since.is_some() { Listing::Published } else { Listing::AsAuthor };
     let work = move |reader: &EventReader<'_>| {
-        let reader = &if since.is_some() { reader.without_embargoed() } else { reader.clone() };
+        let reader = &if since.is_some() { reader.passed_on() } else { reader.clone() };
         let (mut lines, mut count, mut bytes) = (Vec::new(), 0, 0);
         let mut add = |one: Annotation| {
             let is_requested = since.is_none_or(|since| number(one.fields.get("timestamp")) >= since)
@@ -64,6 +64,9 @@ pub(super) async fn index(
                 let all = reader
                     .annotations(Listing::AsAuthor, &reader.current(name)?.ok_or_else(ApiError::event_not_found)?)?;
                 let _ = all.into_iter().filter(|one| one.own.kind == PROPOSAL).try_for_each(add);
+            }
+            None if since.is_none() => {
+                reader.unmarked().each_annotation(listing, &|kind, _| kind == PROPOSAL, &mut add)?
             }
             None => reader.each_annotation(listing, &|kind, _| kind == PROPOSAL, &mut add)?,
         }

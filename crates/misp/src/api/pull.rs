@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use cresset_gateway::Caller;
+use cresset_hub::access::{Marks, Output};
 use cresset_interop::misp::server::{EventName, Fields, ServedSighting, lower_distribution};
 use cresset_policy::Surface;
 use tokio::time::Instant;
@@ -17,7 +18,7 @@ use super::streaming::stream;
 /// Responds with one event.
 pub(super) async fn event(api: Arc<ApiState>, caller: Caller, surface: Surface, name: EventName) -> Result<Response> {
     let started = Instant::now();
-    let response = stream(api, caller, surface, move |reader, out| {
+    let response = stream(api, caller, Output::outside(surface, Marks::Exercise), move |reader, out| {
         let pulled = reader.for_pull().pulled(name)?.ok_or_else(ApiError::event_not_found)?;
         // A pull, unlike a feed, skips an event that has no live content.
         let mut lacks_last_word = surface == Surface::Misp && pulled.is_over();

@@ -2,8 +2,8 @@
 
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
+use cresset_hub::access::Output;
 use cresset_interop::misp::server::{Criteria, Fields, Page, Scope};
-use cresset_policy::Surface;
 use tokio::time::Instant;
 
 use super::ApiState;
@@ -21,7 +21,7 @@ impl ApiState {
         caller: &Caller,
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.events.read(caller.clone(), Surface::Misp, work).await.ok_or_else(ApiError::interrupted)?
+        self.events.read(caller.clone(), Output::INTERACTIVE, work).await.ok_or_else(ApiError::interrupted)?
     }
 
     /// The same for a lookup. Not-found latency is padded, so that hidden and absent look alike.

@@ -43,7 +43,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
             }
             None => {
                 let query = reader.query(&Selection::with_kinds([REPORT]))?;
-                reader.each_listed(Listing::WithDrafts, &query, &mut |listed| Ok(add(listed.open()?)))?;
+                reader.unmarked().each_listed(Listing::WithDrafts, &query, &mut |listed| Ok(add(listed.open()?)))?;
             }
         }
         if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }

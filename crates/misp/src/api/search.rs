@@ -85,7 +85,7 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -
     // The index also finds hidden events, and ruling one out takes a moment.
     let is_padded = selection.required.iter().flatten().any(|it| matches!(it, Feature::Value(_) | Feature::Element(_)))
         || !criteria.required_words().is_empty();
-    let response = stream(api, caller, form.surface(), move |reader, out| {
+    let response = stream(api, caller, form.output(), move |reader, out| {
         let reader = &reader.with_other_formats();
         let query = reader.query_for(&criteria)?;
         let guard = publisher.benign.guard();

@@ -221,7 +221,11 @@ async fn find(
 ) -> Result<Vec<Found>> {
     let started = Instant::now();
     let found = api.read(&caller, move |reader| {
-        let reader = &if is_pull { reader.without_embargoed() } else { reader.with_other_formats() };
+        let reader = &match criteria.subjects {
+            _ if is_pull => reader.passed_on(),
+            Some(_) => reader.with_other_formats(),
+            None => reader.with_other_formats().unmarked(),
+        };
         let (mut found, mut bytes) = (Vec::new(), 0);
         let open = |name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
         let mut add = |event: EventView, attribute: Option<ObjectUuid>| {

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_gateway::body::{CHUNK_BYTES, Chunk, Streaming, chunked};
-use cresset_policy::Surface;
+use cresset_hub::access::Output;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::ApiState;
@@ -38,12 +38,12 @@ enum Connection {
     Gone,
 }
 
-/// Reads on a blocking thread, as this caller and for this surface, and streams what `work` writes. An error becomes the response while
+/// Reads on a blocking thread, as this caller and for this output, and streams what `work` writes. An error becomes the response while
 /// nothing is sent; after that the body fails, which the client notices.
 pub(super) async fn stream(
     api: Arc<ApiState>,
     caller: Caller,
-    surface: Surface,
+    output: Output,
     work: impl FnOnce(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + 'static,
 ) -> Result<Response> {
     let permit = api.events.permit().await.ok_or_else(ApiError::interrupted)?;
@@ -57,7 +57,7 @@ pub(super) async fn stream(
         request: Arc::downgrade(&request),
     };
     tokio::task::spawn_blocking(move || {
-        let outcome = work(&api.events.reader(&caller, surface, writer.request.clone()), &mut writer);
+        let outcome = work(&api.events.reader(&caller, output, writer.request.clone()), &mut writer);
         // This fails only if the client has disconnected, or if an error comes after the first byte.
         let _ = match outcome {
             Ok(()) => writer.finish(),

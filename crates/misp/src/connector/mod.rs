@@ -38,7 +38,7 @@ use cresset_gateway::accounts::{Account, Organisation};
 use cresset_gateway::connector::{self as runner, Handle};
 use cresset_gateway::storage::{KeyValues, Storage};
 use cresset_gateway::{Caller, GatewayContext, HubInfo, TargetStatus};
-use cresset_hub::access::Follower;
+use cresset_hub::access::{self, Follower, Output};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_policy::Surface;
@@ -260,7 +260,11 @@ impl Connector {
         let formats = self.config.formats.as_slice().into();
         let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
         let caller = Caller::new(self.account.clone(), None);
-        Ok(self.events.read(caller, Surface::Misp, work).await.ok_or(ConnectorError::Stopped)??)
+        Ok(self
+            .events
+            .read(caller, Output::outside(Surface::Misp, access::Marks::Exercise), work)
+            .await
+            .ok_or(ConnectorError::Stopped)??)
     }
 
     /// Its name in commands.

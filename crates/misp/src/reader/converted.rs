@@ -39,7 +39,7 @@ impl EventReader<'_> {
     /// Reads what a MISP server gets: MISP events and objects of these formats, without what is under embargo.
     pub(crate) fn for_server(&self, formats: Arc<[EventFormat]>) -> Self {
         // It reads every format, so that what a server got is taken back even after the operator has dropped its format.
-        Self { server_formats: Some(formats), ..self.without_embargoed().with_other_formats() }
+        Self { server_formats: Some(formats), ..self.passed_on().with_other_formats() }
     }
 
     /// The same for a server that pulls or reads the feed.

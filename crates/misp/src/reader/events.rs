@@ -6,14 +6,13 @@ use cresset_gateway::accounts::{Account, Accounts};
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
-use cresset_hub::access::{Access, Action, Reader};
+use cresset_hub::access::{Access, Action, Output, Reader};
 use cresset_hub::benign::Benign;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::sightings::Sightings;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{PORTABLE_PREFIX_BYTES, is_annotation_event, portable_uuid};
-use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use tokio::sync::OwnedSemaphorePermit;
@@ -95,14 +94,14 @@ impl Events {
     pub async fn read<T: Send + 'static>(
         self: &Arc<Self>,
         caller: Caller,
-        surface: Surface,
+        output: Output,
         work: impl FnOnce(&EventReader<'_>) -> T + Send + 'static,
     ) -> Option<T> {
         let (permit, request) = (self.permit().await?, Arc::new(()));
         let (events, waiting) = (self.clone(), Arc::downgrade(&request));
         let work = move || {
             let _permit = permit;
-            work(&events.reader(&caller, surface, waiting))
+            work(&events.reader(&caller, output, waiting))
         };
         tokio::task::spawn_blocking(work).await.ok()
     }
@@ -113,11 +112,11 @@ impl Events {
     }
 
     /// A reader whose scans stop when `request` is dropped. Hold a [permit](Self::permit) while using it.
-    pub(crate) fn reader<'a>(&'a self, account: &'a Account, surface: Surface, request: Weak<()>) -> EventReader<'a> {
+    pub(crate) fn reader<'a>(&'a self, account: &'a Account, output: Output, request: Weak<()>) -> EventReader<'a> {
         EventReader {
             events: self,
             account,
-            objects: self.access.reader(account.principal(), surface, request).of_format(MISP_MEDIA_TYPE),
+            objects: self.access.reader(account.principal(), output, request).of_format(MISP_MEDIA_TYPE),
             local_tags: self.local_tags.of(&account.organisation.uuid),
             of_annotations: false,
             server_formats: None,
@@ -159,9 +158,21 @@ impl<'a> EventReader<'a> {
         Self { objects: self.objects.without_pap(), ..self.clone() }
     }
 
-    /// The same without what is under embargo: a MISP server would pass that on before its time.
-    pub(crate) fn without_embargoed(&self) -> Self {
-        Self { objects: self.objects.without_embargoed(), ..self.clone() }
+    /// The same for a MISP server, which passes on what it gets.
+    pub(crate) fn passed_on(&self) -> Self {
+        Self { objects: self.objects.passed_on(), ..self.clone() }
+    }
+
+    /// The same for rows that lack the tags of their event: see [`Reader::unmarked`].
+    pub(crate) fn unmarked(&self) -> Self {
+        Self { objects: self.objects.unmarked(), ..self.clone() }
+    }
+
+    /// Whether the published version of an event, of any format, shows exercise data.
+    pub(crate) fn shows_exercise(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
+        let objects = self.objects.of_all_formats();
+        let Some(handle) = objects.current(event)? else { return Ok(false) };
+        Ok(objects.visibility(&handle)?.grant().is_some_and(|grant| grant.shows_exercise()))
     }
 
     /// A reader of annotation events if this is one, else of ordinary events.

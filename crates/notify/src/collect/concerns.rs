@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_hub::access::{AccountId, ObjectHandle};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
-use serde::{Deserialize, Serialize};
 
-use super::feed::{FeedPage, forget};
+use super::feed::{Embargo, FeedPage, forget};
 use crate::channel::Channel;
 use crate::config::Topic;
 use crate::outbox::{Item, row};
@@ -24,20 +23,13 @@ const PAGES_MAX: usize = 64;
 /// With this backlog the collector pauses. It loses nothing, because its position stays.
 const BACKLOG_MAX: u64 = 200_000;
 
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Embargo {
-    ends: u64,
-    /// The accounts that have heard of the version, because the embargo is on other parts.
-    told: BTreeSet<String>,
-}
-
 /// What one round has found.
 struct Round<'a> {
     channel: &'a Channel,
     only: Option<AccountId>,
     digests: BTreeMap<AccountId, BTreeSet<ObjectUuid>>,
     pairs: usize,
-    embargoed: BTreeMap<String, Embargo>,
+    embargoed: BTreeMap<String, Embargo<String>>,
 }
 
 /// Handles all changes since the last round, unless that was too recently; returns whether there are more.
@@ -52,7 +44,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     }
     let unknown = |id: &str| ServiceError::usage(format!("`account`: there is no account `{id}`"));
     let only = config.account.as_deref().map(|id| channel.sources.concerns.account(id).ok_or_else(|| unknown(id)));
-    let before: BTreeMap<String, Embargo> = outbox.state(EMBARGOED)?.unwrap_or_default();
+    let before: BTreeMap<String, Embargo<String>> = outbox.state(EMBARGOED)?.unwrap_or_default();
     let only = only.transpose()?.map(|account| account.id);
     let mut round = Round { channel, only, digests: BTreeMap::new(), pairs: 0, embargoed: before.clone() };
     for (id, embargo) in before.iter().filter(|(_, embargo)| embargo.ends <= now) {

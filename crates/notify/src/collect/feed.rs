@@ -1,14 +1,26 @@
 //! A collector's durable position in the change feed.
 
+use std::collections::BTreeSet;
+
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 
 use crate::channel::Channel;
 use crate::outbox::{Item, Row, row};
 
 /// Changes that are read at a time.
 const PAGE: usize = 2_048;
+
+/// An object to look at again when its embargo ends, which the feed does not report.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Embargo<T: Ord> {
+    pub(super) ends: u64,
+    /// The accounts or watched values that have had their notice, because the embargo is on other parts.
+    pub(super) told: BTreeSet<T>,
+}
 
 /// The next part of the feed.
 pub(super) struct FeedPage<'a> {
@@ -57,9 +69,9 @@ impl<'a> FeedPage<'a> {
     }
 }
 
-/// Drops a position that is not in use: a later subscription must not report what came in between.
+/// Drops state that is not in use: a later subscription must not report what came in between.
 pub(super) fn forget(channel: &Channel, name: &str) -> Result<bool, ServiceError> {
-    if channel.outbox.state::<String>(name)?.is_some() {
+    if channel.outbox.state::<IgnoredAny>(name)?.is_some() {
         channel.outbox.push(Vec::new(), vec![(name.to_owned(), None)])?;
     }
     Ok(false)

@@ -1,15 +1,20 @@
 //! Objects in the change feed that have a watched value.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::ObjectUuid;
 
-use super::feed::{FeedPage, forget};
+use super::feed::{Embargo, FeedPage, forget};
 use crate::channel::Channel;
 use crate::config::Topic;
-use crate::outbox::Item;
+use crate::outbox::{Item, row};
 use crate::sources::Sources;
 
 const POSITION: &str = "position/watch";
+/// Objects that may show a watched value when their embargo ends.
+const EMBARGOED: &str = "state/watch-embargoed";
 /// So that a bulk import makes few messages.
 const OBJECTS_PER_NOTICE: usize = 100;
 /// With this backlog the collector pauses. It loses nothing, because its position stays.
@@ -18,40 +23,71 @@ const BACKLOG_MAX: u64 = 10_000;
 /// Handles one page of the feed; returns whether there are more.
 pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     if !channel.config.wants(Topic::Watch) {
+        forget(channel, EMBARGOED)?;
         return forget(channel, POSITION);
     }
     if channel.outbox.backlog() >= BACKLOG_MAX {
         return Ok(false);
     }
     let (sources, page) = (&channel.sources, FeedPage::read(channel, POSITION)?);
-    let mut objects = Vec::new();
+    let before: BTreeMap<String, Embargo<usize>> = channel.outbox.state(EMBARGOED)?.unwrap_or_default();
+    let mut embargoed = before.clone();
+    let mut handles = Vec::new();
     if !page.stored.is_empty() {
         // The index spares opening the objects that cannot match.
-        let terms = sources.terms.concat();
-        let (mut candidates, reader) = (sources.access.candidates_each(&terms)?, sources.reader());
+        let mut candidates = sources.access.candidates_each(&sources.terms.concat())?;
         candidates.retain(|ids| ids.as_ref().is_none_or(|ids| !ids.is_empty()));
-        for handle in &page.stored {
-            let (uuid, id) = (&handle.object.uuid, handle.object.uuid.hyphenated());
-            let is_candidate = candidates.iter().any(|ids| ids.as_ref().is_none_or(|ids| ids.contains(uuid)));
-            if is_candidate && !objects.contains(&id) && adds_watched_value(sources, &reader, handle)? {
-                objects.push(id);
-            }
+        let is_candidate = |handle: &&ObjectHandle| {
+            candidates.iter().any(|ids| ids.as_ref().is_none_or(|ids| ids.contains(&handle.object.uuid)))
+        };
+        handles.extend(page.stored.iter().filter(is_candidate).cloned());
+    }
+    let reader = sources.reader();
+    let now = sources.hub.now().0;
+    for (id, _) in before.iter().filter(|(_, embargo)| embargo.ends <= now) {
+        match ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |uuid| reader.current(&uuid))? {
+            Some(handle) => handles.push(handle),
+            None => drop(embargoed.remove(id)),
+        }
+    }
+    let mut objects = Vec::new();
+    for handle in &handles {
+        let id = handle.object.uuid.hyphenated();
+        if adds_watched_value(sources, &reader, handle, &mut embargoed)? && !objects.contains(&id) {
+            objects.push(id);
         }
     }
     let items = objects.chunks(OBJECTS_PER_NOTICE).map(|objects| Item::Watched { objects: objects.to_vec() });
-    page.commit(items.collect(), Vec::new())
+    page.commit(items.collect(), Vec::from_iter((embargoed != before).then(|| row(EMBARGOED, &embargoed))))
 }
 
-/// Whether a version has a watched value that the one before lacks: an event that is edited daily is reported once.
-fn adds_watched_value(sources: &Sources, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, ServiceError> {
-    let watched_in = |handle: &ObjectHandle| -> Result<_, ServiceError> {
-        Ok(reader.open_superseded(handle)?.map(|object| sources.watched_in(&object)).unwrap_or_default())
+/// Whether a version shows a watched value that the object did not show before: an event that is edited daily is reported once.
+/// Keeps the object in `embargoed` for as long as it may show more later.
+fn adds_watched_value(
+    sources: &Sources,
+    reader: &Reader<'_>,
+    handle: &ObjectHandle,
+    embargoed: &mut BTreeMap<String, Embargo<usize>>,
+) -> Result<bool, ServiceError> {
+    let watched_in = |handle: &ObjectHandle| -> Result<BTreeSet<usize>, ServiceError> {
+        let object = reader.open_superseded(handle)?;
+        Ok(object.iter().flat_map(|object| sources.watched_positions(object)).collect())
     };
+    let uuid = &handle.object.uuid;
+    // Asked first, so that an embargo which ends during the read is not missed.
+    let ends = sources.access.live_version(uuid)?.and_then(|live| live.embargo_ends);
     let found = watched_in(handle)?;
+    let earlier = match ends {
+        Some(ends) => embargoed.insert(uuid.hyphenated(), Embargo { ends: ends.0, told: found.clone() }),
+        None => embargoed.remove(&uuid.hyphenated()),
+    };
     if found.is_empty() {
         return Ok(false);
     }
-    let versions = reader.versions(&handle.object.uuid)?;
+    if let Some(earlier) = earlier {
+        return Ok(!found.is_subset(&earlier.told));
+    }
+    let versions = reader.versions(uuid)?;
     let previous = versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
     Ok(!found.is_subset(&previous.map(watched_in).transpose()?.unwrap_or_default()))
 }

@@ -24,7 +24,7 @@ pub(super) fn matches(
             continue;
         }
         let tlp = object.grant().strictest_tlp();
-        let is_exercise = object.view().units().markings().any(|marking| marking.exercise);
+        let is_exercise = object.grant().shows_exercise();
         are_exercises &= is_exercise;
         labels.push(tlp);
         let object_line = format!("{id} ({tlp}{})", if is_exercise { ", EXERCISE" } else { "" });

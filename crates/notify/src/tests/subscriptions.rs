@@ -81,3 +81,36 @@ async fn a_condition_is_reported_once_after_it_has_lasted() {
     assert_eq!(reported(receiver.accepted(2).await), json!(["FI is away"]));
     running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_notice_waits_for_the_end_of_an_embargo_across_a_restart() {
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
+    let settings = receiver.channel("chat", "subscribe = ['watch']\nwatch = ['early.example', 'late.example']");
+    let running = Running::start(&hub.context, &settings);
+    let embargo = format!("cresset:not-before=\"{}\"", cresset_hub::text::time(hub.context.hub.now().0 + 3_600));
+    let publish = async |number: u8, open: &str, embargoed: &str| {
+        let uuid = |part: u8| format!("5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d{number}{part}");
+        let event = json!({ "Event": {
+            "uuid": uuid(0), "info": format!("campaign {number}"), "timestamp": "1700000000", "distribution": "3",
+            "Tag": [{ "name": "tlp:green" }],
+            "Attribute": [
+                { "uuid": uuid(1), "type": "domain", "category": "Network activity", "value": open },
+                { "uuid": uuid(2), "type": "domain", "category": "Network activity", "value": embargoed, "Tag": [{ "name": embargo }] },
+            ],
+        }});
+        hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    };
+    publish(1, "other.example", "late.example").await;
+    publish(2, "early.example", "unwatched.example").await;
+    let first = receiver.accepted(1).await.remove(0).to_string();
+    assert!(first.contains("campaign 2") && !first.contains("campaign 1"), "{first}");
+    running.until(|target| target.backlog == 0).await;
+    running.stop().await;
+
+    hub.hub.pass(3_600);
+    let running = Running::start(&hub.context, &settings);
+    let second = receiver.accepted(2).await.remove(1).to_string();
+    assert!(second.contains("campaign 1") && !second.contains("campaign 2"), "{second}");
+    running.stop().await;
+}

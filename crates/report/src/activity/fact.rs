@@ -92,7 +92,7 @@ pub(super) enum Delay {
 }
 
 impl Fact {
-    /// `None` for what does not count: exercises, and what only refers to another object.
+    /// `None` for what only refers to another object.
     pub(super) fn of(
         authorised: &AuthorisedView,
         time: UnixSeconds,
@@ -108,7 +108,7 @@ impl Fact {
         let alert: Option<Alert> = alert.and_then(|document| serde_json::from_slice(&document).ok());
         let is_reference =
             handle.is_reference() || alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning);
-        if is_reference || marking.exercise {
+        if is_reference {
             return None;
         }
         let (mut parts, mut terms, mut is_report) = (Vec::new(), Vec::new(), false);
@@ -123,7 +123,7 @@ impl Fact {
         let mut has_context = alert.as_ref().is_some_and(|alert| !alert.description.is_empty())
             || parts.iter().any(|part| part.sectors != Sectors::default());
         let (mut values, mut first_seen, mut listed) = (Vec::new(), None, 0);
-        for indicator in indicators(schema, view).filter(|indicator| !indicator.marking.exercise) {
+        for indicator in indicators(schema, view) {
             let Some((number, part)) = part_of(&mut parts, &indicator.marking) else { continue };
             values.extend(indicator.observables.iter().map(|observable| hash(&observable.key())));
             terms.extend(Key::of_indicator(&indicator).map(|(key, _)| Term::new(key, number)));

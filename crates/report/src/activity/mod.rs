@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::{AccountId, Principal, Reader};
+use cresset_hub::access::{AccountId, Marks, Output, Principal, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ClientKind, Surface};
 use parking_lot::Mutex;
@@ -185,7 +185,8 @@ impl Activity {
     ) -> Result<T, ServiceError> {
         let (sources, alive) = (self.sources.clone(), Arc::downgrade(&self.alive));
         let principal = viewer.principal.lock().clone();
-        let read = move || work(&sources.access.reader(principal, Surface::Misp, alive), &sources);
+        let read =
+            move || work(&sources.access.reader(principal, Output::staff(Surface::Misp, Marks::None), alive), &sources);
         tokio::task::spawn_blocking(read).await.map_err(ServiceError::internal)?
     }
 }

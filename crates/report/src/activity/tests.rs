@@ -1,5 +1,6 @@
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_hub::access::{Marks, Output};
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
@@ -106,7 +107,8 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
     }});
     peer.publisher.publish(None, event.to_string().into_bytes(), Default::default()).await.unwrap();
     let (sources, alive, mut tally) = (Sources::new(&peer), Arc::new(()), Tally::default());
-    let reader = peer.access.reader(bench.viewer.clone(), Surface::Misp, Arc::downgrade(&alive));
+    let reader =
+        peer.access.reader(bench.viewer.clone(), Output::staff(Surface::Misp, Marks::None), Arc::downgrade(&alive));
     let counted = tokio::task::block_in_place(|| {
         tally.update(&reader, &sources).unwrap();
         tally.shed_terms(2);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as};
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Marks, Output, Reader};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::sync::Semaphore;
@@ -63,13 +63,15 @@ impl Server {
         make: impl FnOnce(Page) -> T + Send + 'static,
     ) -> Result<T, HttpError> {
         let (library, account) = (self.library.clone(), caller.clone());
-        read_as(&self.library.access, caller, Surface::Taxii, move |reader| {
+        read_as(&self.library.access, caller, Output::machine(Surface::Taxii, Marks::Exercise), move |reader| {
             let page = Session::new(&library, reader)?.page(&collection, &filter)?;
             for &slot in &page.ahead {
                 let (library, access, account) = (library.clone(), library.access.clone(), account.clone());
                 let open = move |reader: &Reader<'_>| Ok(Session::new(&library, reader)?.read_ahead(slot)?);
                 // A failure shows when a page reaches that document.
-                tokio::spawn(async move { read_as(&access, account, Surface::Taxii, open).await });
+                tokio::spawn(async move {
+                    read_as(&access, account, Output::machine(Surface::Taxii, Marks::Exercise), open).await
+                });
             }
             Ok(make(page))
         })

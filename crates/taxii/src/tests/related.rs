@@ -1,6 +1,6 @@
 //! Objects of separate requests restrict each other.
 
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Marks, Output, Reader};
 use cresset_policy::Surface;
 
 use super::*;
@@ -66,7 +66,8 @@ async fn a_revocation_takes_the_value_out_and_serves_nothing_else_again() {
     let since = format!("added_after={}", bench.latest(&bench.reader).await);
     let (request, context) = (Arc::new(()), &bench.hub.context);
     let principal = context.accounts.snapshot().all().find(|account| account.publishes).unwrap().principal();
-    let reader: Reader<'_> = context.access.reader(principal, Surface::Taxii, Arc::downgrade(&request));
+    let reader: Reader<'_> =
+        context.access.reader(principal, Output::machine(Surface::Taxii, Marks::Exercise), Arc::downgrade(&request));
     let stream =
         |cursor: Option<&str>| Vec::from_iter(reader.stored_after(cursor).unwrap().unwrap().map(Result::unwrap));
     let (cursor, _) = stream(None).pop().unwrap();

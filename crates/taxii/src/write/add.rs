@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{Action, Reader};
+use cresset_hub::access::{Action, Marks, Output, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -57,7 +57,11 @@ impl Writer {
         label: Option<Tlp>,
     ) -> Result<Receipt, ServiceError> {
         let request = Arc::new(());
-        let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
+        let reader = self.library.access.reader(
+            by.principal(),
+            Output::machine(Surface::Taxii, Marks::Exercise),
+            Arc::downgrade(&request),
+        );
         let requested = Micros::now().to_string();
         let (objects, failures) = envelope.validate(&requested);
         let mut admission = Admission { objects, failures, label };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{Query, Reader, Term};
+use cresset_hub::access::{Marks, Output, Query, Reader, Term};
 use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -32,7 +32,11 @@ impl Writer {
     /// Deletes the versions of an object that the account's organisation has added and the filter selects; `false` if there are none.
     pub(crate) fn delete(&self, by: &Account, filter: &Filter) -> Result<bool, ServiceError> {
         let request = Arc::new(());
-        let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
+        let reader = self.library.access.reader(
+            by.principal(),
+            Output::machine(Surface::Taxii, Marks::Exercise),
+            Arc::downgrade(&request),
+        );
         let _deleting = self.deleting.lock();
         let ids = filter.ids.iter().map(String::as_str).collect();
         let own = self.own_documents(by, &reader, &ids, &ids)?;

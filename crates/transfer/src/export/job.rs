@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use cresset_federation::{Closed, DraftError, Header, Link, LogState, Logged, ReceiverKey};
 use cresset_gateway::connector::{Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::{Direction, GatewayContext};
+use cresset_hub::access::{Marks, Output};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::proofs::Checkpoints;
@@ -194,7 +195,9 @@ impl Job {
             return Ok(Progress::More);
         }
         let (request, mut checkpoints, now) = (Arc::new(()), Checkpoints::new(log), log.now());
-        let reader = access.reader(terms.principal, Surface::Feed, Arc::downgrade(&request)).across(terms.boundary);
+        let reader = access
+            .reader(terms.principal, Output::outside(Surface::Feed, Marks::All), Arc::downgrade(&request))
+            .across(terms.boundary);
         let mut gathered = Gathered::default();
         let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
         let (is_paused, started) = (terms.paused.is_some(), Instant::now());

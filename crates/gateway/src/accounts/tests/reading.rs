@@ -1,10 +1,11 @@
-//! What a reader shows to a constituent with assets, and to an assistant.
+//! What a reader shows to a constituent with assets, and in each kind of output.
 
 use std::sync::Arc;
 
-use cresset_hub::access::{Memo, Reader, Term};
+use cresset_hub::access::{Marks, Memo, Output, Reader, Term};
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::intelmq::{Batch, INTELMQ_MEDIA_TYPE};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::observable::Sought;
@@ -84,7 +85,11 @@ async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
     let (hub, request) = (hub_with_constituents().await, Arc::new(()));
     hub.publish(INTELMQ_MEDIA_TYPE, batch(None)).await;
     let reader = |organisation: &str| {
-        hub.context.access.reader(account(&hub, organisation).principal(), Surface::Intelmq, Arc::downgrade(&request))
+        hub.context.access.reader(
+            account(&hub, organisation).principal(),
+            Output::machine(Surface::Intelmq, Marks::Exercise),
+            Arc::downgrade(&request),
+        )
     };
     assert_eq!(addresses(&reader("Provider")), [ATTACKER, GRID, BANK]);
     assert_eq!(addresses(&reader("Grid")), [ATTACKER, GRID]);
@@ -111,7 +116,11 @@ async fn another_hubs_notification_is_narrowed_too() {
     let notified = hub.peer("LU").await;
     let seen = |organisation: &str| {
         let principal = account(&hub, organisation).principal();
-        addresses(&notified.access.reader(principal, Surface::Intelmq, Arc::downgrade(&request)))
+        addresses(&notified.access.reader(
+            principal,
+            Output::machine(Surface::Intelmq, Marks::Exercise),
+            Arc::downgrade(&request),
+        ))
     };
     assert_eq!([seen("Provider"), seen("Grid"), seen("Town")], [vec![GRID, BANK], vec![GRID], Vec::new()]);
 }
@@ -130,12 +139,11 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
         "Attribute": [attribute(2, ATTACKER, "tlp:amber"), attribute(3, GRID, "tlp:amber+strict"), attribute(4, BANK, "tlp:red")],
     }});
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
-    let reader = |surface: Surface| {
-        hub.context.access.reader(account(&hub, "CERT").principal(), surface, Arc::downgrade(&request))
-    };
-    assert_eq!(addresses(&reader(Surface::Misp)), [ATTACKER, GRID, BANK]);
-    let assistant = reader(Surface::Misp).for_assistant();
-    for variant in [assistant.refreshed(), assistant.as_author(true), assistant.without_pap()] {
+    let reader =
+        |output: Output| hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request));
+    assert_eq!(addresses(&reader(Output::INTERACTIVE)), [ATTACKER, GRID, BANK]);
+    let assistant = reader(Output::ASSISTANT);
+    for variant in [assistant.refreshed(), assistant.as_author(true), assistant.without_pap(), assistant.passed_on()] {
         assert_eq!(addresses(&variant), [ATTACKER]);
     }
 
@@ -145,7 +153,7 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
     tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
     assert!(assistant.refreshed().get(&OBJECT).unwrap().is_none());
-    assert_eq!(addresses(&reader(Surface::Misp)), [ATTACKER, GRID, BANK]);
+    assert_eq!(addresses(&reader(Output::INTERACTIVE)), [ATTACKER, GRID, BANK]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,11 +171,77 @@ async fn an_assistant_gets_nothing_that_is_for_the_own_organisation_only() {
         "RelatedEvent": [{ "Event": { "uuid": ObjectUuid([4; 16]).hyphenated(), "info": "Insider case" } }],
     }});
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
-    let reader = hub.context.access.reader(account(&hub, "CERT").principal(), Surface::Misp, Arc::downgrade(&request));
+    let reader =
+        hub.context.access.reader(account(&hub, "CERT").principal(), Output::INTERACTIVE, Arc::downgrade(&request));
     let shown = |reader: &Reader<'_>| {
         let text = values(reader.get(&OBJECT).unwrap().unwrap().view()).0;
         [ATTACKER, GRID, "Insider case"].map(|part| text.contains(part))
     };
     assert_eq!(shown(&reader), [true; 3]);
-    assert_eq!(shown(&reader.for_assistant()), [true, false, false]);
+    assert_eq!(
+        shown(&hub.context.access.reader(reader.principal().clone(), Output::ASSISTANT, Arc::downgrade(&request))),
+        [true, false, false]
+    );
+}
+
+/// A TLP:GREEN event with a further tag, and addresses that each have one.
+fn tagged_event(tag: &str, addresses: &[(&str, &str)]) -> String {
+    let attributes = addresses.iter().zip(2_u8..).map(|((address, tag), number)| {
+        let uuid = ObjectUuid([number; 16]).hyphenated();
+        json!({ "uuid": uuid, "type": "ip-dst", "category": "Network activity", "value": address, "Tag": [{ "name": tag }] })
+    });
+    json!({ "Event": {
+        "uuid": OBJECT.hyphenated(), "timestamp": "1790000000", "info": "Tagged", "distribution": "3",
+        "Tag": [{ "name": "tlp:green" }, { "name": tag }], "Attribute": Vec::from_iter(attributes),
+    }})
+    .to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_output_decides_on_embargoes_and_exercises() {
+    let hub = TestGateway::start().await;
+    let request = Arc::new(());
+    hub.account_of("CERT", AccountKind::Organisation, &[]);
+    let embargo = format!("cresset:not-before=\"{}\"", cresset_hub::text::time(hub.context.hub.now().0 + 3_600));
+    let parts = [(ATTACKER, "c2"), (GRID, embargo.as_str()), (BANK, "exercise:cresset")];
+    hub.publish(MISP_MEDIA_TYPE, tagged_event("phishing", &parts)).await;
+    let reader =
+        |output| hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request));
+    for (output, expected) in [
+        (Output::INTERACTIVE, &[ATTACKER, GRID, BANK][..]),
+        (Output::machine(Surface::Feed, Marks::None), &[ATTACKER, GRID]),
+        (Output::outside(Surface::Feed, Marks::None), &[ATTACKER]),
+        (Output::outside(Surface::Feed, Marks::Exercise), &[ATTACKER, BANK]),
+        (Output::outside(Surface::Feed, Marks::All), &[ATTACKER, GRID, BANK]),
+        (Output::ASSISTANT, &[ATTACKER, BANK]),
+    ] {
+        assert_eq!(addresses(&reader(output)), expected, "{output:?}");
+    }
+
+    let outside = reader(Output::INTERACTIVE).passed_on().unmarked().refreshed();
+    let checkpoint = outside.checkpoint().unwrap();
+    assert_eq!(addresses(&outside), [ATTACKER]);
+    hub.hub.pass(3_600);
+    assert_eq!(addresses(&outside), [ATTACKER, GRID]);
+    assert!(outside.changed_since(Some(&checkpoint)).unwrap().1.is_none(), "what was cached must be read again");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn telemetry_is_only_for_the_constituent_that_it_is_about() {
+    let hub = hub_with_constituents().await;
+    let request = Arc::new(());
+    hub.account_of("CERT", AccountKind::Organisation, &[]);
+    let parts = [(ATTACKER, "c2"), (GRID, "cresset:identifier=\"victim\"")];
+    let query = PublishQuery { to: Some("EE".into()), ..PublishQuery::default() };
+    hub.publish_with(tagged_event("cresset:information=\"telemetry\"", &parts), query).await.unwrap();
+    let shown = |organisation: &str, output| {
+        addresses(&hub.context.access.reader(account(&hub, organisation).principal(), output, Arc::downgrade(&request)))
+    };
+    for organisation in ["CERT", "Grid"] {
+        assert_eq!(shown(organisation, Output::INTERACTIVE), [ATTACKER, GRID], "{organisation}");
+    }
+    for organisation in ["Bank", "Town", "Provider", "Curious"] {
+        assert!(shown(organisation, Output::INTERACTIVE).is_empty(), "{organisation}");
+    }
+    assert!(shown("CERT", Output::ASSISTANT).is_empty());
 }

@@ -1,10 +1,10 @@
 //! How the origin of an imported object is verified and named.
 
+use cresset_policy::Client;
 use cresset_policy::detectors::NationalSources;
-use cresset_policy::{Client, Surface};
 
 use super::*;
-use crate::access::{Access, AccountId, DefaultPap, Principal};
+use crate::access::{Access, AccountId, DefaultPap, Output, Principal};
 use crate::catalog::ownership::release_table;
 use crate::imports::ImportOutcome::StaysHere;
 use crate::review::not_taken::NotTaken;
@@ -21,7 +21,7 @@ fn listed(hub: &Services, number: u8) -> [Option<String>; 2] {
         client: Client::ORGANISATION,
         assets: None,
     };
-    let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request));
+    let reader = access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request));
     let (record, shown) =
         (hub.catalog.current(&id(number)).unwrap().live().unwrap(), reader.get(&id(number)).unwrap().unwrap());
     let for_operator = hub.catalog.imported_from(&hub.log.membership.snapshot(), &record).unwrap();
@@ -86,7 +86,7 @@ async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
         Access::new(peer.log.clone(), peer.policy.clone(), peer.catalog.clone(), sources, DefaultPap::default());
     let account = AccountId::generate().unwrap();
     let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
-    let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request));
+    let reader = access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request));
     assert!(reader.get(&partner_rosters::uuid(&hub.log.me, &world.partner.consortium)).unwrap().is_none());
     let transferred = reader.transferred(&reader.get(&id(1)).unwrap().unwrap()).unwrap().unwrap();
     assert_eq!((transferred.verified, transferred.country.as_deref()), (true, Some("AT")));
@@ -108,7 +108,7 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
             Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, DefaultPap::default());
         let account = AccountId::generate().unwrap();
         let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
-        let reader = access.reader(principal, Surface::Misp, Arc::downgrade(&request));
+        let reader = access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request));
         reader.get(&id(number)).unwrap().is_some()
     };
     // Without the partner's roster, nothing says that the origin is Austrian too.

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use cresset_interop::Formats;
 use cresset_policy::detectors::NationalSources;
-use cresset_policy::{Client, ClientKind, Surface};
+use cresset_policy::{Client, ClientKind};
 use cresset_protocol::limits::PARENTS_MAX;
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
 use super::{event, id, is_served, replicate, two_hubs, withdraw};
-use crate::access::{Access, AccountId, DefaultPap, Principal, Reader};
+use crate::access::{Access, AccountId, DefaultPap, Output, Principal, Reader};
 use crate::error::ServiceError;
 use crate::publish::hold;
 use crate::publish::response::PublishAnswer;
@@ -335,7 +335,7 @@ async fn a_reader_gets_visible_inputs_and_cannot_tell_a_hidden_one_from_an_absen
     let reader_of = |kind| {
         let account = AccountId::generate().unwrap();
         let principal = Principal { account, organisation: id(0), client: Client::new(kind), assets: None };
-        access.reader(principal, Surface::Misp, Arc::downgrade(&request))
+        access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request))
     };
     let seen = |reader: &Reader<'_>, number: u8| {
         let inputs = reader.inputs(&reader.current(&id(number)).unwrap().unwrap()).unwrap();

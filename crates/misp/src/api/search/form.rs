@@ -3,6 +3,7 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::http::{HeaderMap, HeaderValue};
 use cresset_gateway::RESULT_COUNT;
+use cresset_hub::access::{Marks, Output};
 use cresset_interop::misp::server::{Fields, RULES_HEADING, Scope, Table, is_true, refuse_unknown};
 use cresset_interop::stix::BUNDLE_BEGINNING;
 use cresset_policy::Surface;
@@ -113,15 +114,16 @@ impl Form {
         })
     }
 
-    /// The surface that policy decides for.
-    pub(super) fn surface(&self) -> Surface {
+    /// Where the results go. Only whole events have the tag that marks an exercise.
+    pub(super) fn output(&self) -> Output {
         match self.format {
-            Format::Json => Surface::Misp,
-            Format::Csv => Surface::Csv,
-            Format::Text => Surface::BlockList,
-            Format::Suricata => Surface::IdsRules,
+            Format::Json if self.scope == Scope::Events => Output::INTERACTIVE,
+            Format::Json => Output::staff(Surface::Misp, Marks::None),
+            Format::Csv => Output::staff(Surface::Csv, Marks::None),
+            Format::Text => Output::machine(Surface::BlockList, Marks::None),
+            Format::Suricata => Output::machine(Surface::IdsRules, Marks::None),
             // A bundle goes to the same tools as one that is fetched over TAXII.
-            Format::Stix => Surface::Taxii,
+            Format::Stix => Output::machine(Surface::Taxii, Marks::Exercise),
         }
     }
 

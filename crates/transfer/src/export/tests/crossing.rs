@@ -1,6 +1,6 @@
 //! What crosses, and what never does.
 
-use cresset_hub::access::DefaultPap;
+use cresset_hub::access::{DefaultPap, Marks, Output};
 use cresset_hub::imports::{ImportOutcome, Source};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::Services;
@@ -81,7 +81,7 @@ async fn a_bridge_keeps_back_each_class_that_never_crosses() {
     // The account itself may export all of them.
     let (context, request) = (&fixture.hub.context, Arc::new(()));
     let principal = context.accounts.snapshot().all().next().unwrap().principal();
-    let reader = context.access.reader(principal, Surface::Feed, Arc::downgrade(&request));
+    let reader = context.access.reader(principal, Output::outside(Surface::Feed, Marks::All), Arc::downgrade(&request));
     assert!((2..=6).all(|number| reader.get(&uuid(number)).unwrap().is_some()));
 }
 

@@ -2,8 +2,8 @@
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, Organisation};
+use cresset_hub::access::{Marks, Output};
 use cresset_misp::connector::{self, SyncState};
-use cresset_policy::Surface;
 
 use super::*;
 
@@ -75,7 +75,7 @@ async fn what_was_given_without_reading_back_is_checked_once() {
     let request = Arc::new(());
     let reader = access.reader(
         Account::of_connector("national", organisation).principal(),
-        Surface::Misp,
+        Output::INTERACTIVE,
         Arc::downgrade(&request),
     );
     let view = reader.get(&event).unwrap().unwrap().grant().digest();

@@ -1,6 +1,6 @@
 //! Reads are answered from the catalog: what they cost, and that hidden and withdrawn events leave no trace.
 
-use cresset_hub::access::{Query, Term, VisibleChange};
+use cresset_hub::access::{Marks, Output, Query, Term, VisibleChange};
 use cresset_hub::catalog::Counters;
 use cresset_hub::startup::fixture::settled_counters;
 use cresset_interop::observable::Sought;
@@ -213,7 +213,7 @@ async fn hidden_events_change_no_listing_count_cursor_or_etag() {
     let (access, request) = (bench.gateways(&GatewayConfig::default()).context.access, Arc::new(()));
     let principal = bench.accounts.snapshot().all().next().unwrap().principal();
     let feed = || {
-        let reader = access.reader(principal.clone(), Surface::Misp, Arc::downgrade(&request));
+        let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
         let (mut pages, mut cursor) = (Vec::<(usize, bool, String)>::new(), None::<String>);
         while pages.last().is_none_or(|(count, ..)| *count > 0) {
             let page = reader.changes(cursor.as_deref(), 2).unwrap().unwrap();
@@ -270,7 +270,7 @@ async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     bench.publish(layered()).await;
     let (access, request) = (bench.gateways(&GatewayConfig::default()).context.access, Arc::new(()));
     let principal = bench.accounts.snapshot().all().next().unwrap().principal();
-    let reader = access.reader(principal.clone(), Surface::Misp, Arc::downgrade(&request));
+    let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
     let titles = |term: Term| -> Vec<String> {
         let query = Query { terms: vec![vec![term]], ..Query::default() };
         let title =
@@ -286,7 +286,7 @@ async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     bench.publish(numbered(0, "tlp:red", CREATED + 1)).await;
     let page = reader.changes(Some(&cursor), 10).unwrap().unwrap();
     assert!(matches!(page.changes.as_slice(), [VisibleChange::Removed(uuid)] if uuid.hyphenated() == event_uuid(0)));
-    let other = access.reader(principal, Surface::Feed, Arc::downgrade(&request));
+    let other = access.reader(principal, Output::outside(Surface::Feed, Marks::Exercise), Arc::downgrade(&request));
     assert!(other.changes(Some(&cursor), 10).unwrap().is_none() && reader.changes(Some("x"), 10).unwrap().is_none());
 }
 

@@ -4,8 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use cresset_gateway::Caller;
-use cresset_hub::access::Memo;
-use cresset_policy::Surface;
+use cresset_hub::access::{Memo, Output};
 use cresset_protocol::ids::ObjectUuid;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
@@ -25,7 +24,7 @@ async fn a_client_that_disconnects_keeps_its_permit_while_the_read_goes_on() {
     let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel::<()>());
     let caller = Caller::new(account(&bench), permits.clone().acquire_owned().await.ok());
     let gateways = bench.gateways(&GatewayConfig::default());
-    let read = gateways.misp.events().read(caller, Surface::Misp, move |_| {
+    let read = gateways.misp.events().read(caller, Output::INTERACTIVE, move |_| {
         begin.send(()).unwrap();
         ended.recv().unwrap();
     });
@@ -49,7 +48,7 @@ async fn what_is_cached_of_an_erased_object_is_dropped() {
     let bench = Bench::open().await;
     bench.publish(layered()).await;
     let (access, request) = (bench.gateways(&GatewayConfig::default()).context.access, Arc::new(()));
-    let reader = access.reader(account(&bench).principal(), Surface::Misp, Arc::downgrade(&request));
+    let reader = access.reader(account(&bench).principal(), Output::INTERACTIVE, Arc::downgrade(&request));
     let handle = reader.current(&ObjectUuid::parse_hyphenated(LAYERED).unwrap()).unwrap().unwrap();
     reader.derive(&handle, |_| Some(Derived)).unwrap().unwrap();
     let is_cached = || reader.derive::<Derived>(&handle, |_| None).unwrap().is_some();
