@@ -47,6 +47,7 @@ struct Gathering<'a, 's, 'g> {
     since: Age,
     /// The document because of which this one is marked again. It counts however many others there are.
     cause: Option<Rc<Holder>>,
+    is_reassessed: bool,
     context: Context<'g>,
     /// The marking definitions that the document and its context refer to.
     definitions: BTreeSet<ObjectUuid>,
@@ -76,7 +77,7 @@ pub(super) fn context<'g>(
     let (owner, since) = lookup.standing(&uuid)?;
     let cause = cause.filter(|cause| *cause != uuid).map_or(Ok(None), |cause| lookup.holder(&cause))?;
     let definitions = graph.nodes().flat_map(|node| &node.definitions).copied().collect();
-    let mut gathering = Gathering { lookup, uuid, graph, owner, since, cause, context, definitions };
+    let mut gathering = Gathering { lookup, uuid, graph, owner, since, cause, is_reassessed, context, definitions };
 
     let (links, mut found) = (graph.dependencies(), Found::new());
     gathering.find(&links, &mut found)?;
@@ -107,10 +108,20 @@ impl Gathering<'_, '_, '_> {
         };
         let owner = self.owner;
         let graph = self.graph;
+        let is_reassessed = self.is_reassessed;
         let service = self.lookup.service;
         let mut visit = |counts: &mut Counts, link: Link, holder: &Rc<Holder>| {
             let (is_trusted, most) = (holder.owner.may_change(owner), documents_max(&link));
-            let is_local = graph.may_be_tightened_by(link) && holder.has(service, IdSet::Local, &link.id);
+            let is_in = |set| graph.may_be_tightened_by(link) && holder.has(service, set, &link.id);
+            // Such a copy may count only by what it states, and then cannot stand in for the version that has restricted it.
+            if is_to_version(&link)
+                && (is_reassessed || graph.independent_ids().contains(&link.id))
+                && is_in(IdSet::Raised)
+            {
+                note(link, holder);
+                return Visit::Next;
+            }
+            let is_local = is_in(IdSet::Local);
             let count = match (is_trusted, is_local) {
                 (true, false) => &mut counts.trusted,
                 (false, false) => &mut counts.foreign,

@@ -50,6 +50,8 @@ pub(super) enum IdSet {
     Independent,
     /// [`Graph::local_ids`].
     Local,
+    /// [`Graph::raised_ids`].
+    Raised,
 }
 
 /// Like [`Cache`], for those sets.
@@ -66,7 +68,7 @@ impl Default for IdCache {
 
 impl IdCache {
     pub(super) fn forget(&self, object: ObjectRef) {
-        [IdSet::Independent, IdSet::Local].into_iter().for_each(|set| self.0.invalidate(&(object, set)));
+        [IdSet::Independent, IdSet::Local, IdSet::Raised].into_iter().for_each(|set| self.0.invalidate(&(object, set)));
     }
 }
 
@@ -88,12 +90,16 @@ impl Holder {
             (Source::Stored(record), _) => record,
             (Source::Request(content), IdSet::Independent) => return content.graph.independent_ids().contains(id),
             (Source::Request(content), IdSet::Local) => return content.graph.marks_locally(id, &content.units),
+            (Source::Request(content), IdSet::Raised) => {
+                return content.graph.versions(id).any(|node| content.graph.is_raised(node, &content.units));
+            }
         };
         let read = || {
             let content = open(service, record).ok()??;
             Some(Arc::new(match set {
                 IdSet::Independent => content.graph.independent_ids().clone(),
                 IdSet::Local => content.graph.local_ids(&content.units),
+                IdSet::Raised => content.graph.raised_ids(&content.units),
             }))
         };
         service.related.id_sets.0.optionally_get_with((record.object, set), read).is_some_and(|ids| ids.contains(id))

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
 use super::statement::Statement;
@@ -71,6 +71,17 @@ impl Graph {
     /// All objects that it [marks locally](Self::marks_locally).
     pub fn local_ids(&self, units: &Units) -> HashSet<ObjectUuid> {
         self.versions.keys().filter(|id| self.marks_locally(id, units)).copied().collect()
+    }
+
+    /// The objects that are stored under a stricter TLP than they state.
+    pub fn raised_ids(&self, units: &Units) -> HashSet<ObjectUuid> {
+        self.nodes().filter(|node| self.is_raised(node, units)).map(|node| node.uuid).collect()
+    }
+
+    /// The same for one object.
+    pub fn is_raised(&self, node: &Node, units: &Units) -> bool {
+        node.last_colour.unwrap_or(Tlp::Clear) < node.marking.tlp
+            && matches!(self.statement(node, units), Statement::Tlp(stated) if stated < node.marking.tlp)
     }
 
     /// Whether unrelated documents are expected to repeat an object.
@@ -145,7 +156,7 @@ impl<'g> Scope<'g> {
                 && self.own.independent_ids().contains(&node.uuid);
             let marking = (is_independent
                 || (self.is_reassessing && !graph.has_bundle_marking && !node.is_definition()))
-                && matches!(graph.statement(node, units), Statement::Tlp(stated) if stated < node.marking.tlp);
+                && graph.is_raised(node, units);
             return Some(Ignored { marking, ..Ignored::default() });
         }
         let references =
@@ -169,7 +180,15 @@ impl<'g> Scope<'g> {
                     .all(|own| own.states_colour() || ((has_only_label || self.is_reassessing) && own.is_labelled()))
         } else if self.own.namers.contains_key(id) {
             let is_listed = node.is_catalog_entry() || (node.is_knowledge() && roles.reported.contains(id));
-            (is_listed && !roles.discussed.contains(id))
+            // Without its report it would look unlabelled, and hold back what names it.
+            let adds_nothing = !node.class().is_restricted()
+                && node.names.keys().all(|named| !self.own.versions.contains_key(named))
+                && self
+                    .own
+                    .at(self.own.namers.get(id))
+                    .all(|namer| namer.marking.at_least_as_strict_as(&node.strictest));
+            adds_nothing
+                || (is_listed && !roles.discussed.contains(id))
                 || (roles.creators.contains(id) && graph.roles().creators.contains(id))
         } else {
             false

@@ -153,13 +153,18 @@ async fn a_stricter_version_of_a_report_recalls_its_own_members_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_inheriting_copies_do_not_hide_one_that_states_its_marking() {
-    let mut hubs = Hubs::start().await;
-    let file = Vec::from_iter((10..16).map(|it| hubs.bundle(&vendor_bundle(it, RED, &technique())).to_string()));
-    hubs.send(file.join("\n"), PublishQuery::default()).await;
-    hubs.publish(&[later(&technique(), RED)], None).await;
-    hubs.publish(&vendor_bundle(1, GREEN, &technique()), None).await;
-    assert!(hubs.has_text("host1.", false) && !hubs.has_text("Spearphishing", true));
+async fn many_restricted_copies_do_not_hide_the_one_that_states_the_restriction() {
+    let mut marked = technique();
+    marked["object_marking_refs"] = json!([GREEN]);
+    for copy in [technique(), marked] {
+        let mut hubs = Hubs::start().await;
+        let file = Vec::from_iter((10..16).map(|it| hubs.bundle(&vendor_bundle(it, RED, &copy)).to_string()));
+        hubs.send(file.join("\n"), PublishQuery::default()).await;
+        hubs.publish(&[later(&copy, RED)], None).await;
+        let uuid = uuid_of(&hubs.publish(&vendor_bundle(1, GREEN, &copy), None).await);
+        assert!(hubs.has_text("host1.", false) && !hubs.has_text("Spearphishing", false));
+        assert_eq!(hubs.origin.services.catalog.versions(&uuid).unwrap().len(), 1);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
