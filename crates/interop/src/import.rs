@@ -223,9 +223,11 @@ impl Formats {
         let before = lines.take_while(|line| !matches!(line.trim_ascii_start().first(), Some(b'{' | b'[')));
         let (prefix, rest) = text.split_at(before.map(<[u8]>::len).sum());
         let is_prefixed = !prefix.trim_ascii().is_empty() && Sample::of(rest).object().is_some();
-        match is_prefixed.then(|| self.recognise(rest)).flatten() {
-            Some(format) => {
-                let cause = format!("other text stands before a JSON document of the format `{}`", format.name());
+        let name =
+            || self.recognise(rest).map(|format| format.name()).or_else(|| list::has_records(rest).then_some("n6"));
+        match is_prefixed.then(name).flatten() {
+            Some(name) => {
+                let cause = format!("other text stands before a JSON document of the format `{name}`");
                 Err(IntakeError::new(cause, "remove the comments or the code fence around it").at(text, prefix.len()))
             }
             None => Ok(()),

@@ -122,7 +122,7 @@ impl<'b> LegacyText<'b> {
         let mut seen = HashSet::new();
         let mut room = SAMPLE_BYTES_MAX;
         let fragments = bytes
-            .split(|byte| b"\r\n\t;,|:=\"".contains(byte))
+            .split(|byte| b"\r\n\t;,|:=<>\"".contains(byte))
             .flat_map(|fragment| fragment.chunks(SAMPLE_BYTES_MAX))
             .filter(|fragment| from_utf8(fragment).is_err() && seen.insert(*fragment))
             .take_while(|fragment| {

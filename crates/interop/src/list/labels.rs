@@ -100,7 +100,7 @@ impl Labels {
 /// Describes a restriction, or the header of a column of victims or labels, that a text has only in a code page other than the chosen one.
 pub(crate) fn sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: CodePage) -> Option<String> {
     let level = |text: &str| {
-        let signs = signs::in_cell(text.trim_matches(['#', '/', '*', '-', ' ']));
+        let signs = signs::in_cell(text.trim_matches(['#', '/', '*', '-', ' '])).and(in_prose(text));
         signs.tlp.max(signs.suspected).filter(|tlp| *tlp > Tlp::Clear)
     };
     let reading = legacy.readings(chosen).find_map(|(text, others)| {
@@ -109,6 +109,11 @@ pub(crate) fn sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: CodePage)
         others.into_iter().find(|other| level(other) > known || !is_header && signs::field_kind(other).is_some())
     })?;
     Some(format!("in a code page other than {chosen} it says `{}`", short(reading.trim())))
+}
+
+/// The signs in a text about a list, where a restriction counts anywhere in a sentence.
+pub(super) fn in_prose(text: &str) -> Signs {
+    signs::by_line_of_list(text).into_values().fold(Signs::default(), Signs::and)
 }
 
 /// Signs that restrict, and label nothing.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::decode::{Document, Kind};
 use super::hint::{names_others_machines, words};
-use super::labels::Labels;
+use super::labels::{Labels, in_prose};
 use super::neighbours::TextKind;
 use super::reader::Reader;
 use super::report::short;
@@ -99,7 +99,8 @@ impl Walk<'_, '_> {
                 }
                 _ => {}
             }
-            let (labels, place) = match place {
+            let is_prose = !matches!(place, Place::Property(_)) || document.kind == Kind::Records;
+            let (mut labels, place) = match place {
                 // A sheet's name is read with that sheet.
                 Place::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
                 // Microsoft Purview's sensitivity label.
@@ -114,6 +115,9 @@ impl Walk<'_, '_> {
                 // Nothing says which value a comment is about.
                 _ => (Labels::from(signs::in_cell(text)).restrictions(), other),
             };
+            if is_prose {
+                labels.add(Labels::from(in_prose(text)).restrictions());
+            }
             if labels.is_strict() && !std::mem::replace(&mut self.has_named_restriction, true) {
                 self.reader
                     .event

@@ -30,6 +30,8 @@ const DEPTH_MAX: usize = 8;
 /// What file managers add to an archive.
 const SYSTEM_FILES: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
 const RULE_ENDINGS: [&str; 5] = [".yar", ".yara", ".yml", ".yaml", ".rules"];
+/// What shows that n6, STIX or OpenIOC was pasted into a text. Read as lines, it would lose its markings and negations.
+const PASTED_RECORDS: [&str; 4] = ["\"restriction\":", "\"object_marking_refs\":", "STIX_Package>", "</IndicatorItem>"];
 const BY_ITSELF: &str = "publish it by itself";
 
 /// Whether a file is an archive, an office document, a PDF or a mail.
@@ -153,6 +155,9 @@ impl Decoder {
                 true => stix1::read(&root, &mut self.holds)?.finish(&mut self.notes),
                 false => openioc::read(&root)?.finish(&mut self.notes),
             });
+        } else if mail::is_mail(text.as_bytes()) {
+            // Its lines ended with a carriage return alone.
+            return self.mailbox(text.as_bytes());
         } else if html::is_html(&text) {
             let html = html::read(&text).map_err(|reason| unreadable("HTML", reason))?;
             document.add_text("", html.text);
@@ -171,6 +176,9 @@ impl Decoder {
         let reason =
             extract::encoded_content(text).or(extract::declares_quoted_printable(text).then_some(Unread::Embedded));
         self.holds.extend(reason.map(|reason| format!("a part of the text cannot be decoded ({reason})")));
+        if PASTED_RECORDS.iter().any(|marker| text.contains(marker)) {
+            self.holds.push("the text has n6, STIX or OpenIOC pasted into it, whose markings are not read".to_owned());
+        }
     }
 
     /// Converts text to UTF-8 with line feeds.

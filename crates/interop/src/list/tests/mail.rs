@@ -29,6 +29,7 @@ fn bodies_and_attachments_are_decoded_and_headers_give_no_values() {
     check(&[
         (&quoted, "url http://a.example/?id=7"),
         (&quoted.replace('\n', "\r\n"), "url http://a.example/?id=7"),
+        (&quoted.replace('\n', "\r"), "url http://a.example/?id=7"),
         (&flowed, "url http://a.example/?id=7"),
         (&encoded, "domain a.example"),
         (&format!("From a\n{encoded}\nFrom b\n{quoted}"), "domain a.example; url http://a.example/?id=7"),
@@ -68,6 +69,8 @@ fn a_stamp_or_a_part_that_is_not_decoded_holds_the_mail() {
     for part in [
         "Content-Transfer-Encoding: quoted-printable\n\nNur f=C3=BCr den Dienstgebrauch",
         "Content-Transfer-Encoding: quoted-printable\n\nZASTRZE=AFONE",
+        "Subject: We ask that you do not forward the list\n\nHello",
+        "\n{\"restriction\": \"need-to-know\"}",
         "Sensitivity: Private\n\nHello",
         "msip_labels: MSIP_Label_1_Enabled=true; MSIP_Label_1_Name=Confidential\n\nHello",
         "Content-Transfer-Encoding: base64\n\nVExQ*lJF",
@@ -93,7 +96,7 @@ fn a_subject_that_is_not_understood_is_shown() {
 
 #[test]
 fn an_html_table_keeps_its_columns_and_merged_labels() {
-    let html = "<style>p {color: red}</style><table><tr><td></td><td><p>TLP:GREEN</p>d.example<table>
+    let html = "<style>p {color: red}</style><table><tr><td></td><td><p>TLP:GREEN</p>d[.]example<table>
         <tr><th>Indicator<th>Victim<th>TLP
         <tr><td><p>a[.]<wbr>example</p></td><td>&nbsp;</td><td rowspan=2>RED</td></tr>
         <tr><td>b.example<br>c.example</td><td><p>192.0.2.1</p></td></tr></table></td></tr></table>";

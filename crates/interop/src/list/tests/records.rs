@@ -31,6 +31,7 @@ fn stix_1_markings_label_the_package_or_their_indicator() {
         (&stix(&handling("//Title", "WHITE"), ""), "domain a.example"),
         (&stix(&handling("//node()", "PINK"), ""), "tlp:unreadable; domain a.example"),
         (&stix("<Description>TLP:RED</Description>", ""), "tlp:red; domain a.example"),
+        (&stix("<Title>We ask that you do not forward the list.</Title>", ""), "tlp:unreadable; domain a.example"),
         (&stix("", "<!-- TLP:RED -->"), "tlp:red; domain a.example"),
     ]);
 }
@@ -94,6 +95,7 @@ fn n6_events_become_rows_with_their_restriction() {
         "fqdn": "a.example", "address": [{"ip": "192.0.2.1", "asn": 64500}, {"ip": "192.0.2.2"}]}"#;
     assert_eq!(event(&format!("[{public}]")), "tlp:clear; ip-dst 192.0.2.1; ip-dst 192.0.2.2; domain a.example");
     assert!(event(&public.replace("cnc", "bots")).contains("~target-machine 192.0.2.1; ~target-machine 192.0.2.2"));
+    assert!(refusal(format!("// Today\n{public}").as_bytes()).starts_with("other text stands before"));
     let internal = r#"{"restriction": "internal", "category": "cnc", "fqdn": "b.example", "status": "delisted"}"#;
     assert!(event(&format!("{public}\n{internal}")).ends_with("a.example tlp:clear; ~domain b.example tlp:unreadable"));
     assert!(refusal(format!("{public}\n{{}}").as_bytes()).starts_with("n6 event 2 lacks"));
