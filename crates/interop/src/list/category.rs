@@ -44,6 +44,12 @@ pub(super) fn names_attackers(words: &[String]) -> bool {
     of_words(words) == Some(Source::Infrastructure)
 }
 
+/// Whether a heading is that of an abuse report: "Bots", "Open resolvers in your network".
+pub(super) fn heads_victims(words: &[String]) -> bool {
+    let is_category = !words.is_empty() && is_in("amplifiers bots drones openresolvers", &words.concat());
+    is_category || has_any(words, "your ihrem") && of_words(words) == Some(Source::Victim)
+}
+
 /// Whether a text is the name of a category that means a victim wherever it stands.
 pub(super) fn is_of_victims(text: &str) -> bool {
     text.len() <= CATEGORY_BYTES_MAX

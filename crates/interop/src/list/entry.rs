@@ -75,6 +75,8 @@ pub(super) struct Entry {
     pub(super) doubt: Option<Doubt>,
     /// Whether only its form says that it is a host or an app, and a file can have that name too.
     pub(super) could_be_file: bool,
+    /// Whether it stands under a heading such as `C2 servers`, which names no type.
+    pub(super) has_hostile_heading: bool,
     /// Whether a reviewer has to say if it is an attacker's or a victim's.
     pub(super) has_unknown_role: bool,
 }
@@ -86,6 +88,7 @@ impl Entry {
             value,
             is_defanged: false,
             is_announced: false,
+            has_hostile_heading: false,
             doubt: None,
             could_be_file: false,
             has_unknown_role: false,

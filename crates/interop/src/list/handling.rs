@@ -69,7 +69,9 @@ fn limits_nothing(header: &[String], cell: &str) -> bool {
 /// The signs in a line such as `Sharing: members only`; `None` if it is about something else.
 pub(super) fn in_line(key: &str, value: &str) -> Option<Signs> {
     let words = words(key);
-    // Reports say under `Distribution:` how malware spreads.
-    let is_field = words.len() == 1 && words != ["distribution"] && signs::field_kind(key) == Some(FieldKind::Handling);
+    // Reports say under `Distribution:` how malware spreads, and quote `visibility:` from style sheets.
+    let is_field = words.len() == 1
+        && !has_any(&words, "distribution visibility")
+        && signs::field_kind(key) == Some(FieldKind::Handling);
     (is_field || is_header(&words)).then(|| Signs { suspected: read(key, value).suspected, ..Signs::default() })
 }

@@ -56,7 +56,7 @@ impl Defanging {
 
 /// Hardly anybody defangs networks and IPv6 addresses.
 fn is_plain(entry: &Entry) -> bool {
-    let is_exempt = entry.is_address() && entry.value.contains([':', '/']);
+    let is_exempt = entry.has_hostile_heading || entry.is_address() && entry.value.contains([':', '/']);
     entry.is_network() && entry.doubt.is_none() && !entry.is_defanged && !entry.is_announced && !is_exempt
 }
 

@@ -75,9 +75,18 @@ pub(super) fn may_restrict(text: &str) -> bool {
         .any(|word| !word.is_empty() && is_in(LIMITING, &word.to_lowercase()))
 }
 
+/// Whether a text has at least three words and ends like a sentence, unlike "Example Hosting Ltd.".
+pub(super) fn is_sentence(text: &str) -> bool {
+    text.ends_with(['.', '!'])
+        && text.split_whitespace().skip(1).filter(|word| word.starts_with(char::is_lowercase)).count() >= 2
+}
+
 /// Whether a cell or a remark that is not shared has to be shown. Most hold names and codes, which would bury the question.
 pub(super) fn is_unread_remark(text: &str) -> bool {
-    text.contains(' ') && text.contains(char::is_lowercase) && may_restrict(text) && !hint::is_benign(&words(text))
+    text.contains(' ')
+        && text.contains(char::is_lowercase)
+        && (may_restrict(text) || is_sentence(text))
+        && !hint::is_benign(&words(text))
 }
 
 /// Whether a line without indicators is a title, a usual heading, a label or a formula. `name` is that of its file.

@@ -28,7 +28,7 @@ pub(super) fn read(words: &[&str], hint: Hint) -> Option<(Vec<Entry>, usize)> {
             _ => None,
         };
         // An address with leading zeros is recognised nowhere else.
-        let is_padded = first.split('.').any(|octet| octet.len() > 1 && octet.starts_with('0'));
+        let is_padded = first.split(['.', ']']).any(|octet| matches!(octet.as_bytes(), [b'0', b'0'..=b'9', ..]));
         spaced().or_else(|| is_padded.then(|| (vec![from.into()], 1)))?
     };
     Some((entries(networks, hint), taken))

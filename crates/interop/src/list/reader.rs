@@ -226,7 +226,8 @@ impl<'c> Reader<'c> {
         let line = self.event.report.at(cursor.number);
         let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
         // A heading or a footer in a column of names is not one of them.
-        let is_heading = has_only_names && filled.len() == 1 && !Labels::from(signs).is_empty();
+        let is_text = || !Labels::from(signs).is_empty() || filled.iter().any(|cell| prose::is_sentence(cell));
+        let is_heading = has_only_names && filled.len() == 1 && is_text();
         if row.entries.is_empty() || is_heading {
             match filled.as_slice() {
                 [title] if unread.is_none() || is_heading || !title.contains('.') => {
@@ -341,8 +342,8 @@ impl<'c> Reader<'c> {
             row.mark_as_victims();
         }
         row.is_benign |= self.section.is_benign;
-        for entry in row.entries.iter_mut().filter(|entry| entry.is_host() || entry.is_address()) {
-            entry.is_announced |= self.section.is_of_attackers;
+        for entry in &mut row.entries {
+            entry.has_hostile_heading = self.section.is_of_attackers;
         }
         self.add(cursor, row)?;
         self.previous = if key.is_some() { Previous::Field } else { Previous::Value };

@@ -89,7 +89,9 @@ impl Section {
         }
         // "These are the URLs that receive data about the", and in the next line "compromised system:".
         let continues = std::mem::take(&mut self.announces_urls) && line.starts_with(char::is_lowercase);
-        let names_victims = signs::names_victim(line) || !continues && hint::names_others_machines(&words);
+        let names_victims = signs::names_victim(line)
+            || category::heads_victims(&words)
+            || !continues && hint::names_others_machines(&words);
         if names_victims {
             self.victims = Some(Victims { depth, has_subheadings: None });
         }

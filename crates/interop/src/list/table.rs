@@ -130,8 +130,9 @@ impl Header {
 
     /// Cells that may be a sentence, which its commas made look like a header.
     pub(super) fn unread(&self) -> impl Iterator<Item = &String> {
+        let words_max = if self.known == 0 { 2 } else { ROLE_WORDS_MAX };
         let is_prose =
-            |cell: &str| prose::is_unread_remark(cell) || cell.split_whitespace().nth(ROLE_WORDS_MAX).is_some();
+            move |cell: &str| prose::is_unread_remark(cell) || cell.split_whitespace().nth(words_max).is_some();
         self.cells.iter().filter(move |cell| is_prose(cell) && !prose::is_understood(cell, ""))
     }
 

@@ -16,7 +16,13 @@ pub(in crate::list) fn is_abuse_report(columns: &[Column], sample: &[Vec<String>
         let number = cell.strip_prefix("AS").and_then(|rest| rest.split_whitespace().next());
         number.is_some_and(|number| number.parse::<u32>().is_ok())
     };
-    let has_as_numbers = columns.iter().any(Column::is_as_number) || has_cells(&is_as_number);
+    // Team Cymru's bulk format has no header: `64500 | 192.0.2.1 | … | EXAMPLE-NET, AT`.
+    let is_as_name = |cell: &str| {
+        cell.rsplit_once(", ")
+            .is_some_and(|(_, country)| country.len() == 2 && country.bytes().all(|c| c.is_ascii_uppercase()))
+    };
+    let is_bulk = has_cells(&|cell| cell.parse::<u32>().is_ok()) && has_cells(&is_as_name);
+    let has_as_numbers = is_bulk || columns.iter().any(Column::is_as_number) || has_cells(&is_as_number);
     let networks = || columns.iter().filter(|column| column.is_network() || column.meaning == Meaning::Victim);
     let is_sinkhole_log = has_header("malware botnet family")
         && networks().any(Column::is_destination)

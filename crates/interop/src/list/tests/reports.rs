@@ -18,6 +18,7 @@ fn a_category_says_who_is_a_victim() {
         ("ip,Befund\n198.51.100.1,Accessible RDP\n203.0.113.1,Heron C2\n", BOTH),
         ("ip,Classification\n198.51.100.1,infected_system\n203.0.113.1,C2\n", BOTH),
         ("ip,C2 IP,status\n198.51.100.1,203.0.113.1,infected\n", BOTH),
+        ("Open resolvers in your network:\n198.51.100.1\nC2:\n203.0.113.1\n", BOTH),
         ("198.51.100.1 (infected)\n", "~target-machine 198.51.100.1 (infected)"),
         ("; ip,asn,botname,remote_ip\n198.51.100.1,AS64500,heron,192.0.2.1\n", "~target-machine 198.51.100.1"),
         ("ip,category\n203.0.113.1,Backdoor\n203.0.113.2,Heron\n", "ip-dst 203.0.113.1; ip-dst 203.0.113.2"),
@@ -42,6 +43,7 @@ fn a_report_that_does_not_say_whose_hosts_it_lists_asks() {
     let formats = Formats::default();
     for list in [
         "asn,ip,malware\n64500,198.51.100.1,heron\n",
+        "64500 | 198.51.100.1 | heron | EXAMPLE-NET, AT\n",
         "198.51.100.1,AS64500,AT\n",
         "category\tip\tfqdn\nnovel\t198.51.100.1\t\n",
         "ip,malware,dst_ip\n198.51.100.1,heron,192.0.2.1\n",

@@ -29,7 +29,13 @@ fn a_known_restriction_in_a_sentence_and_an_unreadable_label_hold() {
         "TLP: ask the duty officer",
     ];
     assert_all(&lines, |line| above_values(line).tags == "tlp:unreadable");
-    let innocent = ["It steals confidential data.", "The families do not share code.", "Sharing: public", "TLP: n/a"];
+    let innocent = [
+        "It steals confidential data.",
+        "The families do not share code.",
+        "Sharing: public",
+        "visibility:hidden",
+        "TLP: n/a",
+    ];
     assert_all(&innocent, |line| above_values(line).tags.is_empty());
     assert!(event("value,note\na.example,we ask that you do not forward the name\n").contains("tlp:unreadable"));
     assert!(
@@ -65,6 +71,12 @@ fn other_prose_is_reported_legibly() {
     assert_eq!(above_values("bell\u{7} \u{202e}back").layout.unread[0].text, "bell\\u{7} \\u{202e}back");
     let layout = import(b"value,Hinweis\na.example,nur im Team\nb.example,nur im Team\n", &[]).unwrap().layout;
     assert_eq!(layout.unread.len(), 1);
+    let in_tables = [
+        "Hallo, graag binnen houden\na.example,x\n",
+        "value,Hinweis\na.example,Graag binnen houden.\n",
+        "file name,domain\na.exe,a.example\nGraag binnen houden.,\n",
+    ];
+    assert_all(&in_tables, |list| import(list.as_bytes(), &[]).unwrap().layout.unread.len() == 1);
     let layout = above_values(&(0..1_003).map(|n| format!("remember this {n}")).collect::<Vec<_>>().join("\n")).layout;
     assert_eq!((layout.unread.len(), layout.unread_omitted), (1_000, 3));
 }
@@ -166,6 +178,7 @@ fn a_signature_and_plain_values_of_a_pasted_mail_are_not_for_detection() {
     assert_all(&["Kind regards", "Mit freundlichen Grüßen,", "Pozdrawiam", "-- "], |closing| {
         detected(&format!("203.0.113.1\n\n{closing}\n{signature}")) == "ip-dst 203.0.113.1"
     });
+    assert_eq!(detected("Hello,\na[.]example\n10.2.0[.]1\nC2:\nhttp://203.0.113.1/a\n").matches(';').count(), 2);
     assert_eq!(detected("Hello,\na[.]example\nIt imitates\nbank.example\n"), "domain a.example");
     assert_eq!(
         detected("Hello,\na[.]example\nThanks\n\nC2 servers:\nb.example\n"),
