@@ -88,6 +88,8 @@ fn a_limited_session_ends_when_a_new_hello_would_be_full() {
     assert!(disputed.stands(&caught_up), "a twin stays limited");
     let same = Authenticated { roster_digest: caught_up.digest, ..ahead };
     assert!(!same.stands(&caught_up));
+    consortium.roster.version.0 += 1;
+    assert!(!same.stands(&consortium.membership()), "suspended by the peer's roster, and reinstated by the next");
 }
 
 /// Whoever holds a hub's TLS key and its former authentication key calls at the same time as the hub.

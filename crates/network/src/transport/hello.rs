@@ -273,7 +273,9 @@ impl Authenticated {
         let same = shown == (membership.version, membership.digest);
         let full_is_wrong = !active || (self.roster_version >= membership.version && !same);
         // Limited only by its status, or by a roster that is now ours: a new hello would give a full session.
-        let limited_is_wrong = active && (self.roster == RosterRelation::Same || same);
+        // If we were behind and have passed the peer's roster, the peer may have moved on too, and only a new hello tells.
+        let has_passed = self.roster == RosterRelation::PeerAhead && membership.version > self.roster_version;
+        let limited_is_wrong = active && (self.roster == RosterRelation::Same || same || has_passed);
         admitted && !(if self.limited { limited_is_wrong } else { full_is_wrong })
     }
 }
