@@ -38,7 +38,7 @@ pub(super) fn without_bullet(line: &str) -> &str {
 
 /// Joins `evil [.] example`, and separates values that Markdown joins with `<br>`.
 pub(super) fn respaced(text: &str) -> Cow<'_, str> {
-    let text = crate::observable::join_defanged(text);
+    let text = crate::observable::join_value(text);
     if text.contains("<br") { text.replace("<br>", " ").replace("<br/>", " ").into() } else { text }
 }
 

@@ -44,7 +44,7 @@ pub use name::{DomainName, Host};
 pub use plain::plain_value;
 pub(crate) use plain::refanged;
 pub use refang::join_defanged;
-pub(crate) use refang::{is_invisible, unwrapped};
+pub(crate) use refang::{is_invisible, join_value, unwrapped};
 pub use sought::{KeyRange, Sought};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};

@@ -43,7 +43,7 @@ const SCHEMES: [(&str, &str); 8] = [
 /// Undoes defanging: `hxxp://evil[.]example`, `user (at) evil{dot}example`, `evil[.example`.
 pub(super) fn refang(text: &str) -> String {
     let plain = match text.contains(['[', ']', '{', '(', '\\']) {
-        true => without_partial_forms(&without_brackets(&join_defanged(text))),
+        true => without_partial_forms(&without_brackets(&join_value(text))),
         false => text.to_owned(),
     };
     let Some((scheme, rest)) = plain.split_once("://") else { return plain };
@@ -57,6 +57,12 @@ pub fn join_defanged(text: &str) -> Cow<'_, str> {
         let written = rest.get(..length)?;
         written.contains(' ').then(|| (written.trim(), length))
     })
+}
+
+/// As [`join_defanged`] for a text that is not prose, in which `evil[.] example` is one value too.
+pub(crate) fn join_value(text: &str) -> Cow<'_, str> {
+    let joined = join_defanged(text);
+    if joined.contains("[.] ") { joined.replace("[.] ", "[.]").into() } else { joined }
 }
 
 fn without_partial_forms(text: &str) -> String {
@@ -125,10 +131,13 @@ fn bracketed(text: &str) -> Option<(&'static str, usize)> {
     let starts_with = |form: &str| symbol.get(..form.len()).is_some_and(|start| start.eq_ignore_ascii_case(form));
     let (form, plain) = BRACKETED.iter().chain(&ROUND).find(|(form, _)| starts_with(form))?;
     let is_spaced = symbol.len() < text.len();
-    // Tools that defang a whole text also bracket the full stop of a sentence, which a capital letter follows.
-    let continues = |next: &str| *plain == "." && next.starts_with(|c: char| c.is_lowercase() || c.is_ascii_digit());
+    // In `198.51.100.7 (AT) today`, it is Austria's country code.
+    if is_spaced && symbol.get(1..3) == Some("AT") {
+        return None;
+    }
+    // Without a space before it, it may be the full stop of a sentence: some tools defang a whole text.
     let after = symbol.get(form.len()..)?;
-    let after = after.strip_prefix(' ').filter(|next| is_spaced || continues(next)).unwrap_or(after);
+    let after = after.strip_prefix(' ').filter(|_| is_spaced).unwrap_or(after);
     Some((plain, text.len() - after.len()))
 }
 
@@ -217,7 +226,7 @@ mod tests {
         check("http://[2001:db8::1]/", "http://[2001:db8::1]/");
         check(r"hxxp://evil[.]example/?f=..\.env", r"http://evil.example/?f=..\.env");
         check(r"http://evil\.example/a\.php", "http://evil.example/a.php");
-        check("evil[.]example[.] Then [...] more", "evil.example. Then [...] more");
+        check("evil[.] example [...] more", "evil.example [...] more");
         check("hxxp and [dot", "hxxp and [dot");
     }
 

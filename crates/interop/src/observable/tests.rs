@@ -70,7 +70,6 @@ fn a_spelling_is_read_alike_for_searches_exports_prose_and_erasure() {
         "a.]bad.]example",
         "a [.] bad [.] example",
         "a (dot) bad (dot) example",
-        "a[.] bad[.] example",
         "<a.bad.example>",
         "\"a.bad.example\"",
         "a.bad.example,",
@@ -97,6 +96,14 @@ fn a_spelling_is_read_alike_for_searches_exports_prose_and_erasure() {
     }
     assert!(finds("https://a.bad.example/a,", "url", "https://a.bad.example/a"));
     assert_eq!(Observable::read("*bad.example*").kind(), "text");
+}
+
+#[test]
+fn a_country_code_and_a_defanged_full_stop_join_nothing() {
+    for text in ["also hit 198.51.100.7 (AT) today", "It was seen[.] 198[.]51[.]100[.]7 replied"] {
+        assert_eq!(in_text(text).last(), Some(Observable::read("198.51.100.7")), "{text}");
+        assert!(tokens(text).map(|token| token.text).collect::<String>().contains(" 198.51.100.7 "), "{text}");
+    }
 }
 
 #[test]
