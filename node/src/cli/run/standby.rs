@@ -67,6 +67,9 @@ pub(super) async fn wait(
             match &fault {
                 None => {
                     tracing::info!("standby: another process is the writer");
+                    if let Err(error) = cresset_hub::state::journal::mark_outdated(&config.fence_dir()) {
+                        tracing::warn!(%error, "cannot mark this machine's journal as outdated");
+                    }
                     for note in datasets::standby_notes() {
                         tracing::info!(note, "some data is not in the database");
                     }

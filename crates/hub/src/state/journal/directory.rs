@@ -106,6 +106,11 @@ pub fn has_survived(fence_dir: &Path) -> bool {
         && directory.ids().is_ok_and(|ids| ids.iter().all(|id| directory.read(id).is_ok()))
 }
 
+/// Notes that the journal misses changes from now on, because another machine is the writer. A restore here then warns of it.
+pub fn mark_outdated(fence_dir: &Path) -> Result<(), DataDirError> {
+    Directory::inside(fence_dir).set_live(false)
+}
+
 /// Updates the copy in a backup directory. All backups there share it, so that restoring an older one takes nothing back.
 pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
     Directory::inside(fence_dir).copy_to(&Directory::inside(backups), &[])

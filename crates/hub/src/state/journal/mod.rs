@@ -27,7 +27,7 @@ use self::items::{FILES, ROWS, is_covered};
 use super::error::DataDirError;
 use super::folder::{Folder, create_private};
 
-pub use directory::{back_up, has_survived, restore};
+pub use directory::{back_up, has_survived, mark_outdated, restore};
 
 /// Prefix of the rows with each item's revision.
 const REVISION: &str = "journal/";
