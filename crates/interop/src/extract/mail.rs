@@ -57,7 +57,11 @@ pub(crate) fn is_mail(file: &[u8]) -> bool {
     let has = |name: &str| lines(head).filter_map(header_name).any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
     let is_technical = TECHNICAL.into_iter().any(has) || find(head, b"=?").is_some();
     let is_message = ["from", "subject", "mime-version"].into_iter().any(has) || find(head, b"boundary=").is_some();
-    is_technical && is_message && !body.is_empty()
+    // An analyst's note on a phishing mail lists its headers beside other indicators, and nothing in it is encoded.
+    let is_note = ["url", "ip", "domain", "md5", "sha256", "c2"].into_iter().any(has)
+        && !["mime-version", "content-type", "content-transfer-encoding"].into_iter().any(has)
+        && find(head, b"=?").is_none();
+    is_technical && is_message && !is_note && !body.is_empty()
 }
 
 /// The messages of an mbox file, or the one of any other file.

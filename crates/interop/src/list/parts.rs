@@ -23,6 +23,29 @@ pub(super) fn read(document: &Document, file_name: &str, reader: &mut Reader<'_>
     Ok(walk.text)
 }
 
+fn names_victims(title: &str) -> bool {
+    title.split([':', ']']).any(|part| signs::names_victim(part) || names_others_machines(&words(part)))
+}
+
+/// Whether a subject, a page header, a text box or the title of a package says that the document lists victims.
+fn has_title_of_victims(document: &Document) -> bool {
+    let is_title = |piece: &&Piece| matches!(&piece.place, Place::Property(name) if name == "Title");
+    let is_heading = |piece: &Piece| {
+        matches!(piece.place, Place::Margin | Place::Comment) && piece.text.lines().any(signs::names_victim)
+    };
+    names_victims(&document.subject)
+        || document.metadata.iter().find(is_title).is_some_and(|title| names_victims(&title.text))
+        || document.kind != Kind::Mail && document.metadata.iter().any(is_heading)
+}
+
+/// Whether a mail announces victims, or forwards a message about them. Any of its attachments may be that list.
+fn introduces_victims(mail: &Document) -> bool {
+    let mut lines = mail.sheets.iter().flat_map(|sheet| sheet.text.lines());
+    mail.kind == Kind::Mail
+        && (lines.any(|line| line.trim_end().ends_with(':') && names_victims(line))
+            || mail.children.iter().any(|message| names_victims(&message.subject)))
+}
+
 struct Walk<'r, 'c> {
     reader: &'r mut Reader<'c>,
     text: String,
@@ -37,10 +60,8 @@ impl Walk<'_, '_> {
         let is_plain_file = document.name.is_empty() && document.children.is_empty() && document.kind == Kind::Text;
         let is_of_victims = is_of_victims
             || !is_plain_file && path.split('/').any(signs::names_victim)
-            || document
-                .subject
-                .split([':', ']'])
-                .any(|it| signs::names_victim(it) || names_others_machines(&words(it)));
+            || path.replace('_', " ").split('/').any(|name| names_others_machines(&words(name)))
+            || has_title_of_victims(document);
         if !is_plain_file {
             for component in path.replace('_', " ").split('/') {
                 self.reader.event.label_all(Labels::from(signs::in_cell(component)).restrictions());
@@ -71,6 +92,7 @@ impl Walk<'_, '_> {
             self.reader.read(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
             self.text.extend(place.into_iter().chain([&*sheet.text]).flat_map(|text| [text, "\n"]));
         }
+        let is_of_victims = is_of_victims || introduces_victims(document);
         for child in &document.children {
             let outer = self.reader.event.begin_file();
             self.document(child, &child.name, is_of_victims).map_err(|mut error| {

@@ -159,6 +159,7 @@ impl Decoder {
             // Its lines ended with a carriage return alone.
             return self.mailbox(text.as_bytes());
         } else if html::is_html(&text) {
+            self.hold_if_struck_out(&text);
             let html = html::read(&text).map_err(|reason| unreadable("HTML", reason))?;
             document.add_text("", html.text);
             document.add_hidden(html.hidden);
@@ -178,6 +179,14 @@ impl Decoder {
         self.holds.extend(reason.map(|reason| format!("a part of the text cannot be decoded ({reason})")));
         if PASTED_RECORDS.iter().any(|marker| text.contains(marker)) {
             self.holds.push("the text has n6, STIX or OpenIOC pasted into it, whose markings are not read".to_owned());
+        }
+    }
+
+    /// A correction strikes out the wrong value, and the text of the page would still have it.
+    fn hold_if_struck_out(&mut self, html: &str) {
+        let html = html.to_ascii_lowercase();
+        if ["<s>", "<s ", "<strike", "<del>", "<del "].iter().any(|tag| html.contains(tag)) {
+            self.holds.push("it has struck-out text".to_owned());
         }
     }
 
@@ -303,6 +312,7 @@ impl Decoder {
                 (Ok(bytes), role) => {
                     let mut text = self.text(&bytes, part.code_page);
                     if part.is_html {
+                        self.hold_if_struck_out(&text);
                         let html = html::read(&text).map_err(|reason| unreadable("mail", reason))?;
                         document.add_hidden(html.hidden);
                         text = html.text;

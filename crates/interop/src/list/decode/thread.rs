@@ -1,6 +1,6 @@
 //! Splits the body of a mail into its own text and the messages that it quotes or forwards, each of which has its own signature.
 
-use crate::extract::Piece;
+use crate::extract::{Piece, Place};
 use crate::list::hint::is_in;
 
 /// The headers of a quoted message, as mail programs translate them.
@@ -39,6 +39,8 @@ pub(super) fn messages(body: &str) -> impl Iterator<Item = Message> {
                 let (name, value) = header(line).unwrap_or((String::new(), line));
                 if is_in(SUBJECT, &name) {
                     value.clone_into(&mut quoted.subject);
+                    // It is read as prose too, where it can restrict but not release.
+                    quoted.headers.push(Piece { place: Place::Comment, text: value.to_owned() });
                 }
                 quoted.headers.push(Piece::property("quoted header", value));
             }

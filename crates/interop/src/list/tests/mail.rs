@@ -134,3 +134,30 @@ fn the_cost_of_a_mail_is_linear() {
         assert_linear(unit, 1 << 14, |bytes| drop(read(mail(bytes).as_bytes(), Options::default())));
     }
 }
+
+#[test]
+fn victims_that_a_mail_announces_or_forwards_are_victims_in_its_attachment() {
+    let list = "Content-Type: text/plain; name=list.txt\nContent-Disposition: attachment\n\n198.51.100.7\n";
+    for mail in [
+        multipart("mixed", &["\nVictims:", list]),
+        multipart("mixed", &["\nFrom: duty@other.example\nSubject: Victims\n\nHello", list]),
+        multipart("mixed", &["\nHello", &list.replace("list.txt", "infected_hosts.txt")]),
+    ] {
+        assert!(event(&mail).contains("target-machine 198.51.100.7"), "{mail}");
+    }
+}
+
+#[test]
+fn a_restriction_in_a_forwarded_subject_and_struck_out_text_hold_the_mail() {
+    let quoted = "\nFrom: duty@other.example\nSubject: IOCs are confidential please keep in your team\n\nb[.]example";
+    assert_eq!(tags(&multipart("mixed", &["\nHello", CSV])), "");
+    for part in [quoted, &base64("text/html", "<s>b[.]example</s>")] {
+        assert_ne!(tags(&multipart("mixed", &[part, CSV])), "", "{part}");
+    }
+}
+
+#[test]
+fn a_note_with_the_headers_of_a_phishing_mail_is_a_list() {
+    let note = "From: a@bad.example\nSubject: Invoice\nReturn-Path: b@bad.example\nIP: 198.51.100.7\n\n198.51.100.8\n";
+    assert!(event(note).contains("198.51.100.7"));
+}
