@@ -45,8 +45,6 @@ pub(crate) struct Part {
 pub(crate) enum Role {
     Body,
     Attachment,
-    /// A picture inside an HTML body, such as a logo.
-    Picture,
     /// What a mail program does not show: another version of the body, or text around the parts.
     Hidden,
 }
@@ -116,7 +114,6 @@ impl Mail {
         let file_name = headers.attachment_name().map(str::to_owned);
         let is_attached = headers.content_disposition().is_some_and(|it| it.is_attachment());
         let role = match (kind, subtype) {
-            ("image", _) if !is_attached && headers.content_id().is_some() => Role::Picture,
             ("text", "vcard" | "x-vcard" | "calendar" | "rfc822-headers") => Role::Hidden,
             ("text", "plain" | "html") if !is_attached && file_name.is_none() => role,
             _ => Role::Attachment,

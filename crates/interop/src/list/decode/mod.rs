@@ -301,11 +301,6 @@ impl Decoder {
             match (part.content, part.role) {
                 (Err(reason), _) => self.hold_part(&name, &reason),
                 (Ok(file), Role::Attachment) => document.children.push(self.child(&name, file, part.code_page)?),
-                (Ok(_), Role::Picture) => {
-                    self.notes
-                        .push(format!("the picture `{}` in the mail's text is not read for labels", short(&name)));
-                    document.add_hidden(name.rsplit_once('.').map_or(&*name, |(stem, _)| stem).replace('_', " "));
-                }
                 (Ok(bytes), _) if bytes.contains(&0) || extract::decode_text(&bytes).is_none() => {
                     self.hold_part(&name, &Unread::Binary)
                 }

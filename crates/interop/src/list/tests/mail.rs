@@ -79,6 +79,7 @@ fn a_stamp_or_a_part_that_is_not_decoded_holds_the_mail() {
         "Content-Type: text/plain; charset=ebcdic\n\nHello",
         "\n> -----BEGIN PGP MESSAGE-----",
         &base64("image/png; name=scan.png", b"\x89PNG\0\0"),
+        &base64("image/png\nContent-ID: <banner>", b"\x89PNG\0\0"),
         &base64("application/pdf", "%PDF-1.7"),
         &base64("application/json", r#"{"Event": {"distribution": 0}}"#),
     ] {
