@@ -44,25 +44,29 @@ macro_rules! transcripts {
     };
 }
 
-transcripts! {
-    commands_flags_routes_and_configuration_keys_still_exist: "interface",
-    the_data_directory_opens_whole: "data",
-    a_running_hub_keeps_its_json_fields_routes_and_metrics: "hub",
-    the_backup_restores: "backup",
-    the_bundles_give_their_verdict: "audit",
-    the_pki_files_still_work: "pki",
-    cursors_connectors_and_the_lake_continue: "positions",
-    the_https_api_and_the_console_keep_their_answers: "gateways",
-    transfers_matching_and_attachments_continue: "exchange",
-    the_postgresql_dump_opens_whole: "postgres",
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn the_data_directory_opens_whole_after_kills_during_its_migration() {
-    check("data", &["--killed"]);
-}
+    transcripts! {
+        commands_flags_routes_and_configuration_keys_still_exist: "interface",
+        the_data_directory_opens_whole: "data",
+        a_running_hub_keeps_its_json_fields_routes_and_metrics: "hub",
+        the_backup_restores: "backup",
+        the_bundles_give_their_verdict: "audit",
+        the_pki_files_still_work: "pki",
+        cursors_connectors_and_the_lake_continue: "positions",
+        the_https_api_and_the_console_keep_their_answers: "gateways",
+        transfers_matching_and_attachments_continue: "exchange",
+        the_postgresql_dump_opens_whole: "postgres",
+    }
 
-#[test]
-fn the_postgresql_dump_opens_whole_after_kills_during_its_migration() {
-    check("postgres", &["--killed"]);
+    #[test]
+    fn the_data_directory_opens_whole_after_kills_during_its_migration() {
+        check("data", &["--killed"]);
+    }
+
+    #[test]
+    fn the_postgresql_dump_opens_whole_after_kills_during_its_migration() {
+        check("postgres", &["--killed"]);
+    }
 }
