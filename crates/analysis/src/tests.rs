@@ -91,7 +91,7 @@ async fn fill(hub: &TestGateway) {
 async fn words_values_topics_and_filters_select_objects_of_every_format() {
     let (hub, key) = start().await;
     fill(&hub).await;
-    let cases: [(Value, &[u8]); 20] = [
+    let cases: [(Value, &[u8]); 21] = [
         (json!({}), &[5, 4, 3, 2, 1]),
         (json!({ "text": "HERON" }), &[4, 3, 1]),
         (json!({ "text": "strassburg heron" }), &[1]),

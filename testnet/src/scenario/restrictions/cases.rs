@@ -66,7 +66,7 @@ impl Case {
     }
 
     /// A decision about something that is not served either way. After a restore, a person is asked again.
-    fn is_asked_again(self) -> Self {
+    fn check_asked_again(self) -> Self {
         Self { survives: None, ..self }
     }
 }
@@ -178,18 +178,18 @@ fn decisions() -> Vec<Case> {
         Case::new("review drop $ID --reason test", Prints("review list", "dropped"))
             .after("publish dropped.json")
             .with_id("review list", "/cases/0/id")
-            .is_asked_again(),
+            .check_asked_again(),
         Case::new("review answer $ID --label amber+strict --reason test", Prints("review list", "answered"))
             .after("publish answered.json")
             .with_id("review list", "/cases/1/id")
-            .is_asked_again(),
+            .check_asked_again(),
         Case::new("contribution refuse $ID --reason test", Prints("contribution list", "submitted"))
             .with_id("contribution list", "/contributions/0/id")
-            .is_asked_again(),
+            .check_asked_again(),
         Case::new("withdrawals confirm $ID", Prints("withdrawals $ID", "a person decides"))
             .with_id("LU publish confirmed.json", "/objects/0/uuid")
             .after("show $ID")
             .after("LU withdraw $ID --class legal-order --reason test")
-            .is_asked_again(),
+            .check_asked_again(),
     ]
 }

@@ -2,7 +2,7 @@
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, Organisation};
-use cresset_hub::access::{Marks, Output};
+use cresset_hub::access::Output;
 use cresset_misp::connector::{self, SyncState};
 
 use super::*;
