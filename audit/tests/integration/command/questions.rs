@@ -24,7 +24,7 @@ fn what_did_at_give_ee_in_march() {
         "{csv}"
     );
     assert!(csv.contains(",leaf,verdict\r\n"), "the columns of the last release: {csv}");
-    assert!(csv.contains(&format!(",'{GROUND},")), "{csv}");
+    assert!(csv.contains(&format!(",\"'{GROUND}\",")), "{csv}");
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn titles_are_shown_as_unverified_text_and_change_no_result() {
 
     months.run("replay titled.tar").expect(0, &[&format!("unverified title: {shown}\n"), "format misp"]);
     months.run("releases titled.tar").expect(0, &["UNVERIFIED TITLE", &format!("{shown}\n"), "hub's unverified word"]);
-    months.run("releases titled.tar --csv").expect(0, &[&format!(",misp,'{shown},WITNESSED")]);
+    months.run("releases titled.tar --csv").expect(0, &[&format!(",misp,\"'{shown}\",WITNESSED")]);
     let facts = "format misp, up to TLP:GREEN, first released at 2027-02-28T23:59:59Z.";
     months.run(&format!("journey {} titled.tar", object.hyphenated())).expect(0, &[facts, "Unverified title: =Wiper"]);
     months.run("replay titled.tar --html page.html").expect(0, &[]);
