@@ -34,6 +34,8 @@ pub(super) const HELP: Help = Help {
         "cresset publish seen.csv --label amber+strict --matchable",
         "cresset publish waiting",
         "cresset publish undo 7",
+        "cresset publish confirm",
+        "cresset publish reassess --all --dry-run",
         "cresset attachment add cable2.tif --kind imagery --label amber --to EE,FI",
         "cresset attachment approve cable2.plan cable2.tif",
         "cresset attachment list",
