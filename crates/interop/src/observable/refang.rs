@@ -163,7 +163,8 @@ pub(crate) fn unwrapped(word: &str) -> &str {
 
 /// As [`unwrapped`], where an asterisk is a wildcard and not emphasis. `None` if nothing is around the value.
 pub(super) fn inner(text: &str) -> Option<&str> {
-    Some(unwrapped(text)).filter(|inner| inner.len() < text.len() && !text.contains('*'))
+    // A quotation mark that remains ends the value earlier, as in a row of CSV.
+    Some(unwrapped(text)).filter(|inner| inner.len() < text.len() && !inner.contains('"') && !text.contains('*'))
 }
 
 /// The scheme that a defanged one stands for.
