@@ -291,11 +291,6 @@ fn try_all(ways: &[Way]) {
 }
 
 #[test]
-fn no_omission_keeps_the_clean_verdict() {
-    try_all(OMISSIONS);
-}
-
-#[test]
 fn no_swap_keeps_the_clean_verdict() {
     try_all(SWAPS);
 }
@@ -309,4 +304,13 @@ fn a_stripped_bundle_does_not_hide_behind_honest_ones() {
     let report = replay(&story.consortium.request(&[&operator.bundle, &story.export(1), &story.export(2)]));
     let austria = report.logs.iter().find(|log| log.country.as_deref() == Some("AT")).unwrap();
     assert_eq!((report.verdict(), austria.in_scope, austria.verdict), (Incomplete, true, "INCOMPLETE"));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_omission_keeps_the_clean_verdict() {
+        try_all(OMISSIONS);
+    }
 }

@@ -65,28 +65,32 @@ fn every_turned_bit_changes_the_verdict() {
     assert_eq!(report.unnoticed, [], "{report:?}");
 }
 
-/// The forger digests the altered file anew: only what the file says can give it away.
-#[test]
-fn every_turned_bit_behind_a_new_digest_changes_the_verdict() {
-    let story = Story::told();
-    let bundle = story.export(0);
-    let mut once = |source: &dyn Source| audit(vec![source], story.consortium.id);
-    let plan = Plan { flips: 0, per_file: 8, seed: 11, resealed: true };
-    let report = flip_test(&bundle, plan, &mut once).unwrap();
-    assert_eq!(report.unnoticed, [], "{report:?}");
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn no_seeded_edit_of_a_bundle_panics_or_goes_unnoticed() {
-    use crate::support::mutation::{EDIT_BYTES, check_bundle};
-    use proptest::prelude::any;
-    use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+    /// The forger digests the altered file anew: only what the file says can give it away.
+    #[test]
+    fn every_turned_bit_behind_a_new_digest_changes_the_verdict() {
+        let story = Story::told();
+        let bundle = story.export(0);
+        let mut once = |source: &dyn Source| audit(vec![source], story.consortium.id);
+        let plan = Plan { flips: 0, per_file: 8, seed: 11, resealed: true };
+        let report = flip_test(&bundle, plan, &mut once).unwrap();
+        assert_eq!(report.unnoticed, [], "{report:?}");
+    }
 
-    let config = Config { cases: 200, failure_persistence: None, ..Config::default() };
-    TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha))
-        .run(&proptest::collection::vec(any::<[u8; EDIT_BYTES]>(), 1..3), |edits| {
-            check_bundle(edits.as_flattened(), replay);
-            Ok(())
-        })
-        .unwrap();
+    #[test]
+    fn no_seeded_edit_of_a_bundle_panics_or_goes_unnoticed() {
+        use crate::support::mutation::{EDIT_BYTES, check_bundle};
+        use proptest::prelude::any;
+        use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+
+        let config = Config { cases: 200, failure_persistence: None, ..Config::default() };
+        TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha))
+            .run(&proptest::collection::vec(any::<[u8; EDIT_BYTES]>(), 1..3), |edits| {
+                check_bundle(edits.as_flattened(), replay);
+                Ok(())
+            })
+            .unwrap();
+    }
 }

@@ -613,24 +613,6 @@ fn scope_is_what_was_asked_for() {
 }
 
 #[test]
-fn hostile_bytes_never_panic() {
-    let story = Story::told();
-    let bundle = story.export(0);
-    // Every file in turn is replaced by short nonsense, well digested.
-    for path in bundle.0.keys().filter(|path| *path != MANIFEST_PATH) {
-        for content in [&b""[..], &[0xff; 3], &[0x9b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff], &[0; 82]] {
-            let mut bundle = bundle.clone();
-            bundle.0.insert(path.clone(), content.to_vec());
-            with_manifest(&mut bundle, |manifest| {
-                let file = manifest.files.iter_mut().find(|file| file.path == *path).unwrap();
-                *file = BundledFile::of(path, content);
-            });
-            assert_ne!(audit(&story, &bundle).verdict(), Verdict::Witnessed, "{path}");
-        }
-    }
-}
-
-#[test]
 fn what_a_later_version_wrote_is_incomplete_and_is_still_checked_against_its_leaf() {
     let unknown = |code, flags| LeafKind::Unknown { code, flags };
     // A private kind, a public kind, a flag on a known kind, and a record kind behind a PRIVATE leaf.
@@ -643,5 +625,27 @@ fn what_a_later_version_wrote_is_incomplete_and_is_still_checked_against_its_lea
         expect(&audit(&story, &story.export(0)), Verdict::Incomplete, "use a newer cresset-audit");
         story.logs[0].audits.get_mut(&at).unwrap().audit.push(0);
         expect(&audit(&story, &story.export(0)), Verdict::Invalid, "inner MAC");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn hostile_bytes_never_panic() {
+        let story = Story::told();
+        let bundle = story.export(0);
+        // Every file in turn is replaced by short nonsense, well digested.
+        for path in bundle.0.keys().filter(|path| *path != MANIFEST_PATH) {
+            for content in [&b""[..], &[0xff; 3], &[0x9b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff], &[0; 82]] {
+                let mut bundle = bundle.clone();
+                bundle.0.insert(path.clone(), content.to_vec());
+                with_manifest(&mut bundle, |manifest| {
+                    let file = manifest.files.iter_mut().find(|file| file.path == *path).unwrap();
+                    *file = BundledFile::of(path, content);
+                });
+                assert_ne!(audit(&story, &bundle).verdict(), Verdict::Witnessed, "{path}");
+            }
+        }
     }
 }

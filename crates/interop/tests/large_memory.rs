@@ -84,18 +84,6 @@ const PAYLOAD: &str = "payload";
 /// Names the folder to the program that reads it: whoever made an event has had more in memory than that takes.
 const FOLDER: &str = "CRESSET_LARGE_EVENT";
 
-#[test]
-fn an_event_of_200_000_attributes_is_served_in_160_mib() {
-    if let Some(folder) = std::env::var_os(FOLDER) {
-        return serve(Path::new(&folder));
-    }
-    let folder = tempfile::tempdir().unwrap();
-    publish(folder.path());
-    let mut reader = Command::new(std::env::current_exe().unwrap());
-    let served = reader.arg("--nocapture").env(FOLDER, folder.path()).status().unwrap();
-    assert!(served.success());
-}
-
 fn serve(folder: &Path) {
     let share = PublishShare::from_bytes(&std::fs::read(folder.join(SHARE)).unwrap()).unwrap();
     let view = read(BufReader::new(File::open(folder.join(PAYLOAD)).unwrap()), &share).unwrap();
@@ -144,5 +132,21 @@ impl Write for Counted {
 
     fn flush(&mut self) -> std::io::Result<()> {
         Ok(())
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn an_event_of_200_000_attributes_is_served_in_160_mib() {
+        if let Some(folder) = std::env::var_os(FOLDER) {
+            return serve(Path::new(&folder));
+        }
+        let folder = tempfile::tempdir().unwrap();
+        publish(folder.path());
+        let mut reader = Command::new(std::env::current_exe().unwrap());
+        let served = reader.arg("--nocapture").env(FOLDER, folder.path()).status().unwrap();
+        assert!(served.success());
     }
 }

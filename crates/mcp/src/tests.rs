@@ -178,52 +178,6 @@ async fn every_tool_answers_with_labels() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_above_amber_changes_no_byte_even_for_a_cleared_person() {
-    let (hub, assistant) = start().await;
-    let cleared = hub.account(AccountKind::Person, &[Right::NeedToKnow, Right::Cleared]);
-    fill(&hub).await;
-    let before = all_answers(&hub, &cleared).await;
-    assert!(before.iter().all(|answer| !answer.contains("secret")), "{before:?}");
-    let secrets = json!({ "values": ["strict.secret-one.org", "red.secret-two.org"] });
-    let table = result(&hub, &cleared, "look_up_values", secrets).await;
-    assert_eq!([&table["values"][0]["objects"], &table["values"][1]["objects"]], [0, 0]);
-
-    publish(&hub, 3, "amber+strict", &[domain(31, SHARED, "amber+strict")]).await;
-    publish(&hub, 4, "red", &[domain(41, SHARED, "red")]).await;
-    for (event, attribute) in [(1, 13), (1, 14), (3, 31), (4, 41)] {
-        sight(&hub, event, attribute);
-    }
-    assert_eq!(all_answers(&hub, &cleared).await, before);
-    assert_eq!(all_answers(&hub, &assistant).await, before);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn policy_can_exclude_assistants() {
-    let (hub, key) = start().await;
-    let empty = all_answers(&hub, &key).await;
-    fill(&hub).await;
-    assert_ne!(all_answers(&hub, &key).await, empty);
-    let rule = r#"@id("no-assistants") @words("no assistant reads here")
-        forbid (principal, action == Action::"export", resource) when { context.surface == "assistant" };"#;
-    let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
-    let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
-    tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
-    assert_eq!(all_answers(&hub, &key).await, empty);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_withdrawn_object_is_in_no_answer() {
-    let (hub, key) = start().await;
-    let empty = all_answers(&hub, &key).await;
-    publish(&hub, 1, "green", &[domain(11, SHARED, "green")]).await;
-    assert_ne!(all_answers(&hub, &key).await, empty);
-    let order =
-        Order { uuid: ObjectUuid([1; 16]), class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
-    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
-    assert_eq!(all_answers(&hub, &key).await, empty);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn pages_give_every_field_once_and_a_long_text_to_its_end() {
     let (hub, key) = start().await;
     let report = "Größe und \"Zweck\" der Welle. ".repeat(1_500) + "Ende";
@@ -271,4 +225,59 @@ async fn a_bad_argument_is_an_error_of_the_tool_with_position_and_reason() {
         assert!(reply["result"]["structuredContent"]["error"].as_str().unwrap().contains(error), "{reply}");
     }
     assert_eq!(call(&hub, &key, "publish", &json!({})).await.json()["error"]["code"], -32_602);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_withdrawn_object_is_in_no_answer() {
+        let (hub, key) = start().await;
+        let empty = all_answers(&hub, &key).await;
+        publish(&hub, 1, "green", &[domain(11, SHARED, "green")]).await;
+        assert_ne!(all_answers(&hub, &key).await, empty);
+        let order = Order {
+            uuid: ObjectUuid([1; 16]),
+            class: Class::Error,
+            reason: "a mistake".into(),
+            by: "an operator".into(),
+        };
+        tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+        assert_eq!(all_answers(&hub, &key).await, empty);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn policy_can_exclude_assistants() {
+        let (hub, key) = start().await;
+        let empty = all_answers(&hub, &key).await;
+        fill(&hub).await;
+        assert_ne!(all_answers(&hub, &key).await, empty);
+        let rule = r#"@id("no-assistants") @words("no assistant reads here")
+        forbid (principal, action == Action::"export", resource) when { context.surface == "assistant" };"#;
+        let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
+        let by =
+            OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
+        tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+        assert_eq!(all_answers(&hub, &key).await, empty);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn what_is_above_amber_changes_no_byte_even_for_a_cleared_person() {
+        let (hub, assistant) = start().await;
+        let cleared = hub.account(AccountKind::Person, &[Right::NeedToKnow, Right::Cleared]);
+        fill(&hub).await;
+        let before = all_answers(&hub, &cleared).await;
+        assert!(before.iter().all(|answer| !answer.contains("secret")), "{before:?}");
+        let secrets = json!({ "values": ["strict.secret-one.org", "red.secret-two.org"] });
+        let table = result(&hub, &cleared, "look_up_values", secrets).await;
+        assert_eq!([&table["values"][0]["objects"], &table["values"][1]["objects"]], [0, 0]);
+
+        publish(&hub, 3, "amber+strict", &[domain(31, SHARED, "amber+strict")]).await;
+        publish(&hub, 4, "red", &[domain(41, SHARED, "red")]).await;
+        for (event, attribute) in [(1, 13), (1, 14), (3, 31), (4, 41)] {
+            sight(&hub, event, attribute);
+        }
+        assert_eq!(all_answers(&hub, &cleared).await, before);
+        assert_eq!(all_answers(&hub, &assistant).await, before);
+    }
 }

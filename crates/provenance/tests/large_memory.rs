@@ -24,52 +24,58 @@ fn peak() -> u64 {
     line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
 }
 
-#[test]
-fn an_envelope_and_a_payload_of_250_mb_take_less_than_32_mib() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = store(dir.path());
-    let object = ObjectRef { uuid: ObjectUuid([9; 16]), version: ObjectVersion(1), log: LOG, index: LeafIndex(0) };
-    let before = peak();
-    let (mut envelope, mut payload) =
-        (store.envelopes.spool().unwrap(), store.objects.payload_writer(&object).unwrap());
-    let portion: Vec<u8> = (0..1_000_000u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
-    for _ in 0..MEGABYTES {
-        envelope.write_all(&portion).unwrap();
-        payload.write_all(&portion).unwrap();
-    }
-    let record = ObjectRecord {
-        object,
-        origin: HUB,
-        standing: ObjectStatus::Admitted,
-        stored: UnixSeconds(5),
-        object_root: ObjectRoot([3; 32]),
-        header: None,
-        format: "misp".into(),
-        title: "large".into(),
-        marking: Vec::new(),
-        units: 200_000,
-        data_key: None,
-        observables: Vec::new(),
-        retain_until: None,
-    };
-    let digest = HeaderDigest([1; 32]);
-    let envelope = ForeignEnvelope { digest, bytes: envelope.finish().unwrap(), expires: UnixSeconds(9) };
-    let object_in = NewObject { record, payload: payload.finish().unwrap(), observables: Vec::new() };
-    let (envelope, object_in) = (Some(envelope), Some(object_in));
-    store.receive(vec![Reception { envelope, object: object_in, ..Reception::nothing(LOG, LeafIndex(0)) }]).unwrap();
-    let stored = peak() - before;
+mod slow {
+    use super::*;
 
-    let (mut envelope, mut payload) = (
-        store.envelopes.envelope_reader(&digest).unwrap().unwrap(),
-        store.objects.read_payload(&object).unwrap().unwrap(),
-    );
-    let (mut from_envelope, mut from_payload) = (vec![0; portion.len()], vec![0; portion.len()]);
-    for _ in 0..MEGABYTES {
-        envelope.read_exact(&mut from_envelope).unwrap();
-        payload.read_exact(&mut from_payload).unwrap();
-        assert!(from_envelope == portion && from_payload == portion);
+    #[test]
+    fn an_envelope_and_a_payload_of_250_mb_take_less_than_32_mib() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = store(dir.path());
+        let object = ObjectRef { uuid: ObjectUuid([9; 16]), version: ObjectVersion(1), log: LOG, index: LeafIndex(0) };
+        let before = peak();
+        let (mut envelope, mut payload) =
+            (store.envelopes.spool().unwrap(), store.objects.payload_writer(&object).unwrap());
+        let portion: Vec<u8> = (0..1_000_000u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+        for _ in 0..MEGABYTES {
+            envelope.write_all(&portion).unwrap();
+            payload.write_all(&portion).unwrap();
+        }
+        let record = ObjectRecord {
+            object,
+            origin: HUB,
+            standing: ObjectStatus::Admitted,
+            stored: UnixSeconds(5),
+            object_root: ObjectRoot([3; 32]),
+            header: None,
+            format: "misp".into(),
+            title: "large".into(),
+            marking: Vec::new(),
+            units: 200_000,
+            data_key: None,
+            observables: Vec::new(),
+            retain_until: None,
+        };
+        let digest = HeaderDigest([1; 32]);
+        let envelope = ForeignEnvelope { digest, bytes: envelope.finish().unwrap(), expires: UnixSeconds(9) };
+        let object_in = NewObject { record, payload: payload.finish().unwrap(), observables: Vec::new() };
+        let (envelope, object_in) = (Some(envelope), Some(object_in));
+        store
+            .receive(vec![Reception { envelope, object: object_in, ..Reception::nothing(LOG, LeafIndex(0)) }])
+            .unwrap();
+        let stored = peak() - before;
+
+        let (mut envelope, mut payload) = (
+            store.envelopes.envelope_reader(&digest).unwrap().unwrap(),
+            store.objects.read_payload(&object).unwrap().unwrap(),
+        );
+        let (mut from_envelope, mut from_payload) = (vec![0; portion.len()], vec![0; portion.len()]);
+        for _ in 0..MEGABYTES {
+            envelope.read_exact(&mut from_envelope).unwrap();
+            payload.read_exact(&mut from_payload).unwrap();
+            assert!(from_envelope == portion && from_payload == portion);
+        }
+        let taken = peak() - before;
+        eprintln!("{} MiB to store, {} MiB with reading", stored >> 20, taken >> 20);
+        assert!(taken < RESIDENT_MAX, "{} MiB", taken >> 20);
     }
-    let taken = peak() - before;
-    eprintln!("{} MiB to store, {} MiB with reading", stored >> 20, taken >> 20);
-    assert!(taken < RESIDENT_MAX, "{} MiB", taken >> 20);
 }

@@ -70,35 +70,6 @@ impl Court {
     }
 }
 
-#[test]
-fn hostile_files_are_refused_for_the_right_reason() {
-    let consortium = Consortium::found();
-    let hubs = ["AT", "EE", "LU"].map(|country| consortium.request(country));
-    let requests = ["AT", "EE", "LU"].map(|country| consortium.approve(country));
-    consortium.next(&requests.join(" "));
-    fs::copy(consortium.path("public/roster.cbor"), consortium.path("old.cbor")).unwrap();
-    consortium.next("--remove LU");
-    let applicant = consortium.request("FI");
-    let before = fs::read(consortium.path("public/roster.cbor")).unwrap();
-    let court = Court { consortium, refused: Cell::new(0), faults: RefCell::default() };
-
-    requests_by_form(&court, &applicant);
-    requests_by_keys(&court, &applicant, &hubs);
-    certificate_requests(&court, &applicant);
-    approvals(&court, &applicant);
-    bodies(&court);
-    signatures_and_chains(&court);
-    certificates(&court);
-
-    let faults = court.faults.take();
-    assert!(faults.is_empty(), "{} wrong answers:\n{}", faults.len(), faults.join("\n"));
-    let refused = court.refused.get();
-    println!("{refused} hostile files refused");
-    assert!(refused >= 60, "{refused}");
-    assert!(!court.consortium.path("x").exists(), "a refusal wrote its output");
-    assert_eq!(fs::read(court.consortium.path("public/roster.cbor")).unwrap(), before);
-}
-
 fn requests_by_form(court: &Court, hub: &Hub) {
     let refuse = |what: &str, change: &dyn Fn(&mut EnrolmentBody), reason: &str| {
         court.refuse_request(hub, what, change, reason);
@@ -418,4 +389,37 @@ fn certificates(court: &Court) {
     fs::copy(court.consortium.path("public/issuing.pem"), court.consortium.path("mixed/issuing.pem")).unwrap();
     let foreign = "issue --ceremony mixed --certificate x --issuing issuing/config.toml --request AT.request";
     court.refuse("another root", foreign, "does not match the root certificate of the roster");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn hostile_files_are_refused_for_the_right_reason() {
+        let consortium = Consortium::found();
+        let hubs = ["AT", "EE", "LU"].map(|country| consortium.request(country));
+        let requests = ["AT", "EE", "LU"].map(|country| consortium.approve(country));
+        consortium.next(&requests.join(" "));
+        fs::copy(consortium.path("public/roster.cbor"), consortium.path("old.cbor")).unwrap();
+        consortium.next("--remove LU");
+        let applicant = consortium.request("FI");
+        let before = fs::read(consortium.path("public/roster.cbor")).unwrap();
+        let court = Court { consortium, refused: Cell::new(0), faults: RefCell::default() };
+
+        requests_by_form(&court, &applicant);
+        requests_by_keys(&court, &applicant, &hubs);
+        certificate_requests(&court, &applicant);
+        approvals(&court, &applicant);
+        bodies(&court);
+        signatures_and_chains(&court);
+        certificates(&court);
+
+        let faults = court.faults.take();
+        assert!(faults.is_empty(), "{} wrong answers:\n{}", faults.len(), faults.join("\n"));
+        let refused = court.refused.get();
+        println!("{refused} hostile files refused");
+        assert!(refused >= 60, "{refused}");
+        assert!(!court.consortium.path("x").exists(), "a refusal wrote its output");
+        assert_eq!(fs::read(court.consortium.path("public/roster.cbor")).unwrap(), before);
+    }
 }

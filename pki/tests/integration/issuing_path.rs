@@ -25,23 +25,6 @@ const COUNTRIES: [&str; 4] = ["AT", "EE", "FI", "LU"];
 const OFFICERS: [&str; 3] = ["officer-1", "officer-2", "officer-3"];
 const QUORUM: usize = 2;
 
-#[test]
-fn nothing_is_issued_that_the_model_would_not_issue() {
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let deadline = number("CRESSET_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    let mut seed = number("CRESSET_FUZZ_SEED").unwrap_or(1);
-    let mut tally = Tally::default();
-    loop {
-        World::new(seed).run(&mut tally);
-        if deadline.is_none_or(|deadline| Instant::now() >= deadline) {
-            break;
-        }
-        seed += 1;
-    }
-    println!("up to seed {seed}: {tally:?}");
-    assert!(tally.issued > 0 && tally.refused > tally.issued, "{tally:?}");
-}
-
 #[derive(Debug, Default)]
 struct Tally {
     worlds: usize,
@@ -397,5 +380,26 @@ impl World {
             self.authority_knows = version;
             self.tally.issued += 1;
         }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn nothing_is_issued_that_the_model_would_not_issue() {
+        let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
+        let deadline = number("CRESSET_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
+        let mut seed = number("CRESSET_FUZZ_SEED").unwrap_or(1);
+        let mut tally = Tally::default();
+        loop {
+            World::new(seed).run(&mut tally);
+            if deadline.is_none_or(|deadline| Instant::now() >= deadline) {
+                break;
+            }
+            seed += 1;
+        }
+        println!("up to seed {seed}: {tally:?}");
+        assert!(tally.issued > 0 && tally.refused > tally.issued, "{tally:?}");
     }
 }

@@ -38,90 +38,6 @@ fn contains(text: &str, expected: &[&str]) {
     }
 }
 
-#[test]
-fn officers_change_under_the_old_quorum() {
-    let (consortium, _) = with_hubs();
-    offer(&consortium, "officer-4");
-    let refuse = |changes: &str, code: i32, reason: &str| {
-        let text = consortium.on_chain(&format!("roster next --officer officer-1/config.toml {changes} -o x"), code);
-        contains(&text, &[reason]);
-    };
-    refuse("--add-officer officer-4.offer --add-officer officer-4.offer", 2, "`officer-4` is already an officer");
-    refuse("--replace-officer officer-4.offer", 5, "`officer-4` is not an officer");
-    refuse("--remove-officer officer-9", 5, "`officer-9` is not an officer");
-    refuse("--remove-officer officer-3 --quorum 1", 9, "hint: set another quorum");
-
-    let change = "--add-officer officer-4.offer --remove-officer officer-2 --officer officer-1/config.toml";
-    consortium.on_chain(&format!("roster next {change} -o next.body"), 0);
-    contains(&consortium.sign(1, 0), &["+ officer officer-4", "- officer officer-2", "`energy`", "same content"]);
-    consortium.sign(2, 0);
-    consortium.on_chain("roster assemble next.body --signature sig-1 --signature sig-2 -o public/roster.cbor", 0);
-
-    consortium.on_chain("roster next --renew --officer officer-4/config.toml -o next.body", 0);
-    contains(&consortium.sign(2, 9), &["`officer-2` is not an officer in this roster"]);
-    consortium.sign(4, 0);
-    consortium.sign(3, 0);
-    consortium.on_chain("roster assemble next.body --signature sig-3 --signature sig-4 -o public/roster.cbor", 0);
-
-    let history = consortium.run("roster history public/roster.cbor", 0);
-    contains(
-        &history,
-        &["Version 0", "founded", "+ hub AT at.hub.example", "- officer officer-2", "signed by officer-3, officer-4"],
-    );
-    contains(
-        &consortium.run("roster diff public/roster.cbor --from 1 --to 2", 0),
-        &["Version 1 to 2", "+ officer officer-4"],
-    );
-    let newest = consortium.run("--json roster diff public/roster.cbor", 0);
-    contains(&newest, &["\"from\": 2", "\"to\": 3"]);
-    contains(&consortium.run("roster diff public/roster.cbor --to 9", 5), &["the chain has no version 9"]);
-}
-
-#[test]
-fn groups_change_by_name_and_signers_see_how() {
-    let (consortium, _) = with_hubs();
-    let officer = "--officer officer-1/config.toml";
-    let change = |changes: &str| {
-        consortium.on_chain(&format!("roster next {officer} {changes} -o next.body"), 0);
-        let seen = consortium.sign(1, 0);
-        consortium.sign(2, 0);
-        consortium.on_chain("roster assemble next.body --signature sig-1 --signature sig-2 -o public/roster.cbor", 0);
-        seen
-    };
-    let seen =
-        change("--rename-group energy=power --history-from power=2026-01-31 --group power=AT,EE --group rail=EE,LU");
-    contains(
-        &seen,
-        &[
-            "name: power",
-            "name before: energy",
-            "members before: ",
-            "history from: 2026-01-31T00:00:00Z",
-            "history from before: ",
-            "sharing group `rail`",
-        ],
-    );
-    let shown = consortium.on_chain(&format!("roster groups {officer}"), 0);
-    contains(&shown, &["2 sharing groups", "`power`", "EE ee.hub.example", "history from: 2026-01-31"]);
-    let refuse = |changes: &str, code: i32, reason: &str| {
-        contains(&consortium.on_chain(&format!("roster next {officer} {changes} -o x"), code), &[reason]);
-    };
-    refuse("--rename-group rail=power", 2, "there is a sharing group `power` already");
-    refuse("--rename-group energy=coal", 5, "no sharing group `energy`");
-    refuse("--history-from rail=soon", 2, "`soon` is not a valid date");
-    contains(&change("--dissolve rail"), &["sharing group `rail`", "dissolved", "LU lu.hub.example"]);
-    let uuid = "7d0f6a52-3c1e-4b7a-9e55-0a1b2c3d4e5f";
-    change(&format!("--group water=AT,LU --group-uuid water={uuid}"));
-    let shown = consortium.on_chain(&format!("roster groups {officer}"), 0);
-    let uuids: Vec<&str> = shown.lines().filter_map(|line| line.trim().strip_prefix("UUID: ")).collect();
-    let is_version_4 = |uuid: &&str| uuid.as_bytes()[14] == b'4' && b"89ab".contains(&uuid.as_bytes()[19]);
-    assert!(uuids.len() == 2 && uuids.contains(&uuid) && uuids.iter().all(is_version_4), "{shown}");
-    refuse(&format!("--dissolve water --group gas=AT,EE --group-uuid gas={uuid}"), 2, "has or had the UUID");
-    refuse(&format!("--group-uuid power={}", uuid.replace("7d", "8d")), 2, "keeps its UUID");
-    refuse("--group gas=AT,EE --group-uuid gas=7", 2, "`7` is not a valid UUID");
-    contains(&consortium.on_chain("roster next --dissolve-unread -o x", 0), &["- sharing group"]);
-}
-
 /// AT keeps its post-quantum keys on a token, EE in software.
 #[test]
 fn a_group_refuses_hubs_with_keys_in_software() {
@@ -204,69 +120,6 @@ fn officers_resolve_twins_with_the_next_version() {
     contains(&consortium.on_chain("roster groups --officer officer-3/config.toml", 0), &["`energy`"]);
 }
 
-/// Of three officers one is left. Two hubs of three and the root key seat new ones.
-#[test]
-fn hubs_and_root_key_rescue_a_lost_quorum() {
-    let (consortium, hubs) = with_hubs();
-    offer(&consortium, "officer-4");
-    offer(&consortium, "officer-5");
-    let change = "--remove-officer officer-1 --remove-officer officer-2 --add-officer officer-4.offer --add-officer officer-5.offer";
-    consortium.on_chain(&format!("roster next {change} --officer officer-3/config.toml -o next.body"), 0);
-    let diff = consortium.run("roster diff public/roster.cbor --body next.body", 0);
-    contains(&diff, &["nobody has signed yet", "digest ", "+ officer officer-5"]);
-
-    contains(&consortium.sign(4, 9), &["`officer-4` is not an officer"]);
-    // Before the others were gone `officer-3` signed a version that nobody can complete any more.
-    consortium.on_chain("roster next --renew --officer officer-3/config.toml -o lost.body", 0);
-    consortium.on_chain("roster sign lost.body --officer officer-3/config.toml --yes -o lost.signature", 0);
-    let refused = consortium.on_chain("roster sign next.body --rescue --officer officer-3/config.toml --yes -o x", 9);
-    contains(&refused, &["which is not the rescue", "hint: a rescue cannot use another version number"]);
-    fs::rename(consortium.path("officer-3/signing-journal.cbor"), consortium.path("journal.before-rescue")).unwrap();
-    for officer in [3, 4, 5] {
-        let sign =
-            format!("roster sign next.body --rescue --officer officer-{officer}/config.toml --yes -o sig-{officer}");
-        consortium.on_chain(&sign, 0);
-    }
-    let (before, body) = (chain(&consortium).current(), fs::read(consortium.path("next.body")).unwrap());
-    for (hub, name) in hubs.iter().zip(["at", "ee"]) {
-        fs::write(consortium.path(&format!("{name}.consent")), codec::encode(&hub.consent(&before, &body))).unwrap();
-    }
-    let endorse = "roster endorse next.body --root root/config.toml --ceremony public --yes -o root.endorsement";
-    contains(&consortium.on_chain(endorse, 0), &["The root key agrees to version 2"]);
-
-    for (file, words) in [
-        ("officer-4.offer", "Offer of `officer-4`"),
-        ("root.endorsement", "root key's agreement"),
-        ("at.consent", "agrees to   "),
-    ] {
-        contains(&consortium.run(&format!("inspect {file}"), 0), &[words]);
-    }
-
-    let signatures = "--signature sig-3 --signature sig-4 --signature sig-5";
-    let assemble = |files: &str, code: i32| {
-        consortium.on_chain(&format!("roster assemble next.body {files} -o public/roster.cbor"), code)
-    };
-    contains(&assemble(signatures, 9), &["`officer-4` is not an officer of the predecessor"]);
-    let one = format!("{signatures} --endorsement root.endorsement --consent at.consent");
-    contains(&assemble(&one, 9), &["1 of 3 active hubs have agreed in their logs"]);
-    contains(
-        &assemble(&one.replace("--signature sig-5", "--consent ee.consent"), 9),
-        &["2 officers have signed, 3 are needed"],
-    );
-    // One that agreed to another file spoils nothing where enough others hold.
-    let lost = fs::read(consortium.path("lost.body")).unwrap();
-    fs::write(consortium.path("lu.consent"), codec::encode(&hubs[2].consent(&before, &lost))).unwrap();
-    contains(&assemble(&format!("{one} --consent lu.consent"), 9), &["the leaf agrees to another version"]);
-    contains(&assemble(&format!("{one} --consent lu.consent --consent ee.consent"), 0), &["Version 2 is valid"]);
-
-    let history = consortium.run("roster history public/roster.cbor", 0);
-    contains(&history, &["without the old quorum: agreed to by root key, ", "at.hub.example", "ee.hub.example"]);
-    consortium.on_chain("roster next --renew --officer officer-4/config.toml -o next.body", 0);
-    consortium.sign(4, 0);
-    consortium.sign(5, 0);
-    consortium.on_chain("roster assemble next.body --signature sig-4 --signature sig-5 -o public/roster.cbor", 0);
-}
-
 #[test]
 fn the_wire_version_changes_only_when_officers_raise_it() {
     let consortium = Consortium::found();
@@ -278,4 +131,168 @@ fn the_wire_version_changes_only_when_officers_raise_it() {
     consortium.next("--renew");
     assert_eq!((versions().min, versions().max), (2, 2));
     contains(&consortium.run("roster show public/roster.cbor", 0), &["wire version   2"]);
+}
+
+mod slow {
+    use super::*;
+
+    /// Of three officers one is left. Two hubs of three and the root key seat new ones.
+    #[test]
+    fn hubs_and_root_key_rescue_a_lost_quorum() {
+        let (consortium, hubs) = with_hubs();
+        offer(&consortium, "officer-4");
+        offer(&consortium, "officer-5");
+        let change = "--remove-officer officer-1 --remove-officer officer-2 --add-officer officer-4.offer --add-officer officer-5.offer";
+        consortium.on_chain(&format!("roster next {change} --officer officer-3/config.toml -o next.body"), 0);
+        let diff = consortium.run("roster diff public/roster.cbor --body next.body", 0);
+        contains(&diff, &["nobody has signed yet", "digest ", "+ officer officer-5"]);
+
+        contains(&consortium.sign(4, 9), &["`officer-4` is not an officer"]);
+        // Before the others were gone `officer-3` signed a version that nobody can complete any more.
+        consortium.on_chain("roster next --renew --officer officer-3/config.toml -o lost.body", 0);
+        consortium.on_chain("roster sign lost.body --officer officer-3/config.toml --yes -o lost.signature", 0);
+        let refused =
+            consortium.on_chain("roster sign next.body --rescue --officer officer-3/config.toml --yes -o x", 9);
+        contains(&refused, &["which is not the rescue", "hint: a rescue cannot use another version number"]);
+        fs::rename(consortium.path("officer-3/signing-journal.cbor"), consortium.path("journal.before-rescue"))
+            .unwrap();
+        for officer in [3, 4, 5] {
+            let sign = format!(
+                "roster sign next.body --rescue --officer officer-{officer}/config.toml --yes -o sig-{officer}"
+            );
+            consortium.on_chain(&sign, 0);
+        }
+        let (before, body) = (chain(&consortium).current(), fs::read(consortium.path("next.body")).unwrap());
+        for (hub, name) in hubs.iter().zip(["at", "ee"]) {
+            fs::write(consortium.path(&format!("{name}.consent")), codec::encode(&hub.consent(&before, &body)))
+                .unwrap();
+        }
+        let endorse = "roster endorse next.body --root root/config.toml --ceremony public --yes -o root.endorsement";
+        contains(&consortium.on_chain(endorse, 0), &["The root key agrees to version 2"]);
+
+        for (file, words) in [
+            ("officer-4.offer", "Offer of `officer-4`"),
+            ("root.endorsement", "root key's agreement"),
+            ("at.consent", "agrees to   "),
+        ] {
+            contains(&consortium.run(&format!("inspect {file}"), 0), &[words]);
+        }
+
+        let signatures = "--signature sig-3 --signature sig-4 --signature sig-5";
+        let assemble = |files: &str, code: i32| {
+            consortium.on_chain(&format!("roster assemble next.body {files} -o public/roster.cbor"), code)
+        };
+        contains(&assemble(signatures, 9), &["`officer-4` is not an officer of the predecessor"]);
+        let one = format!("{signatures} --endorsement root.endorsement --consent at.consent");
+        contains(&assemble(&one, 9), &["1 of 3 active hubs have agreed in their logs"]);
+        contains(
+            &assemble(&one.replace("--signature sig-5", "--consent ee.consent"), 9),
+            &["2 officers have signed, 3 are needed"],
+        );
+        // One that agreed to another file spoils nothing where enough others hold.
+        let lost = fs::read(consortium.path("lost.body")).unwrap();
+        fs::write(consortium.path("lu.consent"), codec::encode(&hubs[2].consent(&before, &lost))).unwrap();
+        contains(&assemble(&format!("{one} --consent lu.consent"), 9), &["the leaf agrees to another version"]);
+        contains(&assemble(&format!("{one} --consent lu.consent --consent ee.consent"), 0), &["Version 2 is valid"]);
+
+        let history = consortium.run("roster history public/roster.cbor", 0);
+        contains(&history, &["without the old quorum: agreed to by root key, ", "at.hub.example", "ee.hub.example"]);
+        consortium.on_chain("roster next --renew --officer officer-4/config.toml -o next.body", 0);
+        consortium.sign(4, 0);
+        consortium.sign(5, 0);
+        consortium.on_chain("roster assemble next.body --signature sig-4 --signature sig-5 -o public/roster.cbor", 0);
+    }
+
+    #[test]
+    fn groups_change_by_name_and_signers_see_how() {
+        let (consortium, _) = with_hubs();
+        let officer = "--officer officer-1/config.toml";
+        let change = |changes: &str| {
+            consortium.on_chain(&format!("roster next {officer} {changes} -o next.body"), 0);
+            let seen = consortium.sign(1, 0);
+            consortium.sign(2, 0);
+            consortium
+                .on_chain("roster assemble next.body --signature sig-1 --signature sig-2 -o public/roster.cbor", 0);
+            seen
+        };
+        let seen = change(
+            "--rename-group energy=power --history-from power=2026-01-31 --group power=AT,EE --group rail=EE,LU",
+        );
+        contains(
+            &seen,
+            &[
+                "name: power",
+                "name before: energy",
+                "members before: ",
+                "history from: 2026-01-31T00:00:00Z",
+                "history from before: ",
+                "sharing group `rail`",
+            ],
+        );
+        let shown = consortium.on_chain(&format!("roster groups {officer}"), 0);
+        contains(&shown, &["2 sharing groups", "`power`", "EE ee.hub.example", "history from: 2026-01-31"]);
+        let refuse = |changes: &str, code: i32, reason: &str| {
+            contains(&consortium.on_chain(&format!("roster next {officer} {changes} -o x"), code), &[reason]);
+        };
+        refuse("--rename-group rail=power", 2, "there is a sharing group `power` already");
+        refuse("--rename-group energy=coal", 5, "no sharing group `energy`");
+        refuse("--history-from rail=soon", 2, "`soon` is not a valid date");
+        contains(&change("--dissolve rail"), &["sharing group `rail`", "dissolved", "LU lu.hub.example"]);
+        let uuid = "7d0f6a52-3c1e-4b7a-9e55-0a1b2c3d4e5f";
+        change(&format!("--group water=AT,LU --group-uuid water={uuid}"));
+        let shown = consortium.on_chain(&format!("roster groups {officer}"), 0);
+        let uuids: Vec<&str> = shown.lines().filter_map(|line| line.trim().strip_prefix("UUID: ")).collect();
+        let is_version_4 = |uuid: &&str| uuid.as_bytes()[14] == b'4' && b"89ab".contains(&uuid.as_bytes()[19]);
+        assert!(uuids.len() == 2 && uuids.contains(&uuid) && uuids.iter().all(is_version_4), "{shown}");
+        refuse(&format!("--dissolve water --group gas=AT,EE --group-uuid gas={uuid}"), 2, "has or had the UUID");
+        refuse(&format!("--group-uuid power={}", uuid.replace("7d", "8d")), 2, "keeps its UUID");
+        refuse("--group gas=AT,EE --group-uuid gas=7", 2, "`7` is not a valid UUID");
+        contains(&consortium.on_chain("roster next --dissolve-unread -o x", 0), &["- sharing group"]);
+    }
+
+    #[test]
+    fn officers_change_under_the_old_quorum() {
+        let (consortium, _) = with_hubs();
+        offer(&consortium, "officer-4");
+        let refuse = |changes: &str, code: i32, reason: &str| {
+            let text =
+                consortium.on_chain(&format!("roster next --officer officer-1/config.toml {changes} -o x"), code);
+            contains(&text, &[reason]);
+        };
+        refuse("--add-officer officer-4.offer --add-officer officer-4.offer", 2, "`officer-4` is already an officer");
+        refuse("--replace-officer officer-4.offer", 5, "`officer-4` is not an officer");
+        refuse("--remove-officer officer-9", 5, "`officer-9` is not an officer");
+        refuse("--remove-officer officer-3 --quorum 1", 9, "hint: set another quorum");
+
+        let change = "--add-officer officer-4.offer --remove-officer officer-2 --officer officer-1/config.toml";
+        consortium.on_chain(&format!("roster next {change} -o next.body"), 0);
+        contains(&consortium.sign(1, 0), &["+ officer officer-4", "- officer officer-2", "`energy`", "same content"]);
+        consortium.sign(2, 0);
+        consortium.on_chain("roster assemble next.body --signature sig-1 --signature sig-2 -o public/roster.cbor", 0);
+
+        consortium.on_chain("roster next --renew --officer officer-4/config.toml -o next.body", 0);
+        contains(&consortium.sign(2, 9), &["`officer-2` is not an officer in this roster"]);
+        consortium.sign(4, 0);
+        consortium.sign(3, 0);
+        consortium.on_chain("roster assemble next.body --signature sig-3 --signature sig-4 -o public/roster.cbor", 0);
+
+        let history = consortium.run("roster history public/roster.cbor", 0);
+        contains(
+            &history,
+            &[
+                "Version 0",
+                "founded",
+                "+ hub AT at.hub.example",
+                "- officer officer-2",
+                "signed by officer-3, officer-4",
+            ],
+        );
+        contains(
+            &consortium.run("roster diff public/roster.cbor --from 1 --to 2", 0),
+            &["Version 1 to 2", "+ officer officer-4"],
+        );
+        let newest = consortium.run("--json roster diff public/roster.cbor", 0);
+        contains(&newest, &["\"from\": 2", "\"to\": 3"]);
+        contains(&consortium.run("roster diff public/roster.cbor --to 9", 5), &["the chain has no version 9"]);
+    }
 }

@@ -184,26 +184,6 @@ fn the_folder_cannot_replace_consortium_or_roster() {
 }
 
 #[test]
-fn suspensions_are_shown_and_groups_and_partners_follow_an_admission() {
-    let consortium = with_hubs();
-    consortium.run_as("officer-1", "suspend EE --reason lost -o ../public/ee.suspension", "", 0);
-    let shown = consortium.run("roster show public/roster.cbor", 0);
-    says(&shown, "EE suspended");
-    says(&shown, "suspended by officer-1 until");
-    says(&consortium.run_as("officer-2", "status", "", 0).0, "EE suspended");
-
-    let partner = "--partner-hub north=AT --agreement north=../AT.pdf --ceiling north=green --until north=2098-12-31";
-    let changes = format!("roster next --group energy=AT,EE --partner north={} {partner}", "ab".repeat(32));
-    consortium.run_as("officer-1", &changes, "", 0);
-    ["officer-1", "officer-2"].iter().for_each(|officer| drop(agree(&consortium, officer)));
-    request(&consortium, "LU");
-    ["officer-1", "officer-2", "officer-3"].iter().for_each(|officer| drop(agree(&consortium, officer)));
-    let (groups, _) = consortium.run_as("officer-1", "roster groups", "", 0);
-    says(&groups, "1 sharing groups in version 3");
-    assert_eq!(status(&consortium, "officer-1")["roster"]["partners"][0]["name"], "north");
-}
-
-#[test]
 fn mistakes_are_named() {
     let consortium = founded();
     let (stdout, stderr) = consortium.run_as("officer-1", "--json review ../public/root.pem", "", 9);
@@ -219,4 +199,29 @@ fn mistakes_are_named() {
     fs::set_permissions(consortium.path("officer-1/cresset-pki.toml"), fs::Permissions::from_mode(0o666)).unwrap();
     says(&consortium.run_as("officer-1", "status", "", 2).1, "others can access it");
     says(&consortium.run_as("officer-1", "roster groups", "", 2).1, "--officer");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn suspensions_are_shown_and_groups_and_partners_follow_an_admission() {
+        let consortium = with_hubs();
+        consortium.run_as("officer-1", "suspend EE --reason lost -o ../public/ee.suspension", "", 0);
+        let shown = consortium.run("roster show public/roster.cbor", 0);
+        says(&shown, "EE suspended");
+        says(&shown, "suspended by officer-1 until");
+        says(&consortium.run_as("officer-2", "status", "", 0).0, "EE suspended");
+
+        let partner =
+            "--partner-hub north=AT --agreement north=../AT.pdf --ceiling north=green --until north=2098-12-31";
+        let changes = format!("roster next --group energy=AT,EE --partner north={} {partner}", "ab".repeat(32));
+        consortium.run_as("officer-1", &changes, "", 0);
+        ["officer-1", "officer-2"].iter().for_each(|officer| drop(agree(&consortium, officer)));
+        request(&consortium, "LU");
+        ["officer-1", "officer-2", "officer-3"].iter().for_each(|officer| drop(agree(&consortium, officer)));
+        let (groups, _) = consortium.run_as("officer-1", "roster groups", "", 0);
+        says(&groups, "1 sharing groups in version 3");
+        assert_eq!(status(&consortium, "officer-1")["roster"]["partners"][0]["name"], "north");
+    }
 }

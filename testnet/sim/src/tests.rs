@@ -22,14 +22,6 @@ fn small_consortia_survive_many_seeds_and_every_crash_point() {
 }
 
 #[test]
-fn kept_seeds_hold() {
-    for (plan, why) in kept_plans() {
-        let held = World::new(plan).run(|_| ());
-        assert!(held.is_ok(), "{plan}, kept because {why}: {}", held.unwrap_err().violation);
-    }
-}
-
-#[test]
 fn fifty_hubs_become_equal_despite_everything() {
     let outcome = run(Plan::chaos(0x0043_5245_5353_4554, 50));
     assert!(outcome.lost > 0 && outcome.leaves > 200, "{outcome:?}");
@@ -53,5 +45,17 @@ fn every_sabotage_is_noticed() {
         let plan = |seed| Plan::chaos(seed, 5).with(Some(sabotage));
         let noticed = run_seeds(0, Until::seeds(100), plan, |_, _| ());
         assert!(noticed.is_err(), "{sabotage:?} went unnoticed");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn kept_seeds_hold() {
+        for (plan, why) in kept_plans() {
+            let held = World::new(plan).run(|_| ());
+            assert!(held.is_ok(), "{plan}, kept because {why}: {}", held.unwrap_err().violation);
+        }
     }
 }

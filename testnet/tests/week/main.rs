@@ -33,47 +33,56 @@ fn audit(sources: Vec<&dyn Source>, consortium: ConsortiumId) -> Report {
     })
 }
 
-#[test]
-fn a_week_of_decisions_comes_out_as_logged_and_a_flipped_byte_does_not() {
-    let seed = std::env::var("CRESSET_WEEK_SEED").map_or(0x7eed, |seed| seed.parse().unwrap());
-    eprintln!("CRESSET_WEEK_SEED={seed}");
-    let week = Week::live(seed);
-    let exported: Vec<Directory> = week.exports.iter().map(|path| Directory::new(path)).collect();
-
-    let report = audit(exported.iter().map(|bundle| bundle as &dyn Source).collect(), week.consortium);
-    assert_eq!((report.verdict(), report.findings.as_slice()), (Verdict::SignedOnly, &[][..]), "{}", report.to_text());
-    let confirmed: u64 = report.logs.iter().map(|log| log.records.releases_confirmed).sum();
-    let not_confirmed: u64 = report.logs.iter().map(|log| log.records.releases_not_confirmed).sum();
-    assert_eq!((confirmed, not_confirmed), (week.releases, 0));
-    let decisions: u64 = report.logs.iter().map(|log| log.records.decisions).sum();
-    assert!(decisions >= 9 * week.releases, "{decisions} decisions");
-    assert!(report.logs.iter().all(|log| log.records.audiences_confirmed > 0), "{}", report.to_text());
-    let policies: Vec<usize> = report.logs.iter().map(|log| log.policies.len()).collect();
-    assert_eq!(policies.iter().sum::<usize>(), week.policy_leaves, "{policies:?}");
-    eprintln!("{} releases, {decisions} decisions, {} POLICY leaves", week.releases, week.policy_leaves);
-
-    // The hub with the most changes, against somebody who digests the altered file anew.
-    let bundle = InMemory::load(&exported[0], 1 << 16, 1 << 30).unwrap();
-    let mut dice = Dice::new(seed ^ 1);
-    // Policy bundles; and decision tables, in which inputs stand before answers.
-    for kind in ["policy/", "/audit/"] {
-        let paths: Vec<&String> = bundle.0.keys().filter(|path| path.contains(kind)).collect();
-        for _ in 0..FLIPS {
-            let path = paths[dice.below(paths.len())].clone();
-            let mut altered = bundle.0.clone();
-            let bytes = altered.get_mut(&path).unwrap();
-            let at = dice.below(bytes.len());
-            bytes[at] ^= 1 << dice.below(8);
-            let report = audit(vec![&resealed(altered)], week.consortium);
-            assert!(report.verdict() > Verdict::SignedOnly, "byte {at} of `{path}` went unnoticed");
-        }
-    }
-}
-
 fn resealed(mut files: BTreeMap<String, Vec<u8>>) -> InMemory {
     let mut manifest = BundleManifest::decode(&files[MANIFEST_PATH]).unwrap();
     let listed = files.iter().filter(|(path, _)| *path != MANIFEST_PATH);
     manifest.files = listed.map(|(path, content)| BundledFile::of(path, content)).collect();
     files.insert(MANIFEST_PATH.to_owned(), manifest.to_bytes());
     InMemory(files)
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_week_of_decisions_comes_out_as_logged_and_a_flipped_byte_does_not() {
+        let seed = std::env::var("CRESSET_WEEK_SEED").map_or(0x7eed, |seed| seed.parse().unwrap());
+        eprintln!("CRESSET_WEEK_SEED={seed}");
+        let week = Week::live(seed);
+        let exported: Vec<Directory> = week.exports.iter().map(|path| Directory::new(path)).collect();
+
+        let report = audit(exported.iter().map(|bundle| bundle as &dyn Source).collect(), week.consortium);
+        assert_eq!(
+            (report.verdict(), report.findings.as_slice()),
+            (Verdict::SignedOnly, &[][..]),
+            "{}",
+            report.to_text()
+        );
+        let confirmed: u64 = report.logs.iter().map(|log| log.records.releases_confirmed).sum();
+        let not_confirmed: u64 = report.logs.iter().map(|log| log.records.releases_not_confirmed).sum();
+        assert_eq!((confirmed, not_confirmed), (week.releases, 0));
+        let decisions: u64 = report.logs.iter().map(|log| log.records.decisions).sum();
+        assert!(decisions >= 9 * week.releases, "{decisions} decisions");
+        assert!(report.logs.iter().all(|log| log.records.audiences_confirmed > 0), "{}", report.to_text());
+        let policies: Vec<usize> = report.logs.iter().map(|log| log.policies.len()).collect();
+        assert_eq!(policies.iter().sum::<usize>(), week.policy_leaves, "{policies:?}");
+        eprintln!("{} releases, {decisions} decisions, {} POLICY leaves", week.releases, week.policy_leaves);
+
+        // The hub with the most changes, against somebody who digests the altered file anew.
+        let bundle = InMemory::load(&exported[0], 1 << 16, 1 << 30).unwrap();
+        let mut dice = Dice::new(seed ^ 1);
+        // Policy bundles; and decision tables, in which inputs stand before answers.
+        for kind in ["policy/", "/audit/"] {
+            let paths: Vec<&String> = bundle.0.keys().filter(|path| path.contains(kind)).collect();
+            for _ in 0..FLIPS {
+                let path = paths[dice.below(paths.len())].clone();
+                let mut altered = bundle.0.clone();
+                let bytes = altered.get_mut(&path).unwrap();
+                let at = dice.below(bytes.len());
+                bytes[at] ^= 1 << dice.below(8);
+                let report = audit(vec![&resealed(altered)], week.consortium);
+                assert!(report.verdict() > Verdict::SignedOnly, "byte {at} of `{path}` went unnoticed");
+            }
+        }
+    }
 }

@@ -19,39 +19,6 @@ impl Net {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_publishes_changes_only_what_it_has_sent() {
-    let net = Net::start().await;
-    net.give_role("LU", "csirts-network");
-    let (gateway, received) = (&net.gateway, net.ee.alert(form("green", &[])).await.hyphenated());
-    net.sync();
-    let officer = gateway.account(AccountKind::Person, &[Right::Publishes]);
-    let (critical, by_command) = (net.alert_by(&officer).await, net.at.alert(form("green", &[])).await.hyphenated());
-    for organisation in ["Sensors", "CERT Example"] {
-        let sensor = gateway.account_of(organisation, AccountKind::Organisation, &[Right::Publishes]);
-        let own = net.alert_by(&sensor).await;
-        assert_eq!(net.post(&sensor, &own, "update").await.status, 200);
-        for id in [&critical, &by_command] {
-            assert_eq!(net.post(&sensor, id, "update").await.status, 403, "{organisation}");
-        }
-        for id in [&critical, &by_command, &received, &own] {
-            for action in ["acknowledge", "clear", "early-warning"] {
-                let reply = net.post(&sensor, id, action).await;
-                assert!(reply.status == 403 && reply.text().contains("alert role"), "{action}: {reply:?}");
-            }
-        }
-        let order = json!({ "uuid": critical, "class": "error", "reason": "over" }).to_string();
-        assert_eq!(gateway.post(&sensor, "/withdrawals", "application/json", order).await.status, 404);
-    }
-    net.sync();
-    let abroad = net.ee.listed();
-    assert!(abroad.iter().any(|entry| entry.id == critical && entry.version == 1));
-    assert!(abroad.iter().all(|entry| !entry.cleared));
-    for (id, action) in [(&received, "acknowledge"), (&received, "early-warning"), (&critical, "clear")] {
-        assert_eq!(net.post(&officer, id, action).await.status, 200, "{action}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_role_reaches_its_own_organisation_and_an_operator_every_one() {
     let net = Net::start().await;
     let (gateway, context) = (&net.gateway, &net.gateway.context);
@@ -78,4 +45,42 @@ async fn the_role_reaches_its_own_organisation_and_an_operator_every_one() {
     gateway.account_of("Grid", AccountKind::Constituent, &[]);
     let account = admin.list().accounts.into_iter().find(|it| it.kind == AccountKind::Constituent).unwrap().id;
     assert!(admin.apply(1_001, AccountRequest::Grant { account, role }).is_err());
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_key_that_publishes_changes_only_what_it_has_sent() {
+        let net = Net::start().await;
+        net.give_role("LU", "csirts-network");
+        let (gateway, received) = (&net.gateway, net.ee.alert(form("green", &[])).await.hyphenated());
+        net.sync();
+        let officer = gateway.account(AccountKind::Person, &[Right::Publishes]);
+        let (critical, by_command) =
+            (net.alert_by(&officer).await, net.at.alert(form("green", &[])).await.hyphenated());
+        for organisation in ["Sensors", "CERT Example"] {
+            let sensor = gateway.account_of(organisation, AccountKind::Organisation, &[Right::Publishes]);
+            let own = net.alert_by(&sensor).await;
+            assert_eq!(net.post(&sensor, &own, "update").await.status, 200);
+            for id in [&critical, &by_command] {
+                assert_eq!(net.post(&sensor, id, "update").await.status, 403, "{organisation}");
+            }
+            for id in [&critical, &by_command, &received, &own] {
+                for action in ["acknowledge", "clear", "early-warning"] {
+                    let reply = net.post(&sensor, id, action).await;
+                    assert!(reply.status == 403 && reply.text().contains("alert role"), "{action}: {reply:?}");
+                }
+            }
+            let order = json!({ "uuid": critical, "class": "error", "reason": "over" }).to_string();
+            assert_eq!(gateway.post(&sensor, "/withdrawals", "application/json", order).await.status, 404);
+        }
+        net.sync();
+        let abroad = net.ee.listed();
+        assert!(abroad.iter().any(|entry| entry.id == critical && entry.version == 1));
+        assert!(abroad.iter().all(|entry| !entry.cleared));
+        for (id, action) in [(&received, "acknowledge"), (&received, "early-warning"), (&critical, "clear")] {
+            assert_eq!(net.post(&officer, id, action).await.status, 200, "{action}");
+        }
+    }
 }

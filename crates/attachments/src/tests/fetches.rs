@@ -61,33 +61,37 @@ async fn digests_that_do_not_match_the_root_are_refused() {
     assert_eq!((receiver.state(&id), receiver.figures().failed), (Some(Availability::Absent), 0));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn red_content_is_prefetched_and_read_only_by_the_cleared() {
-    let pair = Pair::start().await;
-    // Nothing is delivered directly until a third hub has confirmed who is a member.
-    let _third = pair.at.start_peer("LU", Formats::default()).await;
-    let (origin, receiver) =
-        (pair.origin(), pair.receiver(&AttachmentsConfig { prefetch: vec![AttachmentKind::Imagery], ..config() }));
-    let (mut sample, mut red) = (new_upload(6), new_upload(5));
-    (sample.description.kind, red.query.label) = (AttachmentKind::Sample, Some("red".into()));
-    let sample = origin.add(sample).await;
-    receiver.until_known(&sample).await;
-    let red = origin.add(red).await;
-    // A delivery that overtakes its leaf is repeated by the clock.
-    until("the manifest is delivered", || {
-        pair.at.pass(1);
-        receiver.state(&red).is_some()
-    })
-    .await;
-    until("the content arrives", || receiver.state(&red) == Some(Availability::Here)).await;
-    assert_eq!(receiver.state(&sample), Some(Availability::Absent));
+mod slow {
+    use super::*;
 
-    let reads = || receiver.access.records(0, usize::MAX).unwrap().len();
-    let (before, uncleared) = (reads(), receiver.reader().without_red());
-    assert_eq!(kind_of(receiver.status(&uncleared, &red)), Some(ErrorKind::NotFound));
-    assert_eq!(kind_of(receiver.open(&uncleared, &red)), Some(ErrorKind::NotFound));
-    assert_eq!(kind_of(receiver.drop_copy(&uncleared, &red)), Some(ErrorKind::NotFound));
-    assert_eq!(receiver.list(&uncleared, Selection { about: None, skip: 0, limit: 9 }).unwrap().len(), 1);
-    assert_eq!(receiver.read(&red, 0..5).await.unwrap(), content(5));
-    assert_eq!(reads(), before + 1);
+    #[tokio::test(flavor = "multi_thread")]
+    async fn red_content_is_prefetched_and_read_only_by_the_cleared() {
+        let pair = Pair::start().await;
+        // Nothing is delivered directly until a third hub has confirmed who is a member.
+        let _third = pair.at.start_peer("LU", Formats::default()).await;
+        let (origin, receiver) =
+            (pair.origin(), pair.receiver(&AttachmentsConfig { prefetch: vec![AttachmentKind::Imagery], ..config() }));
+        let (mut sample, mut red) = (new_upload(6), new_upload(5));
+        (sample.description.kind, red.query.label) = (AttachmentKind::Sample, Some("red".into()));
+        let sample = origin.add(sample).await;
+        receiver.until_known(&sample).await;
+        let red = origin.add(red).await;
+        // A delivery that overtakes its leaf is repeated by the clock.
+        until("the manifest is delivered", || {
+            pair.at.pass(1);
+            receiver.state(&red).is_some()
+        })
+        .await;
+        until("the content arrives", || receiver.state(&red) == Some(Availability::Here)).await;
+        assert_eq!(receiver.state(&sample), Some(Availability::Absent));
+
+        let reads = || receiver.access.records(0, usize::MAX).unwrap().len();
+        let (before, uncleared) = (reads(), receiver.reader().without_red());
+        assert_eq!(kind_of(receiver.status(&uncleared, &red)), Some(ErrorKind::NotFound));
+        assert_eq!(kind_of(receiver.open(&uncleared, &red)), Some(ErrorKind::NotFound));
+        assert_eq!(kind_of(receiver.drop_copy(&uncleared, &red)), Some(ErrorKind::NotFound));
+        assert_eq!(receiver.list(&uncleared, Selection { about: None, skip: 0, limit: 9 }).unwrap().len(), 1);
+        assert_eq!(receiver.read(&red, 0..5).await.unwrap(), content(5));
+        assert_eq!(reads(), before + 1);
+    }
 }

@@ -49,18 +49,22 @@ async fn a_red_alert_is_opened_on_request_and_absent_for_others() {
     assert!(!other.get("/alerts?show=all").await.text().contains(id));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_stream_ends_with_its_account() {
-    let hub = TestGateway::start().await;
-    let browser = browser(&hub, &[]);
-    let response = browser.open(Request::get("/events").body(Body::empty()).unwrap()).await;
-    let mut events = response.into_body().into_data_stream();
-    let first = events.next().await.unwrap().unwrap();
-    assert!(String::from_utf8_lossy(&first).contains(r#"{"new":0,"overdue":0,"text":""}"#));
-    for account in hub.context.accounts.snapshot().all() {
-        hub.context.accounts.change(&account.id, |account| account.disabled = Some(UnixSeconds(1))).unwrap();
-    }
-    while let Some(event) = events.next().await {
-        assert!(event.unwrap().starts_with(b":"), "only keep-alive comments may follow");
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_stream_ends_with_its_account() {
+        let hub = TestGateway::start().await;
+        let browser = browser(&hub, &[]);
+        let response = browser.open(Request::get("/events").body(Body::empty()).unwrap()).await;
+        let mut events = response.into_body().into_data_stream();
+        let first = events.next().await.unwrap().unwrap();
+        assert!(String::from_utf8_lossy(&first).contains(r#"{"new":0,"overdue":0,"text":""}"#));
+        for account in hub.context.accounts.snapshot().all() {
+            hub.context.accounts.change(&account.id, |account| account.disabled = Some(UnixSeconds(1))).unwrap();
+        }
+        while let Some(event) = events.next().await {
+            assert!(event.unwrap().starts_with(b":"), "only keep-alive comments may follow");
+        }
     }
 }

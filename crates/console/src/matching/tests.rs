@@ -15,31 +15,35 @@ fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_an_operator_with_the_forms_token_asks_and_sees_the_results() {
-    let hub = TestGateway::start().await;
-    let roster = hub.context.hub.membership().roster.clone();
-    let mut body = roster.body().clone();
-    (body.version.0, body.predecessors) = (body.version.0 + 1, vec![roster.digest()]);
-    body.hubs.iter_mut().for_each(|hub| hub.roles = [cresset_matching::ROLE.to_owned()].into());
-    hub.hub.adopt_roster(&hub.hub.signed_roster(&body)).unwrap();
-    let (mut operator, analyst) = (browser(&hub, &[Right::Publishes]), browser(&hub, &[]));
+mod slow {
+    use super::*;
 
-    let faulty = operator.post("/matching", &[("values", "evil.example\r\n198.51.100.0/24")]).await;
-    assert_eq!(faulty.status, StatusCode::UNPROCESSABLE_ENTITY);
-    assert!(faulty.text().contains("2 is a network") && faulty.text().contains("198.51.100.0/24"));
-    let form = [("values", "evil[.]example"), ("reason", "case <4711>")];
-    let sent = operator.post("/matching", &form).await;
-    let (path, results) = (sent.header("location"), operator.get(sent.header("location")).await.text());
-    assert!(results.contains("evil[.]example") && results.contains("Waiting") && !results.contains("No match"));
-    assert!(operator.get("/matching").await.text().contains("case &#60;4711&#62;"));
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_an_operator_with_the_forms_token_asks_and_sees_the_results() {
+        let hub = TestGateway::start().await;
+        let roster = hub.context.hub.membership().roster.clone();
+        let mut body = roster.body().clone();
+        (body.version.0, body.predecessors) = (body.version.0 + 1, vec![roster.digest()]);
+        body.hubs.iter_mut().for_each(|hub| hub.roles = [cresset_matching::ROLE.to_owned()].into());
+        hub.hub.adopt_roster(&hub.hub.signed_roster(&body)).unwrap();
+        let (mut operator, analyst) = (browser(&hub, &[Right::Publishes]), browser(&hub, &[]));
 
-    assert!(!analyst.get("/matching").await.text().contains("case &#60;4711"));
-    assert_eq!(analyst.get(path).await.status, StatusCode::FORBIDDEN);
-    operator.token = analyst.token.clone();
-    for target in ["/matching", path, &format!("{path}/decision")] {
-        for browser in [&analyst, &operator] {
-            assert_eq!(browser.post(target, &form).await.status, StatusCode::FORBIDDEN, "{target}");
+        let faulty = operator.post("/matching", &[("values", "evil.example\r\n198.51.100.0/24")]).await;
+        assert_eq!(faulty.status, StatusCode::UNPROCESSABLE_ENTITY);
+        assert!(faulty.text().contains("2 is a network") && faulty.text().contains("198.51.100.0/24"));
+        let form = [("values", "evil[.]example"), ("reason", "case <4711>")];
+        let sent = operator.post("/matching", &form).await;
+        let (path, results) = (sent.header("location"), operator.get(sent.header("location")).await.text());
+        assert!(results.contains("evil[.]example") && results.contains("Waiting") && !results.contains("No match"));
+        assert!(operator.get("/matching").await.text().contains("case &#60;4711&#62;"));
+
+        assert!(!analyst.get("/matching").await.text().contains("case &#60;4711"));
+        assert_eq!(analyst.get(path).await.status, StatusCode::FORBIDDEN);
+        operator.token = analyst.token.clone();
+        for target in ["/matching", path, &format!("{path}/decision")] {
+            for browser in [&analyst, &operator] {
+                assert_eq!(browser.post(target, &form).await.status, StatusCode::FORBIDDEN, "{target}");
+            }
         }
     }
 }

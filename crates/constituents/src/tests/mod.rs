@@ -138,29 +138,6 @@ async fn an_advisory_says_whether_its_vulnerability_is_exploited() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_match_is_in_what_the_own_reader_shows_and_a_batch_is_not_opened_for_each() {
-    let (hub, concerns) = start().await;
-    let address = |number: usize| format!("198.51.100.{}", 100 + number);
-    let infected = |number| json!({ "classification.type": "infected-system", "source.ip": address(number) });
-    batch(&hub, 1, (0..20).map(infected).collect()).await;
-    for number in 0..20 {
-        constituent(&hub, &format!("Org {number:02}"), &[Right::NeedToKnow], &[&address(number)]);
-    }
-    let catalog = &hub.hub.services.catalog;
-    let before = cresset_hub::startup::fixture::settled_counters(catalog).await.objects_opened;
-    assert_eq!(audience(&concerns, &uuid(1)).iter().filter(|(_, readable)| *readable == Readable::All).count(), 20);
-    assert!(catalog.counters().objects_opened - before <= 2);
-    for number in 0..20 {
-        let account = account(&concerns, &format!("Org {number:02}"));
-        let reader = concerns.reader_of(&account);
-        let shown = reader.get(&ObjectUuid::parse_hyphenated(&uuid(1)).unwrap()).unwrap().unwrap();
-        let item = concerns.item(&reader, &account, shown.handle()).unwrap().unwrap();
-        assert_eq!(Vec::from_iter(item.reasons.into_iter().map(|reason| reason.value)), [address(number)]);
-        assert!(format!("{:?}", shown.view().units()).contains(&address(number)));
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn hidden_objects_and_units_change_no_byte() {
     let (hub, concerns) = start().await;
     let grid = constituent(&hub, "Grid", &[], &["grid.example", "198.51.100.0/24", "Pump Controller"]);
@@ -216,4 +193,31 @@ async fn a_cursor_gets_each_object_once_and_whatever_comes_later() {
     selection.cursor = Some(first.cursor);
     let second = concerns.newest(&concerns.operator(), &account, &selection).unwrap();
     assert_eq!((first.items.len(), first.more, second.items.len(), second.more), (4, true, 2, false));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn every_match_is_in_what_the_own_reader_shows_and_a_batch_is_not_opened_for_each() {
+        let (hub, concerns) = start().await;
+        let address = |number: usize| format!("198.51.100.{}", 100 + number);
+        let infected = |number| json!({ "classification.type": "infected-system", "source.ip": address(number) });
+        batch(&hub, 1, (0..20).map(infected).collect()).await;
+        for number in 0..20 {
+            constituent(&hub, &format!("Org {number:02}"), &[Right::NeedToKnow], &[&address(number)]);
+        }
+        let catalog = &hub.hub.services.catalog;
+        let before = cresset_hub::startup::fixture::settled_counters(catalog).await.objects_opened;
+        assert_eq!(audience(&concerns, &uuid(1)).iter().filter(|(_, readable)| *readable == Readable::All).count(), 20);
+        assert!(catalog.counters().objects_opened - before <= 2);
+        for number in 0..20 {
+            let account = account(&concerns, &format!("Org {number:02}"));
+            let reader = concerns.reader_of(&account);
+            let shown = reader.get(&ObjectUuid::parse_hyphenated(&uuid(1)).unwrap()).unwrap().unwrap();
+            let item = concerns.item(&reader, &account, shown.handle()).unwrap().unwrap();
+            assert_eq!(Vec::from_iter(item.reasons.into_iter().map(|reason| reason.value)), [address(number)]);
+            assert!(format!("{:?}", shown.view().units()).contains(&address(number)));
+        }
+    }
 }

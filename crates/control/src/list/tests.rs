@@ -27,45 +27,6 @@ fn titles(page: &ListResponse) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn current_versions_are_listed_newest_first_filtered_and_paged() {
-    let node = TestNode::start(|_| ()).await;
-    publish(&node, 1, 1, &["tlp:green", "old"]).await;
-    publish(&node, 2, 1, &["tlp:amber", "APT"]).await;
-    node.pass(100);
-    let since = node.services.log.now().0;
-    publish(&node, 3, 1, &["tlp:green", "apt"]).await;
-    publish(&node, 1, 2, &["tlp:green"]).await;
-    let opened = settled_counters(&node.services.catalog).await.objects_opened;
-    for (query, expected) in [
-        (json!({}), &["1 v2", "3 v1", "2 v1"][..]),
-        (json!({ "since": since }), &["1 v2", "3 v1"]),
-        (json!({ "tlp": "TLP:Amber,red" }), &["2 v1"]),
-        (json!({ "tag": "Apt" }), &["3 v1", "2 v1"]),
-        (json!({ "tag": "old" }), &[]),
-        (json!({ "from": "at", "format": "MISP", "tlp": "green", "tag": "apt" }), &["3 v1"]),
-        (json!({ "from": "self", "limit": 3 }), &["1 v2", "3 v1", "2 v1"]),
-        (json!({ "from": "others" }), &[]),
-        (json!({ "from": "lu.hub.example" }), &[]),
-        (json!({ "format": "sightings" }), &[]),
-    ] {
-        let page = page(&node, query.clone()).await.unwrap();
-        assert_eq!((titles(&page).as_slice(), &page.next), (expected, &None), "{query}");
-    }
-    assert_eq!(node.services.catalog.counters().objects_opened, opened);
-
-    let first = page(&node, json!({ "limit": 2 })).await.unwrap();
-    // What arrives between two pages does not shift the second.
-    publish(&node, 4, 1, &["tlp:green"]).await;
-    let second = page(&node, json!({ "limit": 2, "cursor": first.next })).await.unwrap();
-    assert_eq!((titles(&first), titles(&second), &second.next), (vec!["1 v2", "3 v1"], vec!["2 v1"], &None));
-    let object = &second.objects[0];
-    assert_eq!(
-        [&object.country, &object.tlp, &object.format, &object.tags.join(" ")],
-        ["AT", "TLP:AMBER", "misp", "APT tlp:amber"]
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_hears_of_new_versions_and_removals() {
     let node = TestNode::start(|_| ()).await;
     let start = page(&node, json!({})).await.unwrap().latest;
@@ -101,5 +62,48 @@ async fn an_invalid_request_says_what_is_expected() {
     ] {
         let error = page(&node, query).await.unwrap_err();
         assert!(format!("{} {:?}", error.message, error.hint).contains(expected), "{error:?}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn current_versions_are_listed_newest_first_filtered_and_paged() {
+        let node = TestNode::start(|_| ()).await;
+        publish(&node, 1, 1, &["tlp:green", "old"]).await;
+        publish(&node, 2, 1, &["tlp:amber", "APT"]).await;
+        node.pass(100);
+        let since = node.services.log.now().0;
+        publish(&node, 3, 1, &["tlp:green", "apt"]).await;
+        publish(&node, 1, 2, &["tlp:green"]).await;
+        let opened = settled_counters(&node.services.catalog).await.objects_opened;
+        for (query, expected) in [
+            (json!({}), &["1 v2", "3 v1", "2 v1"][..]),
+            (json!({ "since": since }), &["1 v2", "3 v1"]),
+            (json!({ "tlp": "TLP:Amber,red" }), &["2 v1"]),
+            (json!({ "tag": "Apt" }), &["3 v1", "2 v1"]),
+            (json!({ "tag": "old" }), &[]),
+            (json!({ "from": "at", "format": "MISP", "tlp": "green", "tag": "apt" }), &["3 v1"]),
+            (json!({ "from": "self", "limit": 3 }), &["1 v2", "3 v1", "2 v1"]),
+            (json!({ "from": "others" }), &[]),
+            (json!({ "from": "lu.hub.example" }), &[]),
+            (json!({ "format": "sightings" }), &[]),
+        ] {
+            let page = page(&node, query.clone()).await.unwrap();
+            assert_eq!((titles(&page).as_slice(), &page.next), (expected, &None), "{query}");
+        }
+        assert_eq!(node.services.catalog.counters().objects_opened, opened);
+
+        let first = page(&node, json!({ "limit": 2 })).await.unwrap();
+        // What arrives between two pages does not shift the second.
+        publish(&node, 4, 1, &["tlp:green"]).await;
+        let second = page(&node, json!({ "limit": 2, "cursor": first.next })).await.unwrap();
+        assert_eq!((titles(&first), titles(&second), &second.next), (vec!["1 v2", "3 v1"], vec!["2 v1"], &None));
+        let object = &second.objects[0];
+        assert_eq!(
+            [&object.country, &object.tlp, &object.format, &object.tags.join(" ")],
+            ["AT", "TLP:AMBER", "misp", "APT tlp:amber"]
+        );
     }
 }

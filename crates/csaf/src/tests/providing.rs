@@ -42,38 +42,6 @@ fn held_by(peer: &GatewayContext) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_reader_gets_its_labels_and_the_red_note_reaches_no_unnamed_hub() {
-    let hub = provider(true).await;
-    for (id, label) in [("W", "WHITE"), ("G", "GREEN"), ("A", "AMBER"), ("R", "RED")] {
-        publish(&hub, &advisory(id, label)).await;
-    }
-    let constituent = hub.account(AccountKind::Constituent, &[]);
-    let cleared = hub.account(AccountKind::Person, &[Right::Cleared]);
-    let readers = [
-        ("", "/.well-known/csaf", 1),
-        (&cleared, "/.well-known/csaf", 1),
-        (&constituent, "/csaf", 2),
-        (&cleared, "/csaf", 3),
-    ];
-    for (key, base, visible) in readers {
-        for (rank, (directory, name)) in
-            [("white", "w"), ("green", "g"), ("amber", "a"), ("red", "r")].into_iter().enumerate()
-        {
-            let file = hub.get(key, &format!("{base}/{directory}/2026/{name}.json")).await;
-            let index = hub.get(key, &format!("{base}/{directory}/index.txt")).await;
-            assert_eq!(file.status == StatusCode::OK, rank < visible, "{base} {directory}: {file:?}");
-            assert_eq!(index.text() == format!("2026/{name}.json\n"), rank < visible, "{base} {directory}: {index:?}");
-            assert!(!file.text().contains("red-canary"));
-        }
-    }
-    assert_eq!(hub.get("", "/csaf/white/index.txt").await.status, StatusCode::FORBIDDEN);
-    assert_eq!(hub.get("", "/.well-known/csaf/white/2026/g.json").await.status, StatusCode::NOT_FOUND);
-    let at_ee = held_by(&hub.peer("EE").await);
-    assert!(at_ee.contains("CVE-2026-990042") && !at_ee.contains("red-canary"), "{at_ee}");
-    assert_eq!(hub.files_containing("red-canary"), Vec::<std::path::PathBuf>::new());
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_public_by_default_and_the_key_survives_a_restart() {
     let hub = provider(false).await;
     let key = hub.account(AccountKind::Constituent, &[]);
@@ -193,4 +161,44 @@ async fn an_embargoed_advisory_is_released_and_served_when_its_date_comes() {
     let at_lu = held_by(&hub.peer("LU").await);
     assert!(at_lu.contains("SOON") && at_lu.contains("NAMED") && !at_lu.contains("POSTPONED"), "{at_lu}");
     assert!(!at_lu.contains("WITHDRAWN"));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn each_reader_gets_its_labels_and_the_red_note_reaches_no_unnamed_hub() {
+        let hub = provider(true).await;
+        for (id, label) in [("W", "WHITE"), ("G", "GREEN"), ("A", "AMBER"), ("R", "RED")] {
+            publish(&hub, &advisory(id, label)).await;
+        }
+        let constituent = hub.account(AccountKind::Constituent, &[]);
+        let cleared = hub.account(AccountKind::Person, &[Right::Cleared]);
+        let readers = [
+            ("", "/.well-known/csaf", 1),
+            (&cleared, "/.well-known/csaf", 1),
+            (&constituent, "/csaf", 2),
+            (&cleared, "/csaf", 3),
+        ];
+        for (key, base, visible) in readers {
+            for (rank, (directory, name)) in
+                [("white", "w"), ("green", "g"), ("amber", "a"), ("red", "r")].into_iter().enumerate()
+            {
+                let file = hub.get(key, &format!("{base}/{directory}/2026/{name}.json")).await;
+                let index = hub.get(key, &format!("{base}/{directory}/index.txt")).await;
+                assert_eq!(file.status == StatusCode::OK, rank < visible, "{base} {directory}: {file:?}");
+                assert_eq!(
+                    index.text() == format!("2026/{name}.json\n"),
+                    rank < visible,
+                    "{base} {directory}: {index:?}"
+                );
+                assert!(!file.text().contains("red-canary"));
+            }
+        }
+        assert_eq!(hub.get("", "/csaf/white/index.txt").await.status, StatusCode::FORBIDDEN);
+        assert_eq!(hub.get("", "/.well-known/csaf/white/2026/g.json").await.status, StatusCode::NOT_FOUND);
+        let at_ee = held_by(&hub.peer("EE").await);
+        assert!(at_ee.contains("CVE-2026-990042") && !at_ee.contains("red-canary"), "{at_ee}");
+        assert_eq!(hub.files_containing("red-canary"), Vec::<std::path::PathBuf>::new());
+    }
 }

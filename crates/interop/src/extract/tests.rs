@@ -115,35 +115,6 @@ fn what_cannot_be_read_says_why() {
 }
 
 #[test]
-fn a_hostile_document_ends_at_a_limit() {
-    let spaces = vec![b' '; 30 << 20];
-    let form = |n: u32| stream(n, &format!("/BBox [] /Resources <</XObject <</X {} 0 R>> >>", n + 1), b"/X Do");
-    let names: Vec<String> = (0..10_001).map(|number| format!("{number}/")).collect();
-    let files = [
-        pdf(STEPS, format!("9 0 obj {}", "[".repeat(100_000))),
-        pdf(&"<</a ".repeat(100_000), ""),
-        pdf(&format!("[{}] TJ", "0 ".repeat(100_000)), ""),
-        pdf("/X Do", (5..50).flat_map(form).collect::<Vec<_>>()),
-        pdf(STEPS, stream(9, "/Type /ObjStm /First 4", format!("7 0 [{}]", "0 ".repeat(2_000_000)).as_bytes())),
-        pdf(STEPS, stream(9, "/Type /ObjStm /First 0", &spaces).repeat(100)),
-        pdf(STEPS, stream(3, "", &vec![0; 33 << 20])),
-        docx("word/footer1.xml", &"<a>".repeat(100_000)),
-        xlsx(&r#"<c t="s"><v>0</v></c>"#.repeat(1_000), [&"a".repeat(1 << 20), "", "", ""]),
-        package(&[("[Content_Types].xml", spaces.repeat(5))]),
-        package(&names.iter().map(|name| (name.as_str(), "")).collect::<Vec<_>>()),
-    ];
-    let check = move || {
-        for (number, file) in files.iter().enumerate() {
-            assert_eq!(read(file).unread, Some(Unread::TooLarge), "file {number}");
-        }
-        let lengths: String =
-            (9..20_000).map(|n| format!("{n} 0 obj <</N 1 /Length {} 0 R>> stream\nendstream\n", n + 1)).collect();
-        assert_eq!(found(&pdf(STEPS, lengths), Place::Body), ["Steps"]);
-    };
-    std::thread::Builder::new().stack_size(512 << 10).spawn(check).unwrap().join().unwrap();
-}
-
-#[test]
 fn no_damage_to_a_labelled_document_hides_its_label_silently() {
     let label = "TLP:RED";
     for file in [docx("word/footer1.xml", label), pdf(&format!("BT /F 9 Tf ({label}) Tj ET"), "")] {
@@ -151,5 +122,38 @@ fn no_damage_to_a_labelled_document_hides_its_label_silently() {
             let extracted = read(&file[..length]);
             assert!(extracted.unread.is_some() || extracted.text().contains(label), "{length}");
         }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_hostile_document_ends_at_a_limit() {
+        let spaces = vec![b' '; 30 << 20];
+        let form = |n: u32| stream(n, &format!("/BBox [] /Resources <</XObject <</X {} 0 R>> >>", n + 1), b"/X Do");
+        let names: Vec<String> = (0..10_001).map(|number| format!("{number}/")).collect();
+        let files = [
+            pdf(STEPS, format!("9 0 obj {}", "[".repeat(100_000))),
+            pdf(&"<</a ".repeat(100_000), ""),
+            pdf(&format!("[{}] TJ", "0 ".repeat(100_000)), ""),
+            pdf("/X Do", (5..50).flat_map(form).collect::<Vec<_>>()),
+            pdf(STEPS, stream(9, "/Type /ObjStm /First 4", format!("7 0 [{}]", "0 ".repeat(2_000_000)).as_bytes())),
+            pdf(STEPS, stream(9, "/Type /ObjStm /First 0", &spaces).repeat(100)),
+            pdf(STEPS, stream(3, "", &vec![0; 33 << 20])),
+            docx("word/footer1.xml", &"<a>".repeat(100_000)),
+            xlsx(&r#"<c t="s"><v>0</v></c>"#.repeat(1_000), [&"a".repeat(1 << 20), "", "", ""]),
+            package(&[("[Content_Types].xml", spaces.repeat(5))]),
+            package(&names.iter().map(|name| (name.as_str(), "")).collect::<Vec<_>>()),
+        ];
+        let check = move || {
+            for (number, file) in files.iter().enumerate() {
+                assert_eq!(read(file).unread, Some(Unread::TooLarge), "file {number}");
+            }
+            let lengths: String =
+                (9..20_000).map(|n| format!("{n} 0 obj <</N 1 /Length {} 0 R>> stream\nendstream\n", n + 1)).collect();
+            assert_eq!(found(&pdf(STEPS, lengths), Place::Body), ["Steps"]);
+        };
+        std::thread::Builder::new().stack_size(512 << 10).spawn(check).unwrap().join().unwrap();
     }
 }

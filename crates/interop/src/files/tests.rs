@@ -318,23 +318,6 @@ fn a_changed_rule_file_is_a_version_of_the_same_object() {
 }
 
 #[test]
-fn a_damaged_file_is_refused_or_comes_out_equal() {
-    for (kind, text) in [(FileKind::Yara, YARA), (FileKind::Sigma, SIGMA)] {
-        for (at, _) in text.char_indices() {
-            let (before, after) = text.split_at(at);
-            for damaged in
-                [before.to_owned(), after.to_owned(), format!("{before}\"{after}"), format!("{before}\né{after}")]
-            {
-                if let Ok(object) = take_in(damaged.as_bytes(), Some(kind.name()), None) {
-                    assert_eq!(file_of(kind, &object.units), damaged.as_bytes());
-                    assert!(!RuleSet::new(kind, false).add(object.uuid, "AT", &object.units).is_empty());
-                }
-            }
-        }
-    }
-}
-
-#[test]
 fn each_rule_file_of_the_corpus_comes_out_equal() {
     for kind in [FileKind::Sigma, FileKind::Yara] {
         let Some(corpus) = cresset_test_support::data(&format!("corpus/{}", kind.name())) else { continue };
@@ -343,6 +326,27 @@ fn each_rule_file_of_the_corpus_comes_out_equal() {
             let object = take_in(&file, None, Some(Tlp::Green)).unwrap_or_else(|error| panic!("{path}: {error}"));
             assert!(labels(&object).iter().all(|tlp| *tlp == Tlp::Green), "{path}");
             assert!(object.media_type == kind.media_type() && file_of(kind, &object.units) == file, "{path}");
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_damaged_file_is_refused_or_comes_out_equal() {
+        for (kind, text) in [(FileKind::Yara, YARA), (FileKind::Sigma, SIGMA)] {
+            for (at, _) in text.char_indices() {
+                let (before, after) = text.split_at(at);
+                for damaged in
+                    [before.to_owned(), after.to_owned(), format!("{before}\"{after}"), format!("{before}\né{after}")]
+                {
+                    if let Ok(object) = take_in(damaged.as_bytes(), Some(kind.name()), None) {
+                        assert_eq!(file_of(kind, &object.units), damaged.as_bytes());
+                        assert!(!RuleSet::new(kind, false).add(object.uuid, "AT", &object.units).is_empty());
+                    }
+                }
+            }
         }
     }
 }

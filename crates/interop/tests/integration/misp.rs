@@ -291,40 +291,6 @@ fn the_demo_event_has_55_units_under_mixed_markings() {
     assert_eq!(rebuilt(object, &|_| true), serde_json::from_slice::<Value>(&bytes).unwrap());
 }
 
-#[test]
-fn an_event_of_20_000_attributes_is_handled_in_time() {
-    let label = |number: u32| ["tlp:clear", "tlp:green", "tlp:amber", "tlp:red"][number as usize % 4];
-    let one = |number: u32| {
-        let mut attribute = attribute(0, tagged(label(number)));
-        attribute["uuid"] = format!("0b1c2d3e-0000-4000-8000-{number:012x}").into();
-        attribute["value"] = format!("host-{number}.example.org").into();
-        for field in ["comment", "to_ids", "timestamp", "deleted", "first_seen", "last_seen", "event_id"] {
-            attribute[field] = "0".into();
-        }
-        attribute
-    };
-    assert_linear("attributes", 20_480, |count| {
-        let original = event(serde_json::json!({ "Attribute": (0..).take(count).map(one).collect::<Vec<_>>() }));
-        let object = MispFormat.parse(original.to_string().as_bytes()).unwrap();
-        assert_eq!(rebuilt(&object, &|_| true), original);
-        let released = rebuilt(&object, &|unit| unit.marking.tlp <= Tlp::Green);
-        assert_eq!(released["Event"]["Attribute"].as_array().unwrap().len(), count / 2);
-    });
-}
-
-#[test]
-fn a_hostile_event_is_refused_before_it_costs_anything() {
-    let refuse = |text: String| assert!(MispFormat.parse(text.as_bytes()).is_err());
-    assert_linear("depth", 200_000, |depth| refuse(format!(r#"{{"Event":{}}}"#, r#"{"Object":["#.repeat(depth))));
-    assert_linear("width", 2_000_000, |width| {
-        let attributes = "0,".repeat(width);
-        refuse(format!(r#"{{"Event":{{"uuid":"0b1c2d3e-0000-4000-8000-000000000001","Attribute":[{attributes}0]}}}}"#));
-    });
-    let groups = (0..100)
-        .fold(String::new(), |all, _| format!(r#"{{"distribution":"4","Attribute":[{all}]}}"#).replace("[]", "[0]"));
-    refuse(format!(r#"{{"Event":{groups}}}"#));
-}
-
 /// Defaults for unlabelled content are agreed by source, also when an object is published again from its stored copy.
 #[test]
 fn a_complete_copy_says_who_made_it() {
@@ -334,5 +300,46 @@ fn a_complete_copy_says_who_made_it() {
         let object = parse(document).object;
         assert!(object.source.is_some());
         assert_eq!(source_of(receive(&object, &|_| true).units()), object.source);
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn an_event_of_20_000_attributes_is_handled_in_time() {
+        let label = |number: u32| ["tlp:clear", "tlp:green", "tlp:amber", "tlp:red"][number as usize % 4];
+        let one = |number: u32| {
+            let mut attribute = attribute(0, tagged(label(number)));
+            attribute["uuid"] = format!("0b1c2d3e-0000-4000-8000-{number:012x}").into();
+            attribute["value"] = format!("host-{number}.example.org").into();
+            for field in ["comment", "to_ids", "timestamp", "deleted", "first_seen", "last_seen", "event_id"] {
+                attribute[field] = "0".into();
+            }
+            attribute
+        };
+        assert_linear("attributes", 20_480, |count| {
+            let original = event(serde_json::json!({ "Attribute": (0..).take(count).map(one).collect::<Vec<_>>() }));
+            let object = MispFormat.parse(original.to_string().as_bytes()).unwrap();
+            assert_eq!(rebuilt(&object, &|_| true), original);
+            let released = rebuilt(&object, &|unit| unit.marking.tlp <= Tlp::Green);
+            assert_eq!(released["Event"]["Attribute"].as_array().unwrap().len(), count / 2);
+        });
+    }
+
+    #[test]
+    fn a_hostile_event_is_refused_before_it_costs_anything() {
+        let refuse = |text: String| assert!(MispFormat.parse(text.as_bytes()).is_err());
+        assert_linear("depth", 200_000, |depth| refuse(format!(r#"{{"Event":{}}}"#, r#"{"Object":["#.repeat(depth))));
+        assert_linear("width", 2_000_000, |width| {
+            let attributes = "0,".repeat(width);
+            refuse(format!(
+                r#"{{"Event":{{"uuid":"0b1c2d3e-0000-4000-8000-000000000001","Attribute":[{attributes}0]}}}}"#
+            ));
+        });
+        let groups = (0..100).fold(String::new(), |all, _| {
+            format!(r#"{{"distribution":"4","Attribute":[{all}]}}"#).replace("[]", "[0]")
+        });
+        refuse(format!(r#"{{"Event":{groups}}}"#));
     }
 }

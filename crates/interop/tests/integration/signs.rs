@@ -233,18 +233,22 @@ fn only_a_false_alarm_says_that_a_text_names_no_victim() {
     assert_eq!([Verdict::Label(Tlp::Green), Verdict::FalseAlarm].map(is_victim), [true, false]);
 }
 
-#[test]
-fn public_files_have_no_sign() {
-    let Some(corpus) = data("corpus") else { return };
-    let (mut count, mut found) = (0, Vec::new());
-    for folder in ["misp", "csaf", "intelmq", "sigma", "yara", "stix", "stix21"] {
-        for file in files_under(&corpus.join(folder)) {
-            let Some(objects) = read(&std::fs::read(&file).unwrap(), &BTreeMap::new()) else { continue };
-            let warnings = objects.into_iter().flat_map(|parsed| parsed.warnings);
-            let signs = warnings.filter(|it| matches!(it, Warning::Sign { .. } | Warning::FieldStaysHome { .. }));
-            found.extend(signs.map(|warning| format!("{}: {warning}", file.display())));
-            count += 1;
+mod slow {
+    use super::*;
+
+    #[test]
+    fn public_files_have_no_sign() {
+        let Some(corpus) = data("corpus") else { return };
+        let (mut count, mut found) = (0, Vec::new());
+        for folder in ["misp", "csaf", "intelmq", "sigma", "yara", "stix", "stix21"] {
+            for file in files_under(&corpus.join(folder)) {
+                let Some(objects) = read(&std::fs::read(&file).unwrap(), &BTreeMap::new()) else { continue };
+                let warnings = objects.into_iter().flat_map(|parsed| parsed.warnings);
+                let signs = warnings.filter(|it| matches!(it, Warning::Sign { .. } | Warning::FieldStaysHome { .. }));
+                found.extend(signs.map(|warning| format!("{}: {warning}", file.display())));
+                count += 1;
+            }
         }
+        assert!(found.is_empty() && count > 600, "of {count} files:\n{}", found.join("\n"));
     }
-    assert!(found.is_empty() && count > 600, "of {count} files:\n{}", found.join("\n"));
 }

@@ -170,13 +170,17 @@ fn victims_in_objects_are_victims() {
     assert_eq!(role("domain-ip", "ip", "ip-dst"), Some(IdentifierRole::Attacker));
 }
 
-/// Elements without UUIDs in a class of their own, each of which once looked for its place from the beginning.
-#[test]
-fn the_work_grows_with_the_document_alone() {
-    let red = json!({ "type": "text", "value": "x", "Tag": [{ "name": "tlp:red" }] });
-    cresset_test_support::growth::assert_linear("attributes", 100_000, |count| {
-        let mut event = event((&["tlp:clear"], 3), (&[], 5));
-        event["Attribute"] = json!(vec![&red; count]);
-        MispFormat.parse(event.to_string().as_bytes()).unwrap();
-    });
+mod slow {
+    use super::*;
+
+    /// Elements without UUIDs in a class of their own, each of which once looked for its place from the beginning.
+    #[test]
+    fn the_work_grows_with_the_document_alone() {
+        let red = json!({ "type": "text", "value": "x", "Tag": [{ "name": "tlp:red" }] });
+        cresset_test_support::growth::assert_linear("attributes", 100_000, |count| {
+            let mut event = event((&["tlp:clear"], 3), (&[], 5));
+            event["Attribute"] = json!(vec![&red; count]);
+            MispFormat.parse(event.to_string().as_bytes()).unwrap();
+        });
+    }
 }

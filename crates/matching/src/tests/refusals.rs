@@ -12,25 +12,6 @@ use crate::values::blinded;
 const REFUSED_FOR_QUOTA: (Verdict, HolderState, Option<&str>) = (Verdict::Unknown, HolderState::Refused, Some("quota"));
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_neither_resets_nor_doubles_the_quota() {
-    let per_day_for = [("ee".to_owned(), 32)].into();
-    let mut net = Net::start(MatchingConfig { per_day: 0, per_day_for, ..MatchingConfig::default() }).await;
-    net.hold(&["held.example"]).await;
-    for _ in 0..2 {
-        assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
-        // As after a crash between sending the answer and noting that.
-        for query in net.at.records.all::<Received>("").unwrap() {
-            net.at.records.put(&Received { is_closed: false, ..query }).unwrap();
-        }
-        net = net.restart_holder().await;
-    }
-    assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
-    net.gateway.hub.pass(DAY_S);
-    net.at.refresh().await.unwrap();
-    assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_person_approves_or_declines_within_the_quota() {
     let net = Net::start(MatchingConfig { answer: Consent::Ask, per_day: 32, ..MatchingConfig::default() }).await;
     net.hold(&["held.example"]).await;
@@ -108,4 +89,27 @@ async fn national_policy_can_forbid_answers() {
     assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Unknown);
     let query = net.at.listed().received.remove(0);
     assert!(query.state == ReceivedState::Unanswered && query.detail.unwrap().contains("we answer nobody"));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_restart_neither_resets_nor_doubles_the_quota() {
+        let per_day_for = [("ee".to_owned(), 32)].into();
+        let mut net = Net::start(MatchingConfig { per_day: 0, per_day_for, ..MatchingConfig::default() }).await;
+        net.hold(&["held.example"]).await;
+        for _ in 0..2 {
+            assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
+            // As after a crash between sending the answer and noting that.
+            for query in net.at.records.all::<Received>("").unwrap() {
+                net.at.records.put(&Received { is_closed: false, ..query }).unwrap();
+            }
+            net = net.restart_holder().await;
+        }
+        assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
+        net.gateway.hub.pass(DAY_S);
+        net.at.refresh().await.unwrap();
+        assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
+    }
 }

@@ -344,34 +344,6 @@ fn a_member_of_an_array_takes_the_whole_array_along() {
     assert_eq!((units[0].attributes.len(), units[1].attributes.len()), (2, 3));
 }
 
-/// Texts that made a search start again and again. The sizes are such that work which grows with their square takes minutes.
-#[test]
-fn the_work_grows_with_the_text_alone() {
-    const BYTES: usize = 4 << 20;
-    let nested: Vec<Unit> = (4..=253usize)
-        .zip(1u8..)
-        .map(|(length, number)| indicator(number, IdentifierRole::Unknown, "target-user", &"a".repeat(length), ""))
-        .collect();
-    for pattern in [
-        "a@b.cc,",
-        "a",
-        "a@",
-        "fd00:",
-        "::1",
-        "%25",
-        "https://a",
-        "1.1.1.1.",
-        "AT61 1904 ",
-        "[.]",
-        "GEHEIMNIS:",
-        "a.b.",
-    ] {
-        cresset_test_support::growth::assert_linear(pattern, BYTES, |bytes| {
-            examined([vec![event(&pattern.repeat(bytes / pattern.len()))], nested.clone()].concat());
-        });
-    }
-}
-
 proptest! {
     /// Whatever the text, no attribute is lost, and none that mentions the victim is left in a unit that may travel.
     #[test]
@@ -397,5 +369,37 @@ proptest! {
         expected.sort_by(|a, b| a.path.cmp(&b.path));
         found.sort_by(|a, b| a.path.cmp(&b.path));
         prop_assert_eq!(found, expected);
+    }
+}
+
+mod slow {
+    use super::*;
+
+    /// Texts that made a search start again and again. The sizes are such that work which grows with their square takes minutes.
+    #[test]
+    fn the_work_grows_with_the_text_alone() {
+        const BYTES: usize = 4 << 20;
+        let nested: Vec<Unit> = (4..=253usize)
+            .zip(1u8..)
+            .map(|(length, number)| indicator(number, IdentifierRole::Unknown, "target-user", &"a".repeat(length), ""))
+            .collect();
+        for pattern in [
+            "a@b.cc,",
+            "a",
+            "a@",
+            "fd00:",
+            "::1",
+            "%25",
+            "https://a",
+            "1.1.1.1.",
+            "AT61 1904 ",
+            "[.]",
+            "GEHEIMNIS:",
+            "a.b.",
+        ] {
+            cresset_test_support::growth::assert_linear(pattern, BYTES, |bytes| {
+                examined([vec![event(&pattern.repeat(bytes / pattern.len()))], nested.clone()].concat());
+            });
+        }
     }
 }

@@ -235,15 +235,19 @@ fn a_late_twin_of_an_older_version_is_evidence_and_changes_nothing() {
     assert_eq!(refused, RosterError::Quorum { count: 1, needed: 2 });
 }
 
-/// Whoever holds more could not read it again after a restart.
-#[test]
-fn a_chain_takes_no_more_than_a_file_does() {
-    let mut chain = chain();
-    let full = loop {
-        let next = successor(&chain, |_| {});
-        if let Err(full) = chain.accept(&next, NOW, &FakeVerifier) {
-            break full;
-        }
-    };
-    assert_eq!((full, chain.iter().count()), (RosterError::ChainFull, ROSTER_CHAIN_MAX));
+mod slow {
+    use super::*;
+
+    /// Whoever holds more could not read it again after a restart.
+    #[test]
+    fn a_chain_takes_no_more_than_a_file_does() {
+        let mut chain = chain();
+        let full = loop {
+            let next = successor(&chain, |_| {});
+            if let Err(full) = chain.accept(&next, NOW, &FakeVerifier) {
+                break full;
+            }
+        };
+        assert_eq!((full, chain.iter().count()), (RosterError::ChainFull, ROSTER_CHAIN_MAX));
+    }
 }

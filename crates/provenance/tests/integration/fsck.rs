@@ -207,24 +207,6 @@ fn a_sound_store_has_no_findings() {
     }
 }
 
-/// Ten flipped bytes a round, in whatever file they fall.
-#[test]
-fn flipped_bytes_give_no_wrong_answer_and_everything_comes_back() {
-    let pair = Pair::new();
-    for seed in 0..10 {
-        pair.survives(seed, |db, random| change(db, random, 10, 1));
-    }
-}
-
-/// A lost sector is more than a checksum can put right.
-#[test]
-fn lost_sectors_come_back_from_a_peer() {
-    let pair = Pair::new();
-    for seed in 100..106 {
-        pair.survives(seed, |db, random| change(db, random, 2, 512));
-    }
-}
-
 #[test]
 fn a_gap_takes_only_the_leaves_that_were_there() {
     let pair = Pair::new();
@@ -255,4 +237,26 @@ fn table_of_leaves(db: &Path) -> PathBuf {
     let tables = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
     let leaves = |path: &PathBuf| std::fs::read(path).unwrap().windows(4).filter(|bytes| bytes == b"CRL1").count();
     tables.max_by_key(leaves).unwrap()
+}
+
+mod slow {
+    use super::*;
+
+    /// Ten flipped bytes a round, in whatever file they fall.
+    #[test]
+    fn flipped_bytes_give_no_wrong_answer_and_everything_comes_back() {
+        let pair = Pair::new();
+        for seed in 0..10 {
+            pair.survives(seed, |db, random| change(db, random, 10, 1));
+        }
+    }
+
+    /// A lost sector is more than a checksum can put right.
+    #[test]
+    fn lost_sectors_come_back_from_a_peer() {
+        let pair = Pair::new();
+        for seed in 100..106 {
+            pair.survives(seed, |db, random| change(db, random, 2, 512));
+        }
+    }
 }

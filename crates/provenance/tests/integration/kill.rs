@@ -38,43 +38,6 @@ fn child() {
     }
 }
 
-#[test]
-fn kills_lose_nothing_acknowledged_and_never_fork() {
-    let dir = tempfile::tempdir().unwrap();
-    drop(store(dir.path()));
-    let mut acknowledged = BTreeMap::new();
-    for kill in 0..KILLS {
-        let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["kill::child", "--exact", "--nocapture"])
-            .env(CHILD_DIR, dir.path())
-            .env(CHILD_START, (kill * 1_000_000).to_string())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        // The first acknowledgement shows that the child is at work; the delay after it is the seeded moment.
-        let mut seen = |line: String| {
-            let mut words = line.strip_prefix("acknowledged ")?.split(' ').map(|word| word.parse::<u64>().unwrap());
-            acknowledged.insert(words.next()?, words.next()?);
-            Some(())
-        };
-        while let Some(Ok(line)) = lines.next() {
-            if seen(line).is_some() {
-                break;
-            }
-        }
-        std::thread::sleep(Duration::from_micros(kill * 7_919 % 30_000));
-        child.kill().unwrap();
-        child.wait().unwrap();
-        for line in lines.map_while(Result::ok) {
-            seen(line);
-        }
-        check(dir.path(), &acknowledged);
-    }
-    assert!(acknowledged.len() as u64 >= KILLS);
-}
-
 fn check(dir: &Path, acknowledged: &BTreeMap<u64, u64>) {
     let store = store(dir);
     for (index, n) in acknowledged {
@@ -86,5 +49,46 @@ fn check(dir: &Path, acknowledged: &BTreeMap<u64, u64>) {
         let note = SignedCheckpoint::open(&head.note, &origin(), &log_keys, &cresset_crypto::Verifier).unwrap();
         let root = tree.frontier_at(note.checkpoint.size).unwrap().root();
         assert_eq!(note.checkpoint.root, root, "two roots for size {}", note.checkpoint.size);
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn kills_lose_nothing_acknowledged_and_never_fork() {
+        let dir = tempfile::tempdir().unwrap();
+        drop(store(dir.path()));
+        let mut acknowledged = BTreeMap::new();
+        for kill in 0..KILLS {
+            let mut child = Command::new(std::env::current_exe().unwrap())
+                .args(["kill::child", "--exact", "--nocapture"])
+                .env(CHILD_DIR, dir.path())
+                .env(CHILD_START, (kill * 1_000_000).to_string())
+                .stdout(Stdio::piped())
+                .stderr(Stdio::null())
+                .spawn()
+                .unwrap();
+            let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+            // The first acknowledgement shows that the child is at work; the delay after it is the seeded moment.
+            let mut seen = |line: String| {
+                let mut words = line.strip_prefix("acknowledged ")?.split(' ').map(|word| word.parse::<u64>().unwrap());
+                acknowledged.insert(words.next()?, words.next()?);
+                Some(())
+            };
+            while let Some(Ok(line)) = lines.next() {
+                if seen(line).is_some() {
+                    break;
+                }
+            }
+            std::thread::sleep(Duration::from_micros(kill * 7_919 % 30_000));
+            child.kill().unwrap();
+            child.wait().unwrap();
+            for line in lines.map_while(Result::ok) {
+                seen(line);
+            }
+            check(dir.path(), &acknowledged);
+        }
+        assert!(acknowledged.len() as u64 >= KILLS);
     }
 }

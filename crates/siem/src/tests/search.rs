@@ -142,30 +142,6 @@ async fn expiry_and_retention_withdraw_indicators() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn item_errors_lose_nothing_and_a_new_index_is_filled() {
-    let (hub, server, mut driven) = start().await;
-    publish(&hub, event(1, 1, &["a.example", "old.example"], &OPEN)).await;
-    server.engine.lock().busy_items = usize::MAX;
-    let full = driven.settle().await.unwrap_err().to_string();
-    assert!(full.contains("429") && full.contains("cluster_block_exception") && !full.contains("example"), "{full}");
-    server.engine.lock().busy_items = 1;
-    driven.settle().await.unwrap();
-    assert_eq!(server.values(), ["a.example", "old.example"]);
-
-    server.engine.lock().rejects = Some("odd.example");
-    publish(&hub, event(1, 2, &["a.example", "odd.example"], &OPEN)).await;
-    driven.settle().await.unwrap();
-    assert_eq!(server.values(), ["a.example"]);
-    assert!(driven.gateway.targets()[0].error.as_ref().unwrap().to_string().contains("rejects 1 indicators"));
-
-    *server.engine.lock() = mock_search::Engine { created: 1, ..Default::default() };
-    hub.hub.pass(60);
-    driven.settle().await.unwrap();
-    assert_eq!(server.values(), ["a.example", "odd.example"]);
-    assert_eq!((driven.status().indicators, driven.status().problem()), (2, None));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn more_objects_than_one_page_are_swept() {
     let (hub, server, mut driven) = start().await;
     driven.settle().await.unwrap();
@@ -231,30 +207,6 @@ async fn invalid_settings_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn under_the_runner_an_outage_is_reported_and_loses_nothing() {
-    let (hub, server) = (start_hub().await, MockSearch::start());
-    server.engine.lock().is_away = true;
-    let (gateway, stop) =
-        (std::sync::Arc::new(SiemGateway::new(&hub.context, &[server.config()])), CancellationToken::new());
-    let running = tokio::spawn(gateway.clone().run(stop.clone()));
-    let until = async |holds: fn(&cresset_gateway::TargetStatus) -> bool| {
-        let wait = async {
-            while !holds(&gateway.targets()[0]) {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        };
-        tokio::time::timeout(std::time::Duration::from_secs(300), wait).await.unwrap();
-    };
-    publish(&hub, event(1, 1, &["waiting.example"], &OPEN)).await;
-    until(|target| target.backlog > 0 && target.failing_since.is_some()).await;
-    server.engine.lock().is_away = false;
-    until(|target| target.backlog == 0 && target.error.is_none()).await;
-    assert_eq!(server.values(), ["waiting.example"]);
-    stop.cancel();
-    running.await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_index_with_another_mapping_is_reported_and_still_filled() {
     let (hub, server, mut driven) = start().await;
     let mappings = Some(json!({ "properties": { "@timestamp": { "type": "keyword" } } }));
@@ -297,4 +249,59 @@ async fn a_new_version_sends_only_what_changed() {
     publish(&hub, event(1, 7, &["e.example", "f.example", "d.example"], &["tlp:amber", "PAP:GREEN"])).await;
     driven.settle().await.unwrap();
     assert_eq!(server.engine.lock().received.iter().filter(|document| document.contains("AMBER")).count(), 3);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn item_errors_lose_nothing_and_a_new_index_is_filled() {
+        let (hub, server, mut driven) = start().await;
+        publish(&hub, event(1, 1, &["a.example", "old.example"], &OPEN)).await;
+        server.engine.lock().busy_items = usize::MAX;
+        let full = driven.settle().await.unwrap_err().to_string();
+        assert!(
+            full.contains("429") && full.contains("cluster_block_exception") && !full.contains("example"),
+            "{full}"
+        );
+        server.engine.lock().busy_items = 1;
+        driven.settle().await.unwrap();
+        assert_eq!(server.values(), ["a.example", "old.example"]);
+
+        server.engine.lock().rejects = Some("odd.example");
+        publish(&hub, event(1, 2, &["a.example", "odd.example"], &OPEN)).await;
+        driven.settle().await.unwrap();
+        assert_eq!(server.values(), ["a.example"]);
+        assert!(driven.gateway.targets()[0].error.as_ref().unwrap().to_string().contains("rejects 1 indicators"));
+
+        *server.engine.lock() = mock_search::Engine { created: 1, ..Default::default() };
+        hub.hub.pass(60);
+        driven.settle().await.unwrap();
+        assert_eq!(server.values(), ["a.example", "odd.example"]);
+        assert_eq!((driven.status().indicators, driven.status().problem()), (2, None));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn under_the_runner_an_outage_is_reported_and_loses_nothing() {
+        let (hub, server) = (start_hub().await, MockSearch::start());
+        server.engine.lock().is_away = true;
+        let (gateway, stop) =
+            (std::sync::Arc::new(SiemGateway::new(&hub.context, &[server.config()])), CancellationToken::new());
+        let running = tokio::spawn(gateway.clone().run(stop.clone()));
+        let until = async |holds: fn(&cresset_gateway::TargetStatus) -> bool| {
+            let wait = async {
+                while !holds(&gateway.targets()[0]) {
+                    tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+                }
+            };
+            tokio::time::timeout(std::time::Duration::from_secs(300), wait).await.unwrap();
+        };
+        publish(&hub, event(1, 1, &["waiting.example"], &OPEN)).await;
+        until(|target| target.backlog > 0 && target.failing_since.is_some()).await;
+        server.engine.lock().is_away = false;
+        until(|target| target.backlog == 0 && target.error.is_none()).await;
+        assert_eq!(server.values(), ["waiting.example"]);
+        stop.cancel();
+        running.await.unwrap();
+    }
 }

@@ -37,44 +37,6 @@ async fn pages_hold_every_object_once_by_next_or_by_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_does_not_read_what_was_added_earlier() {
-    let bench = Bench::start().await;
-    let catalog = &bench.hub.hub.services.catalog;
-    let mut costs = Vec::new();
-    for round in [0..2, 2..20] {
-        for number in round.clone() {
-            bench.add(&green([number])).await;
-        }
-        // A periodic task may read in the same moment, which can only add to the counters.
-        let mut attempts = Vec::new();
-        for number in (100 + round.end..).take(3) {
-            let target = format!("objects/?added_after={}", bench.latest(&bench.reader).await);
-            bench.add(&green([number])).await;
-            let before = settled_counters(catalog).await;
-            assert!(column(&bench.get(&bench.reader, &target).await["objects"], "id").contains(&id(number)));
-            let after = catalog.counters();
-            attempts.push((after.objects_opened - before.objects_opened, after.rows_read - before.rows_read));
-        }
-        costs.push(attempts.into_iter().min().unwrap());
-    }
-    assert_eq!((costs[0], costs[0].0), (costs[1], 1));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_next_large_document_is_opened_after_a_page_and_only_once() {
-    let bench = Bench::start().await;
-    for numbers in [0..120, 120..240] {
-        bench.add(&green(numbers)).await;
-    }
-    let catalog = &bench.hub.hub.services.catalog;
-    let before = settled_counters(catalog).await.objects_opened;
-    assert_eq!(bench.indicators(&bench.reader, "limit=100").await, ids(0..100));
-    assert_eq!(settled_counters(catalog).await.objects_opened - before, 2);
-    assert_eq!(bench.indicators(&bench.reader, "").await, ids(0..240));
-    assert_eq!(catalog.counters().objects_opened - before, 2);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn filters_select_ids_types_and_versions() {
     let bench = Bench::start().await;
     let key = &bench.reader;
@@ -183,5 +145,47 @@ async fn a_misp_event_is_served_and_each_of_its_objects_is_found_by_id() {
     for object in page["objects"].as_array().unwrap() {
         let target = format!("objects/{}/", object["id"].as_str().unwrap());
         assert_eq!(bench.get(&bench.reader, &target).await["objects"], json!([object]));
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_page_does_not_read_what_was_added_earlier() {
+        let bench = Bench::start().await;
+        let catalog = &bench.hub.hub.services.catalog;
+        let mut costs = Vec::new();
+        for round in [0..2, 2..20] {
+            for number in round.clone() {
+                bench.add(&green([number])).await;
+            }
+            // A periodic task may read in the same moment, which can only add to the counters.
+            let mut attempts = Vec::new();
+            for number in (100 + round.end..).take(3) {
+                let target = format!("objects/?added_after={}", bench.latest(&bench.reader).await);
+                bench.add(&green([number])).await;
+                let before = settled_counters(catalog).await;
+                assert!(column(&bench.get(&bench.reader, &target).await["objects"], "id").contains(&id(number)));
+                let after = catalog.counters();
+                attempts.push((after.objects_opened - before.objects_opened, after.rows_read - before.rows_read));
+            }
+            costs.push(attempts.into_iter().min().unwrap());
+        }
+        assert_eq!((costs[0], costs[0].0), (costs[1], 1));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_next_large_document_is_opened_after_a_page_and_only_once() {
+        let bench = Bench::start().await;
+        for numbers in [0..120, 120..240] {
+            bench.add(&green(numbers)).await;
+        }
+        let catalog = &bench.hub.hub.services.catalog;
+        let before = settled_counters(catalog).await.objects_opened;
+        assert_eq!(bench.indicators(&bench.reader, "limit=100").await, ids(0..100));
+        assert_eq!(settled_counters(catalog).await.objects_opened - before, 2);
+        assert_eq!(bench.indicators(&bench.reader, "").await, ids(0..240));
+        assert_eq!(catalog.counters().objects_opened - before, 2);
     }
 }

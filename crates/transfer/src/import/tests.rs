@@ -262,30 +262,6 @@ async fn an_object_and_its_withdrawal_cross_and_a_repeated_file_brings_nothing_b
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_withdrawal_that_overtakes_its_object_keeps_it_out() {
-    let (sender, receiver, first) = start().await;
-    let (one, two, withdrawal) = (sender.publish(1).await, sender.publish(2).await, sender.withdraw(1).await);
-    assert_eq!(receiver.deliver(&[&first, &withdrawal]).missing[0].gaps, [(2, 3)]);
-    let status = receiver.deliver(&[&two, &one]);
-    assert_eq!((receiver.serves(), status.totals.objects, status.missing_files()), (vec![2], 1, 0));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_command_in_the_status_makes_lost_files_good() {
-    let (sender, receiver, _lost) = start().await;
-    let status = receiver.deliver(&[&sender.publish(1).await]);
-    assert!(receiver.serves().is_empty() && status.waiting[0].cause.contains("roster"), "{status:?}");
-    let status = receiver.deliver(&[&sender.resend(&warning(&status)).await]);
-    assert_eq!((receiver.serves(), warning(&status).as_str(), names(&receiver.folder).len()), (vec![1], "", 0));
-
-    let (lost, _also_lost) = (sender.publish(2).await, sender.withdraw(1).await);
-    let status = receiver.deliver(&[&sender.publish(3).await]);
-    assert_eq!((receiver.serves(), status.missing_files()), (vec![3], 2), "the next file repeats the withdrawal");
-    let status = receiver.deliver(&[&sender.resend(&status.missing[0].resend).await, &lost]);
-    assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2, 3], ""));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn damaged_and_foreign_files_are_set_aside_and_change_nothing() {
     let (sender, receiver, first) = start().await;
     receiver.deliver(&[&first]);
@@ -356,51 +332,6 @@ async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn withdrawals_do_not_wait_behind_objects_during_a_stop_or_after_the_agreement() {
-    let (sender, receiver, first) = start().await;
-    receiver.deliver(&[&first, &sender.publish(1).await]);
-    receiver.stop_releases(true);
-    let status = receiver.deliver(&[&sender.publish(2).await, &sender.withdraw(1).await]);
-    assert!(receiver.serves().is_empty() && status.waiting.len() == 1, "{status:?}");
-
-    // A file that was begun is completed after a restart.
-    let receiver = receiver.restart().await;
-    receiver.stop_releases(false);
-    assert_eq!((warning(&receiver.after(0)).as_str(), receiver.serves()), ("", vec![2]));
-
-    receiver.after(AGREEMENT_S);
-    let status = receiver.deliver(&[&sender.publish(3).await, &sender.withdraw(2).await]);
-    assert!(receiver.serves().is_empty() && status.skipped[0].cause.contains("has ended"), "{status:?}");
-    assert_eq!(status.missing_files(), 1, "a renewed agreement needs a resend");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_replaced_hub_takes_only_withdrawals_and_asks_for_the_rest_if_it_is_named_again() {
-    let (sender, receiver, first) = start().await;
-    receiver.set_named(false);
-    receiver.put(&first);
-    assert!(receiver.try_poll().unwrap_err().message.contains("names another hub"), "it has imported nothing");
-    receiver.set_named(true);
-    receiver.deliver(&[&first, &sender.publish(1).await, &sender.publish(2).await]);
-
-    receiver.set_named(false);
-    let status = receiver.deliver(&[&sender.publish(3).await, &sender.withdraw(1).await]);
-    assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2], ""));
-
-    receiver.set_named(true);
-    let status = receiver.deliver(&[&sender.publish(4).await]);
-    assert_eq!(status.missing[0].gaps, [(4, 5)]);
-    let status = receiver.deliver(&[&sender.resend(&status.missing[0].resend).await]);
-    assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2, 3, 4], ""));
-
-    receiver.set_named(false);
-    let before = sender.status().sent;
-    publish_version(&sender.hub, 3, "1780000001").await;
-    receiver.deliver(&[&sender.take(|status| status.sent > before).await]);
-    assert_eq!(receiver.serves(), [2, 4], "an outdated version is withdrawn");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_uuid_that_has_an_owner_is_skipped_and_reported() {
     let (sender, receiver, first) = start().await;
     publish(&receiver.hub, 1).await;
@@ -430,4 +361,77 @@ async fn an_imported_alert_is_another_hubs() {
     let draft = alerts.prepare_early_warning(&by, id, EarlyWarningForm::default()).await.unwrap();
     assert!(draft.obstacle.unwrap().contains("must not be passed on"));
     assert!(alerts.acknowledge(&by, id).await.unwrap().acknowledged.is_some());
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_replaced_hub_takes_only_withdrawals_and_asks_for_the_rest_if_it_is_named_again() {
+        let (sender, receiver, first) = start().await;
+        receiver.set_named(false);
+        receiver.put(&first);
+        assert!(receiver.try_poll().unwrap_err().message.contains("names another hub"), "it has imported nothing");
+        receiver.set_named(true);
+        receiver.deliver(&[&first, &sender.publish(1).await, &sender.publish(2).await]);
+
+        receiver.set_named(false);
+        let status = receiver.deliver(&[&sender.publish(3).await, &sender.withdraw(1).await]);
+        assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2], ""));
+
+        receiver.set_named(true);
+        let status = receiver.deliver(&[&sender.publish(4).await]);
+        assert_eq!(status.missing[0].gaps, [(4, 5)]);
+        let status = receiver.deliver(&[&sender.resend(&status.missing[0].resend).await]);
+        assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2, 3, 4], ""));
+
+        receiver.set_named(false);
+        let before = sender.status().sent;
+        publish_version(&sender.hub, 3, "1780000001").await;
+        receiver.deliver(&[&sender.take(|status| status.sent > before).await]);
+        assert_eq!(receiver.serves(), [2, 4], "an outdated version is withdrawn");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn withdrawals_do_not_wait_behind_objects_during_a_stop_or_after_the_agreement() {
+        let (sender, receiver, first) = start().await;
+        receiver.deliver(&[&first, &sender.publish(1).await]);
+        receiver.stop_releases(true);
+        let status = receiver.deliver(&[&sender.publish(2).await, &sender.withdraw(1).await]);
+        assert!(receiver.serves().is_empty() && status.waiting.len() == 1, "{status:?}");
+
+        // A file that was begun is completed after a restart.
+        let receiver = receiver.restart().await;
+        receiver.stop_releases(false);
+        assert_eq!((warning(&receiver.after(0)).as_str(), receiver.serves()), ("", vec![2]));
+
+        receiver.after(AGREEMENT_S);
+        let status = receiver.deliver(&[&sender.publish(3).await, &sender.withdraw(2).await]);
+        assert!(receiver.serves().is_empty() && status.skipped[0].cause.contains("has ended"), "{status:?}");
+        assert_eq!(status.missing_files(), 1, "a renewed agreement needs a resend");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_command_in_the_status_makes_lost_files_good() {
+        let (sender, receiver, _lost) = start().await;
+        let status = receiver.deliver(&[&sender.publish(1).await]);
+        assert!(receiver.serves().is_empty() && status.waiting[0].cause.contains("roster"), "{status:?}");
+        let status = receiver.deliver(&[&sender.resend(&warning(&status)).await]);
+        assert_eq!((receiver.serves(), warning(&status).as_str(), names(&receiver.folder).len()), (vec![1], "", 0));
+
+        let (lost, _also_lost) = (sender.publish(2).await, sender.withdraw(1).await);
+        let status = receiver.deliver(&[&sender.publish(3).await]);
+        assert_eq!((receiver.serves(), status.missing_files()), (vec![3], 2), "the next file repeats the withdrawal");
+        let status = receiver.deliver(&[&sender.resend(&status.missing[0].resend).await, &lost]);
+        assert_eq!((receiver.serves(), warning(&status).as_str()), (vec![2, 3], ""));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_withdrawal_that_overtakes_its_object_keeps_it_out() {
+        let (sender, receiver, first) = start().await;
+        let (one, two, withdrawal) = (sender.publish(1).await, sender.publish(2).await, sender.withdraw(1).await);
+        assert_eq!(receiver.deliver(&[&first, &withdrawal]).missing[0].gaps, [(2, 3)]);
+        let status = receiver.deliver(&[&two, &one]);
+        assert_eq!((receiver.serves(), status.totals.objects, status.missing_files()), (vec![2], 1, 0));
+    }
 }

@@ -554,23 +554,27 @@ async fn a_server_in_a_hurry_gets_the_event_another_time_without_notes_of_the_ho
     assert!(given.contains("tlp:green") && !given.contains("case:4711"), "{given}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_push_looks_only_at_events_that_changed() {
-    let bench = Bench::open(Kind::Server).await;
-    for number in 1..=8 {
-        bench.publish(&event(number, "tlp:green")).await;
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_push_looks_only_at_events_that_changed() {
+        let bench = Bench::open(Kind::Server).await;
+        for number in 1..=8 {
+            bench.publish(&event(number, "tlp:green")).await;
+        }
+        assert_eq!(bench.exchange(Direction::Push).await.len(), 8);
+        // This round confirms the work of the first.
+        assert!(bench.exchange(Direction::Push).await.is_empty());
+        let counters = || bench.alone.node.services.catalog.counters();
+        let before = settled_counters(&bench.alone.node.services.catalog).await;
+        assert!(bench.exchange(Direction::Push).await.is_empty());
+        assert_eq!(counters(), before);
+        bench.publish(&event(9, "tlp:green")).await;
+        let before = settled_counters(&bench.alone.node.services.catalog).await;
+        assert_eq!(bench.exchange(Direction::Push).await, [(uuid(9), "given".to_owned())].into());
+        // The new event is opened again for its clusters, and the index is asked for notes on it.
+        let cost = (counters().rows_read - before.rows_read, counters().objects_opened - before.objects_opened);
+        assert!(matches!(cost, (..=7, 2)), "{cost:?}");
     }
-    assert_eq!(bench.exchange(Direction::Push).await.len(), 8);
-    // This round confirms the work of the first.
-    assert!(bench.exchange(Direction::Push).await.is_empty());
-    let counters = || bench.alone.node.services.catalog.counters();
-    let before = settled_counters(&bench.alone.node.services.catalog).await;
-    assert!(bench.exchange(Direction::Push).await.is_empty());
-    assert_eq!(counters(), before);
-    bench.publish(&event(9, "tlp:green")).await;
-    let before = settled_counters(&bench.alone.node.services.catalog).await;
-    assert_eq!(bench.exchange(Direction::Push).await, [(uuid(9), "given".to_owned())].into());
-    // The new event is opened again for its clusters, and the index is asked for notes on it.
-    let cost = (counters().rows_read - before.rows_read, counters().objects_opened - before.objects_opened);
-    assert!(matches!(cost, (..=7, 2)), "{cost:?}");
 }

@@ -253,44 +253,6 @@ fn questions() -> Vec<(&'static str, String, Value)> {
     questions
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nobody_learns_of_more_than_policy_serves() {
-    let bench = Bench::open().await;
-    bench.publish(layered()).await;
-    bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
-    let callers = [
-        ("system", bench.account(AccountKind::Organisation, &["need to know"]), 3),
-        ("cleared person", bench.account(AccountKind::Person, &["need to know", "cleared"]), 4),
-        ("person", bench.account(AccountKind::Person, &["need to know"]), 3),
-        ("constituent in need to know", bench.account(AccountKind::Constituent, &["need to know"]), 2),
-        ("constituent", bench.account(AccountKind::Constituent, &[]), 1),
-    ];
-    let described = [LAYERED, SECRET].into_iter().flat_map(described::calls).filter(|call| call.only_reads);
-    let described = described.map(|call| (call.method, call.target, call.body));
-    let written = questions().into_iter().map(|(method, target, body)| (method.to_owned(), target, body));
-    let questions: Vec<(String, String, Value)> = written.chain(described).collect();
-    for (caller, key, sees) in &callers {
-        let mut told = String::new();
-        for (method, target, body) in &questions {
-            let (parts, text) = bench.ask(key, method, target, body).await;
-            let place = format!("{caller}: {method} {target} {body}");
-            assert!(!parts.status.is_server_error(), "{place}: {} {text}", parts.status);
-            for (layer, tag) in LAYERS.iter().enumerate().skip(*sees) {
-                // A tag that nothing else has would tell of the attribute.
-                assert!(!text.contains(&value(layer)) && !text.contains(&format!("\"{tag}\"")), "{place}: {text}");
-                assert!(!text.contains(&uuid(layer)), "{place}: {text}");
-            }
-            assert!(*sees >= 3 || !text.contains(SECRET_TITLE), "{place}: {text}");
-            told.push_str(&text);
-        }
-        assert!((0..*sees).all(|layer| told.contains(&value(layer))), "{caller} sees too little");
-        let (parts, list) = bench.ask(key, "POST", "/events/index", &json!({ "minimal": 1 })).await;
-        let events = if *sees >= 3 { 2 } else { 1 };
-        let listed: Vec<Value> = serde_json::from_str(&list).unwrap();
-        assert_eq!((listed.len(), header(&parts, "x-result-count")), (events, events.to_string().as_str()), "{caller}");
-    }
-}
-
 /// What is mounted without a description would be left out of every test that goes through the document.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_route_is_described() {
@@ -369,5 +331,51 @@ async fn an_event_is_published_for_those_who_may_and_refused_with_the_reason() {
         let target = format!("/events/view/{}", answer["Event"]["uuid"].as_str().unwrap());
         assert_eq!(bench.get(&colleague, &target).await.unwrap()["Event"]["published"], true);
         assert!(bench.get(&reader, &target).await.is_none());
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn nobody_learns_of_more_than_policy_serves() {
+        let bench = Bench::open().await;
+        bench.publish(layered()).await;
+        bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
+        let callers = [
+            ("system", bench.account(AccountKind::Organisation, &["need to know"]), 3),
+            ("cleared person", bench.account(AccountKind::Person, &["need to know", "cleared"]), 4),
+            ("person", bench.account(AccountKind::Person, &["need to know"]), 3),
+            ("constituent in need to know", bench.account(AccountKind::Constituent, &["need to know"]), 2),
+            ("constituent", bench.account(AccountKind::Constituent, &[]), 1),
+        ];
+        let described = [LAYERED, SECRET].into_iter().flat_map(described::calls).filter(|call| call.only_reads);
+        let described = described.map(|call| (call.method, call.target, call.body));
+        let written = questions().into_iter().map(|(method, target, body)| (method.to_owned(), target, body));
+        let questions: Vec<(String, String, Value)> = written.chain(described).collect();
+        for (caller, key, sees) in &callers {
+            let mut told = String::new();
+            for (method, target, body) in &questions {
+                let (parts, text) = bench.ask(key, method, target, body).await;
+                let place = format!("{caller}: {method} {target} {body}");
+                assert!(!parts.status.is_server_error(), "{place}: {} {text}", parts.status);
+                for (layer, tag) in LAYERS.iter().enumerate().skip(*sees) {
+                    // A tag that nothing else has would tell of the attribute.
+                    assert!(!text.contains(&value(layer)) && !text.contains(&format!("\"{tag}\"")), "{place}: {text}");
+                    assert!(!text.contains(&uuid(layer)), "{place}: {text}");
+                }
+                assert!(*sees >= 3 || !text.contains(SECRET_TITLE), "{place}: {text}");
+                told.push_str(&text);
+            }
+            assert!((0..*sees).all(|layer| told.contains(&value(layer))), "{caller} sees too little");
+            let (parts, list) = bench.ask(key, "POST", "/events/index", &json!({ "minimal": 1 })).await;
+            let events = if *sees >= 3 { 2 } else { 1 };
+            let listed: Vec<Value> = serde_json::from_str(&list).unwrap();
+            assert_eq!(
+                (listed.len(), header(&parts, "x-result-count")),
+                (events, events.to_string().as_str()),
+                "{caller}"
+            );
+        }
     }
 }

@@ -153,13 +153,17 @@ async fn an_edit_does_not_let_a_waiting_object_pass() {
     assert_eq!(bench.counts().await, (26, 7));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn repeated_values_do_not_raise_the_limit() {
-    let bench = Bench::in_use().await;
-    bench.order(GrowthOrder::Limit(None));
-    for number in [2, 3] {
-        bench.publish(number, 1, 0..GROWTH_LIMIT_MIN + 1, GREEN).await;
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn repeated_values_do_not_raise_the_limit() {
+        let bench = Bench::in_use().await;
+        bench.order(GrowthOrder::Limit(None));
+        for number in [2, 3] {
+            bench.publish(number, 1, 0..GROWTH_LIMIT_MIN + 1, GREEN).await;
+        }
+        bench.order(GrowthOrder::Accept);
+        assert_eq!(bench.lists.status().unwrap().sources[0].limit, GROWTH_LIMIT_MIN);
     }
-    bench.order(GrowthOrder::Accept);
-    assert_eq!(bench.lists.status().unwrap().sources[0].limit, GROWTH_LIMIT_MIN);
 }

@@ -63,19 +63,6 @@ fn hostile() -> Vec<(FileKind, String, &'static str)> {
 }
 
 #[test]
-fn a_hostile_rule_is_refused_at_intake_and_left_out_of_sets() {
-    on_small_stack(|| {
-        for (kind, text, cause) in hostile() {
-            let (error, start) = (complaints(&text), &text[..text.len().min(90)]);
-            assert!(error.contains(cause), "{start}: {error}");
-            let is_comment = |line: &str| line.is_empty() || line.starts_with(['#', '/']);
-            let set = RuleSet::new(kind, true).add(ObjectUuid([1; 16]), "AT", &received(kind, "text", &text));
-            assert!(set.contains("Left out") && set.lines().all(is_comment), "{start}");
-        }
-    });
-}
-
-#[test]
 fn a_rule_at_the_limits_is_accepted() {
     on_small_stack(|| {
         let conditions = [
@@ -121,4 +108,21 @@ fn clashing_names_cost_no_more_than_their_number() {
         let second = set.add(ObjectUuid([2; 16]), "AT", &received(FileKind::Yara, "text", &(text + "\n")));
         assert!(second.contains(&format!("_{:08x} {{", 0x0202_0202 + rules - 1)) && !second.contains("Left out"));
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_hostile_rule_is_refused_at_intake_and_left_out_of_sets() {
+        on_small_stack(|| {
+            for (kind, text, cause) in hostile() {
+                let (error, start) = (complaints(&text), &text[..text.len().min(90)]);
+                assert!(error.contains(cause), "{start}: {error}");
+                let is_comment = |line: &str| line.is_empty() || line.starts_with(['#', '/']);
+                let set = RuleSet::new(kind, true).add(ObjectUuid([1; 16]), "AT", &received(kind, "text", &text));
+                assert!(set.contains("Left out") && set.lines().all(is_comment), "{start}");
+            }
+        });
+    }
 }

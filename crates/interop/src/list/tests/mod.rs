@@ -237,18 +237,22 @@ fn the_operator_corrects_a_column() {
     assert_eq!(attributes(list, &["Von=banana"]).unwrap_err(), "invalid column `Von=banana`: unknown meaning");
 }
 
-#[test]
-fn the_cost_of_a_list_is_linear() {
-    for unit in [
-        "a.example,",
-        "http://a.example/x,y",
-        "# TLP:RED\na.example\n",
-        "a.example,\"x\ny\"\n",
-        "|a\n",
-        "x y, z\n",
-        " - ",
-    ] {
-        let list = |bytes: usize| format!("value,comment\n{}", unit.repeat(bytes / unit.len()));
-        assert_linear(unit, 1 << 16, |bytes| drop(read(list(bytes).as_bytes(), Options::default())));
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_cost_of_a_list_is_linear() {
+        for unit in [
+            "a.example,",
+            "http://a.example/x,y",
+            "# TLP:RED\na.example\n",
+            "a.example,\"x\ny\"\n",
+            "|a\n",
+            "x y, z\n",
+            " - ",
+        ] {
+            let list = |bytes: usize| format!("value,comment\n{}", unit.repeat(bytes / unit.len()));
+            assert_linear(unit, 1 << 16, |bytes| drop(read(list(bytes).as_bytes(), Options::default())));
+        }
     }
 }

@@ -32,24 +32,6 @@ fn a_pattern_beyond_its_limit_is_refused_on_intake_and_not_parsed_on_receipt() {
 }
 
 #[test]
-fn values_and_marked_properties_are_limited_in_a_whole_document() {
-    let values = Vec::from_iter((0..1 << 14).map(|number| number.to_string())).join(",");
-    let many = indicator(1, GREEN, &format!("[mutex:name IN ({values})]"));
-    let objects = Vec::from_iter((0..17).map(|number| with_id(many.clone(), number)));
-    let on_intake = normalised(bundle(&objects).to_string().as_bytes()).map(drop).unwrap_err().to_string();
-    for error in [on_intake, parse_error(objects.into_iter())] {
-        assert!(error.starts_with("more than 262144 values in patterns"), "{error}");
-    }
-
-    let mut marked = tool(1, GREEN);
-    let selectors = Vec::from_iter((0..1024).map(|index| format!("aliases.[{index}]")));
-    marked["aliases"] = vec!["a"; 1024].into();
-    marked["granular_markings"] = json!([{ "marking_ref": id_of_colour(Tlp::Red, true), "selectors": selectors }]);
-    let error = parse_error((0..257).map(|number| with_id(marked.clone(), number)));
-    assert!(error.starts_with("more than 262144 properties with a granular marking"), "{error}");
-}
-
-#[test]
 fn chains_cycles_and_versions_cost_in_proportion_to_their_length() {
     let check = |what: &str, make: &dyn Fn(usize, usize) -> Value, is_all_red: bool| {
         assert_linear(what, 3_200, |count| {
@@ -79,4 +61,26 @@ fn chains_cycles_and_versions_cost_in_proportion_to_their_length() {
 
 fn last_has(tlp: Option<Tlp>, number: usize, count: usize) -> Option<Tlp> {
     tlp.filter(|_| number + 1 == count)
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn values_and_marked_properties_are_limited_in_a_whole_document() {
+        let values = Vec::from_iter((0..1 << 14).map(|number| number.to_string())).join(",");
+        let many = indicator(1, GREEN, &format!("[mutex:name IN ({values})]"));
+        let objects = Vec::from_iter((0..17).map(|number| with_id(many.clone(), number)));
+        let on_intake = normalised(bundle(&objects).to_string().as_bytes()).map(drop).unwrap_err().to_string();
+        for error in [on_intake, parse_error(objects.into_iter())] {
+            assert!(error.starts_with("more than 262144 values in patterns"), "{error}");
+        }
+
+        let mut marked = tool(1, GREEN);
+        let selectors = Vec::from_iter((0..1024).map(|index| format!("aliases.[{index}]")));
+        marked["aliases"] = vec!["a"; 1024].into();
+        marked["granular_markings"] = json!([{ "marking_ref": id_of_colour(Tlp::Red, true), "selectors": selectors }]);
+        let error = parse_error((0..257).map(|number| with_id(marked.clone(), number)));
+        assert!(error.starts_with("more than 262144 properties with a granular marking"), "{error}");
+    }
 }

@@ -5,23 +5,6 @@ use cresset_protocol::membership::roster::HubStatus;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_withdrawals_are_taken_from_a_suspended_sender() {
-    let (sender, receiver, first) = start().await;
-    receiver.deliver(&[&first, &sender.publish(1).await]);
-    let import = |file: &[u8]| block_in_place(|| receiver.transfers.import_roster("north", file));
-    let statement = |signer: &TestGateway| codec::encode(&signer.hub.suspension(sender.hub.context.hub.id(), 600));
-    for invalid in [b"text".to_vec(), statement(&receiver.hub)] {
-        assert!(import(&invalid).unwrap_err().message.contains("not a valid roster or suspension"));
-    }
-    assert!(import(&statement(&sender.hub)).unwrap().paused.unwrap().contains("token reported lost"));
-
-    let receiver = receiver.restart().await;
-    let status = receiver.deliver(&[&sender.publish(2).await, &sender.withdraw(1).await]);
-    assert!(receiver.serves().is_empty() && warning(&status).contains("is suspended"), "{status:?}");
-    assert_eq!((warning(&receiver.after(600)).as_str(), receiver.serves()), ("", vec![2]));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_taken_from_a_removed_sender() {
     let (sender, receiver, first) = start().await;
     receiver.deliver(&[&first]);
@@ -43,4 +26,25 @@ async fn nothing_is_taken_from_a_removed_sender() {
     let receiver = receiver.restart().await;
     let status = receiver.deliver(&[&sender.publish(2).await]);
     assert!(receiver.serves().is_empty() && status.paused.is_some(), "{status:?}");
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_withdrawals_are_taken_from_a_suspended_sender() {
+        let (sender, receiver, first) = start().await;
+        receiver.deliver(&[&first, &sender.publish(1).await]);
+        let import = |file: &[u8]| block_in_place(|| receiver.transfers.import_roster("north", file));
+        let statement = |signer: &TestGateway| codec::encode(&signer.hub.suspension(sender.hub.context.hub.id(), 600));
+        for invalid in [b"text".to_vec(), statement(&receiver.hub)] {
+            assert!(import(&invalid).unwrap_err().message.contains("not a valid roster or suspension"));
+        }
+        assert!(import(&statement(&sender.hub)).unwrap().paused.unwrap().contains("token reported lost"));
+
+        let receiver = receiver.restart().await;
+        let status = receiver.deliver(&[&sender.publish(2).await, &sender.withdraw(1).await]);
+        assert!(receiver.serves().is_empty() && warning(&status).contains("is suspended"), "{status:?}");
+        assert_eq!((warning(&receiver.after(600)).as_str(), receiver.serves()), ("", vec![2]));
+    }
 }

@@ -6,41 +6,6 @@ use cresset_api::policy::AdoptRequest;
 
 use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_hidden_value_is_like_one_that_is_nowhere() {
-    let bench = Bench::open().await;
-    bench.publish(layered()).await;
-    bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
-    let callers = [
-        (bench.account(AccountKind::Constituent, &[]), 1),
-        (bench.account(AccountKind::Constituent, &["need to know"]), 2),
-        (bench.account(AccountKind::Organisation, &["need to know"]), 3),
-        (bench.account(AccountKind::Person, &["need to know", "cleared"]), 4),
-    ];
-    let find = async |key: &str, value: &str| {
-        let asked_at = Instant::now();
-        let (parts, text) = bench.ask(key, "POST", "/search", &json!({ "value": [value] })).await;
-        assert_eq!(parts.status, StatusCode::OK, "{text}");
-        assert!(asked_at.elapsed() >= Duration::from_millis(250), "it tells how long it looked");
-        text.replace(value, "VALUE")
-    };
-    for (key, layers) in &callers {
-        let nowhere = find(key, "layer9.example.org").await;
-        for layer in 0..LAYERS.len() {
-            let found = find(key, &value(layer)).await;
-            assert_eq!(found != nowhere, layer < *layers, "layer {layer} of {layers}: {found}");
-        }
-        let (_, below) = bench.ask(key, "GET", "/search?value=*.example.org", &Value::Null).await;
-        let below: Value = serde_json::from_str(&below).unwrap();
-        let holder = &below["values"][0]["events"][0];
-        assert_eq!(holder["attributes"].as_array().unwrap().len(), *layers, "{below}");
-        assert_eq!((&holder["title"], &holder["anchoring"]), (&json!("Layers"), &json!("signed")));
-    }
-    for body in [json!({}), json!({ "value": "" }), json!({ "value": [7] }), json!({ "value": vec!["x"; 1_001] })] {
-        assert_eq!(bench.ask(&callers[0].0, "POST", "/search", &body).await.0.status, StatusCode::BAD_REQUEST);
-    }
-}
-
 /// Halving a network would take eight questions.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_finds_out_which_address_of_a_network_is_meant() {
@@ -87,4 +52,43 @@ async fn warning_lists_answer_like_misp() {
     assert_eq!(hits, json!({ "8.8.8.8": [{ "id": line["id"], "name": "Resolvers", "matched": "8.8.8.0/24" }] }));
     assert_eq!(ask("POST", "/warninglists/checkValue", json!(["203.0.114.7"])).await.1, json!([]));
     assert_eq!(ask("POST", "/warninglists/checkValue", json!({ "x": 1 })).await.0, StatusCode::BAD_REQUEST);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_hidden_value_is_like_one_that_is_nowhere() {
+        let bench = Bench::open().await;
+        bench.publish(layered()).await;
+        bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
+        let callers = [
+            (bench.account(AccountKind::Constituent, &[]), 1),
+            (bench.account(AccountKind::Constituent, &["need to know"]), 2),
+            (bench.account(AccountKind::Organisation, &["need to know"]), 3),
+            (bench.account(AccountKind::Person, &["need to know", "cleared"]), 4),
+        ];
+        let find = async |key: &str, value: &str| {
+            let asked_at = Instant::now();
+            let (parts, text) = bench.ask(key, "POST", "/search", &json!({ "value": [value] })).await;
+            assert_eq!(parts.status, StatusCode::OK, "{text}");
+            assert!(asked_at.elapsed() >= Duration::from_millis(250), "it tells how long it looked");
+            text.replace(value, "VALUE")
+        };
+        for (key, layers) in &callers {
+            let nowhere = find(key, "layer9.example.org").await;
+            for layer in 0..LAYERS.len() {
+                let found = find(key, &value(layer)).await;
+                assert_eq!(found != nowhere, layer < *layers, "layer {layer} of {layers}: {found}");
+            }
+            let (_, below) = bench.ask(key, "GET", "/search?value=*.example.org", &Value::Null).await;
+            let below: Value = serde_json::from_str(&below).unwrap();
+            let holder = &below["values"][0]["events"][0];
+            assert_eq!(holder["attributes"].as_array().unwrap().len(), *layers, "{below}");
+            assert_eq!((&holder["title"], &holder["anchoring"]), (&json!("Layers"), &json!("signed")));
+        }
+        for body in [json!({}), json!({ "value": "" }), json!({ "value": [7] }), json!({ "value": vec!["x"; 1_001] })] {
+            assert_eq!(bench.ask(&callers[0].0, "POST", "/search", &body).await.0.status, StatusCode::BAD_REQUEST);
+        }
+    }
 }

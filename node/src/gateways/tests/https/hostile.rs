@@ -40,34 +40,6 @@ fn json_test_suite() -> Vec<(String, Vec<u8>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_json_brings_the_server_down_or_shows_more() {
-    let bench = Bench::open().await;
-    bench.publish(layered()).await;
-    let writer = bench.account(AccountKind::Person, &["publishes"]);
-    let reader = bench.account(AccountKind::Constituent, &[]);
-    let mut cases = json_test_suite();
-    cases.extend(
-        ["[", "{\"a\":", "{\"Event\":"]
-            .map(|open| (format!("{open} 100,000 times"), open.repeat(100_000).into_bytes())),
-    );
-    cases.push(("every byte".to_owned(), (0..=255).collect()));
-    for (name, case) in &cases {
-        let inside =
-            [br#"{"Event":{"info":"x","published":true,"Tag":[{"name":"tlp:green"}],"x":"#.as_slice(), case, b"}}"];
-        for target in TARGETS {
-            for (key, body) in [(&writer, case), (&writer, &inside.concat()), (&reader, case)] {
-                let (status, text) = bench.send(key, target, body).await;
-                assert!(!status.is_server_error(), "{name} {target}: {status} {text}");
-                let hidden = if key == &reader { 1 } else { 3 };
-                assert!(!text.contains(&value(hidden)), "{name} {target}: {text}");
-            }
-        }
-    }
-    let (status, list) = bench.send(&reader, "/attributes/restSearch", b"{}").await;
-    assert!(status.is_success() && list.contains(&value(0)), "the server serves as before: {status} {list}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_event_that_means_two_things_is_refused() {
     let bench = Bench::open().await;
     let writer = bench.account(AccountKind::Person, &["publishes"]);
@@ -156,44 +128,76 @@ async fn slow_clients_of_one_organisation_hold_up_nobody_else() {
     assert_eq!(status, StatusCode::OK, "{text}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_event_of_20_000_attributes_is_taken_and_found() {
-    const ATTRIBUTES: usize = 20_000;
-    let bench = Bench::open().await;
-    let writer = bench.account(AccountKind::Person, &["publishes"]);
-    let attribute =
-        |n| json!({ "type": "domain", "category": "Network activity", "value": format!("h{n}.example.org") });
-    let field = format!("\"Attribute\":{}", (0..ATTRIBUTES).map(attribute).collect::<Value>());
-    let (status, text) = bench.send(&writer, "/events/add/metadata:1", &around(&field)).await;
-    assert_eq!(status, StatusCode::OK, "{text}");
-    let (_, found) = bench.send(&writer, "/attributes/restSearch", br#"{"value":"h19999.example.org"}"#).await;
-    assert_eq!(found.matches("\"value\"").count(), 1, "{found}");
-}
+mod slow {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_short_event_that_would_fill_the_memory_is_refused() {
-    let bench = Bench::open().await;
-    let writer = bench.account(AccountKind::Person, &["publishes"]);
-    let keys: String = (0..2_000).map(|n| format!(r#""{n}":1,"#)).collect();
-    for (field, reason) in [
-        (format!(r#""x":[{{"name":"{}","y":[{}0]}}]"#, "n".repeat(1 << 20), "0,".repeat(50_000)), "holds too much"),
-        (format!(r#""Attribute":[{{"x":[{}0]}},{{}}]"#, "0,".repeat(600_000)), "holds too much"),
-        (format!(r#""Object":[{{"Attribute":[{}{{}}]}}]"#, "{},".repeat(40_000)), "holds too much"),
-        (format!(r#"{keys}"x":1"#), "keys in one object"),
-    ] {
-        let (status, text) = bench.send(&writer, "/events/add", &around(&field)).await;
-        assert!(status.is_client_error() && text.contains(reason), "{field:.40}: {status} {text:.200}");
+    /// Each attribute that is found repeats the title: 20 GB for all of these.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_search_makes_no_more_than_it_answers() {
+        let bench = Bench::open().await;
+        let writer = bench.account(AccountKind::Person, &["publishes"]);
+        let attributes = vec![json!({ "type": "domain", "value": "a.example" }); 2_500];
+        let event = json!({ "info": "x ".repeat(4 << 20), "published": true, "Tag": [{ "name": "tlp:green" }], "Attribute": attributes });
+        assert_eq!(bench.send(&writer, "/events/add/metadata:1", event.to_string().as_bytes()).await.0, StatusCode::OK);
+        assert_eq!(bench.send(&writer, "/attributes/restSearch", br#"{"limit":1}"#).await.0, StatusCode::OK);
+        assert_eq!(bench.send(&writer, "/attributes/restSearch", b"{}").await.0, StatusCode::PAYLOAD_TOO_LARGE);
     }
-}
 
-/// Each attribute that is found repeats the title: 20 GB for all of these.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_search_makes_no_more_than_it_answers() {
-    let bench = Bench::open().await;
-    let writer = bench.account(AccountKind::Person, &["publishes"]);
-    let attributes = vec![json!({ "type": "domain", "value": "a.example" }); 2_500];
-    let event = json!({ "info": "x ".repeat(4 << 20), "published": true, "Tag": [{ "name": "tlp:green" }], "Attribute": attributes });
-    assert_eq!(bench.send(&writer, "/events/add/metadata:1", event.to_string().as_bytes()).await.0, StatusCode::OK);
-    assert_eq!(bench.send(&writer, "/attributes/restSearch", br#"{"limit":1}"#).await.0, StatusCode::OK);
-    assert_eq!(bench.send(&writer, "/attributes/restSearch", b"{}").await.0, StatusCode::PAYLOAD_TOO_LARGE);
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_event_of_20_000_attributes_is_taken_and_found() {
+        const ATTRIBUTES: usize = 20_000;
+        let bench = Bench::open().await;
+        let writer = bench.account(AccountKind::Person, &["publishes"]);
+        let attribute =
+            |n| json!({ "type": "domain", "category": "Network activity", "value": format!("h{n}.example.org") });
+        let field = format!("\"Attribute\":{}", (0..ATTRIBUTES).map(attribute).collect::<Value>());
+        let (status, text) = bench.send(&writer, "/events/add/metadata:1", &around(&field)).await;
+        assert_eq!(status, StatusCode::OK, "{text}");
+        let (_, found) = bench.send(&writer, "/attributes/restSearch", br#"{"value":"h19999.example.org"}"#).await;
+        assert_eq!(found.matches("\"value\"").count(), 1, "{found}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn no_json_brings_the_server_down_or_shows_more() {
+        let bench = Bench::open().await;
+        bench.publish(layered()).await;
+        let writer = bench.account(AccountKind::Person, &["publishes"]);
+        let reader = bench.account(AccountKind::Constituent, &[]);
+        let mut cases = json_test_suite();
+        cases.extend(
+            ["[", "{\"a\":", "{\"Event\":"]
+                .map(|open| (format!("{open} 100,000 times"), open.repeat(100_000).into_bytes())),
+        );
+        cases.push(("every byte".to_owned(), (0..=255).collect()));
+        for (name, case) in &cases {
+            let inside =
+                [br#"{"Event":{"info":"x","published":true,"Tag":[{"name":"tlp:green"}],"x":"#.as_slice(), case, b"}}"];
+            for target in TARGETS {
+                for (key, body) in [(&writer, case), (&writer, &inside.concat()), (&reader, case)] {
+                    let (status, text) = bench.send(key, target, body).await;
+                    assert!(!status.is_server_error(), "{name} {target}: {status} {text}");
+                    let hidden = if key == &reader { 1 } else { 3 };
+                    assert!(!text.contains(&value(hidden)), "{name} {target}: {text}");
+                }
+            }
+        }
+        let (status, list) = bench.send(&reader, "/attributes/restSearch", b"{}").await;
+        assert!(status.is_success() && list.contains(&value(0)), "the server serves as before: {status} {list}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_short_event_that_would_fill_the_memory_is_refused() {
+        let bench = Bench::open().await;
+        let writer = bench.account(AccountKind::Person, &["publishes"]);
+        let keys: String = (0..2_000).map(|n| format!(r#""{n}":1,"#)).collect();
+        for (field, reason) in [
+            (format!(r#""x":[{{"name":"{}","y":[{}0]}}]"#, "n".repeat(1 << 20), "0,".repeat(50_000)), "holds too much"),
+            (format!(r#""Attribute":[{{"x":[{}0]}},{{}}]"#, "0,".repeat(600_000)), "holds too much"),
+            (format!(r#""Object":[{{"Attribute":[{}{{}}]}}]"#, "{},".repeat(40_000)), "holds too much"),
+            (format!(r#"{keys}"x":1"#), "keys in one object"),
+        ] {
+            let (status, text) = bench.send(&writer, "/events/add", &around(&field)).await;
+            assert!(status.is_client_error() && text.contains(reason), "{field:.40}: {status} {text:.200}");
+        }
+    }
 }

@@ -112,159 +112,6 @@ impl Bench {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_opens_only_the_events_that_it_returns() {
-    let (mut bench, key) = Bench::filled(EVENTS).await;
-    let (_, event) = bench.call(&key, "GET", &format!("/events/view/{}", event_uuid(8)), Value::Null).await;
-    let [event_id, attribute_id] =
-        [&event["Event"], &event["Event"]["Attribute"][0]].map(|it| it["id"].as_str().unwrap());
-    let many: Vec<String> = (EVENTS * 2 - 4..1_000).map(host).collect();
-    let requests = [
-        ("/attributes/restSearch", json!({ "value": host(8) }), 1),
-        ("/events/restSearch", json!({ "value": "HOST8[.]example.org" }), 1),
-        ("/objects/restSearch", json!({ "value": "absent.example.org" }), 0),
-        ("/attributes/restSearch", json!({ "value": many }), 2),
-        ("/events/restSearch", json!({ "timestamp": FUTURE }), 0),
-        ("/attributes/restSearch", json!({ "timestamp": FUTURE }), 0),
-        ("/attributes/restSearch", json!({ "publish_timestamp": FUTURE }), 0),
-        ("/events/index", json!({ "timestamp": FUTURE, "minimal": 1, "published": 1 }), 0),
-        // One more than the page, to find that it is full.
-        ("/events/restSearch", json!({ "tags": "third", "limit": 2 }), 3),
-        ("/attributes/restSearch", json!({ "type": "domain", "limit": 2 }), 3),
-        ("/attributes/restSearch", json!({ "type": "md5" }), 0),
-        ("/attributes/restSearch", json!({ "eventid": event_id }), 1),
-        ("/events/restSearch", json!({ "uuid": attribute_uuid(8) }), 1),
-        (&format!("/events/view/{event_id}"), Value::Null, 1),
-        (&format!("/attributes/view/{attribute_id}"), Value::Null, 1),
-        (&format!("/attributes/view/{}", attribute_uuid(10)), Value::Null, 1),
-        ("/eventReports/index", Value::Null, 0),
-        ("/shadow_attributes/index/all:1", Value::Null, 0),
-        // Last, because forwarding the sighting opens its event in the background.
-        ("/sightings/add", json!({ "values": [host(12)] }), 1),
-    ];
-    settled_counters(&bench.alone.node.services.catalog).await;
-    for (target, body, opened) in requests {
-        bench.reopen();
-        let before = bench.counters();
-        let (parts, text) = bench.ask(&key, if body.is_null() { "GET" } else { "POST" }, target, &body).await;
-        assert_eq!(parts.status, StatusCode::OK, "{target} {body}: {text}");
-        let after = bench.counters();
-        let cost = [after.objects_opened - before.objects_opened, after.summaries_read - before.summaries_read];
-        assert_eq!(cost, [opened, opened], "{target} {body}");
-        assert!(
-            opened > 0 || after.rows_read - before.rows_read < EVENTS as u64,
-            "{target} {body}: {before:?} {after:?}"
-        );
-    }
-    while !bench.alone.node.services.store.sightings.sightings_due(1).unwrap().is_empty() {
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-
-    // A server that pulls gets its whole list from summaries, and the same as from opened events.
-    let before = bench.counters().objects_opened;
-    let (_, minimal) = bench.call(&key, "POST", "/events/index", json!({ "minimal": 1, "published": 1 })).await;
-    // The one with a sighting.
-    assert_eq!(bench.counters().objects_opened - before, 1);
-    let full = bench.get(&key, "/events/index").await.unwrap();
-    assert_eq!(minimal.as_array().unwrap().len(), EVENTS);
-    for (minimal, full) in minimal.as_array().unwrap().iter().zip(full.as_array().unwrap()) {
-        assert!(
-            ["id", "uuid", "timestamp", "sighting_timestamp"].iter().all(|key| minimal[key] == full[key]),
-            "{minimal}"
-        );
-        assert_eq!(minimal["orgc_uuid"], full["Orgc"]["uuid"]);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_unchanged_list_is_not_built_again_and_every_change_shows() {
-    let (bench, key) = Bench::filled(6).await;
-    let targets = ["/events/index/minimal:1/published:1", "/feed/manifest.json"];
-    let mut etags = [String::new(), String::new()];
-    let mut changed = async || {
-        let (mut changed, before) = (Vec::new(), bench.counters().rows_read);
-        for (target, etag) in targets.iter().zip(&mut etags) {
-            let (status, new, _) = bench.poll(&key, target, etag).await;
-            assert_eq!(status == StatusCode::NOT_MODIFIED, new == *etag, "{target}");
-            changed.push(std::mem::replace(etag, new) != *etag);
-        }
-        (changed, bench.counters().rows_read - before)
-    };
-    assert_eq!(changed().await.0, [true, true]);
-    settled_counters(&bench.alone.node.services.catalog).await;
-    assert_eq!(changed().await, (vec![false, false], 0));
-    bench.publish(numbered(1, "tlp:red", CREATED)).await;
-    settled_counters(&bench.alone.node.services.catalog).await;
-    let (is_changed, rows) = changed().await;
-    assert!(is_changed == [false, false] && rows < 6, "{rows} rows for a hidden event");
-
-    bench.publish(numbered(3, "tlp:green", CREATED)).await;
-    assert_eq!(changed().await.0, [true, true], "a new event");
-    bench.publish(numbered(2, "tlp:red", CREATED + 1)).await;
-    assert_eq!(changed().await.0, [true, true], "a hidden version of a visible event");
-    bench.call(&key, "POST", &format!("/sightings/add/{}", attribute_uuid(4)), json!({})).await;
-    assert_eq!(changed().await.0, [true, false], "a sighting");
-    bench.erase_newest(6);
-    assert_eq!(changed().await.0, [true, true], "an erasure");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn hidden_events_change_no_listing_count_cursor_or_etag() {
-    let (mut bench, key) = Bench::filled(5).await;
-    let (access, request) = (bench.gateways(&GatewayConfig::default()).context.access, Arc::new(()));
-    let principal = bench.accounts.snapshot().all().next().unwrap().principal();
-    let feed = || {
-        let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
-        let (mut pages, mut cursor) = (Vec::<(usize, bool, String)>::new(), None::<String>);
-        while pages.last().is_none_or(|(count, ..)| *count > 0) {
-            let page = reader.changes(cursor.as_deref(), 2).unwrap().unwrap();
-            pages.push((page.changes.len(), page.more, page.cursor.clone()));
-            cursor = Some(page.cursor);
-        }
-        pages
-    };
-    let before = (bench.listings(&key).await, feed());
-    assert_eq!(
-        before.1.iter().map(|(count, more, _)| (*count, *more)).collect::<Vec<_>>(),
-        [(2, true), (2, true), (1, false), (0, false)]
-    );
-
-    for number in [1, 3, 5, 99] {
-        let mut event = numbered(number, "tlp:red", CREATED + 7);
-        event["Attribute"].as_array_mut().unwrap().push(json!({ "type": "domain", "value": host(2) }));
-        bench.publish(event).await;
-    }
-    bench.publish(numbered(1, "tlp:red", CREATED + 8)).await;
-    bench.erase_newest(5);
-    for _ in 0..2 {
-        let after = bench.listings(&key).await;
-        before.0.iter().zip(&after).for_each(|(before, after)| assert_eq!(before, after));
-        bench.reopen();
-    }
-    assert_eq!(before.1, feed());
-    let opened = settled_counters(&bench.alone.node.services.catalog).await.objects_opened;
-    bench.call(&key, "POST", "/attributes/restSearch", json!({ "value": host(3) })).await;
-    assert_eq!(bench.counters().objects_opened, opened, "a hidden event is never opened");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn withdrawing_the_newest_version_hides_the_event_everywhere() {
-    let (bench, key) = Bench::filled(1).await;
-    let other = bench.account(AccountKind::Organisation, &["need to know"]);
-    let without = bench.listings(&other).await;
-    for version in [CREATED, CREATED + 1] {
-        bench.publish(numbered(2, "tlp:green", version)).await;
-    }
-    let with = bench.listings(&key).await;
-    assert!(with.iter().filter(|listing| listing.contains("Event 2")).count() > 10);
-    bench.erase_newest(2);
-    without.iter().zip(&bench.listings(&other).await).for_each(|(before, after)| assert_eq!(before, after));
-    // A server that has pulled it gets a tombstone, and nothing of its content.
-    for listing in bench.listings(&key).await {
-        assert!(!listing.contains("Event 2"), "{listing}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     let (bench, _) = Bench::filled(1).await;
     bench.publish(layered()).await;
@@ -346,4 +193,161 @@ async fn local_tags_and_indicators_in_texts_are_found() {
     bench.publish(event).await;
     let found = bench.get(&key, "/search?value=next.example.org").await.unwrap();
     assert_eq!(found["values"][0]["events"][0]["attributes"][0]["uuid"], attribute_uuid(1));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_unchanged_list_is_not_built_again_and_every_change_shows() {
+        let (bench, key) = Bench::filled(6).await;
+        let targets = ["/events/index/minimal:1/published:1", "/feed/manifest.json"];
+        let mut etags = [String::new(), String::new()];
+        let mut changed = async || {
+            let (mut changed, before) = (Vec::new(), bench.counters().rows_read);
+            for (target, etag) in targets.iter().zip(&mut etags) {
+                let (status, new, _) = bench.poll(&key, target, etag).await;
+                assert_eq!(status == StatusCode::NOT_MODIFIED, new == *etag, "{target}");
+                changed.push(std::mem::replace(etag, new) != *etag);
+            }
+            (changed, bench.counters().rows_read - before)
+        };
+        assert_eq!(changed().await.0, [true, true]);
+        settled_counters(&bench.alone.node.services.catalog).await;
+        assert_eq!(changed().await, (vec![false, false], 0));
+        bench.publish(numbered(1, "tlp:red", CREATED)).await;
+        settled_counters(&bench.alone.node.services.catalog).await;
+        let (is_changed, rows) = changed().await;
+        assert!(is_changed == [false, false] && rows < 6, "{rows} rows for a hidden event");
+
+        bench.publish(numbered(3, "tlp:green", CREATED)).await;
+        assert_eq!(changed().await.0, [true, true], "a new event");
+        bench.publish(numbered(2, "tlp:red", CREATED + 1)).await;
+        assert_eq!(changed().await.0, [true, true], "a hidden version of a visible event");
+        bench.call(&key, "POST", &format!("/sightings/add/{}", attribute_uuid(4)), json!({})).await;
+        assert_eq!(changed().await.0, [true, false], "a sighting");
+        bench.erase_newest(6);
+        assert_eq!(changed().await.0, [true, true], "an erasure");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_request_opens_only_the_events_that_it_returns() {
+        let (mut bench, key) = Bench::filled(EVENTS).await;
+        let (_, event) = bench.call(&key, "GET", &format!("/events/view/{}", event_uuid(8)), Value::Null).await;
+        let [event_id, attribute_id] =
+            [&event["Event"], &event["Event"]["Attribute"][0]].map(|it| it["id"].as_str().unwrap());
+        let many: Vec<String> = (EVENTS * 2 - 4..1_000).map(host).collect();
+        let requests = [
+            ("/attributes/restSearch", json!({ "value": host(8) }), 1),
+            ("/events/restSearch", json!({ "value": "HOST8[.]example.org" }), 1),
+            ("/objects/restSearch", json!({ "value": "absent.example.org" }), 0),
+            ("/attributes/restSearch", json!({ "value": many }), 2),
+            ("/events/restSearch", json!({ "timestamp": FUTURE }), 0),
+            ("/attributes/restSearch", json!({ "timestamp": FUTURE }), 0),
+            ("/attributes/restSearch", json!({ "publish_timestamp": FUTURE }), 0),
+            ("/events/index", json!({ "timestamp": FUTURE, "minimal": 1, "published": 1 }), 0),
+            // One more than the page, to find that it is full.
+            ("/events/restSearch", json!({ "tags": "third", "limit": 2 }), 3),
+            ("/attributes/restSearch", json!({ "type": "domain", "limit": 2 }), 3),
+            ("/attributes/restSearch", json!({ "type": "md5" }), 0),
+            ("/attributes/restSearch", json!({ "eventid": event_id }), 1),
+            ("/events/restSearch", json!({ "uuid": attribute_uuid(8) }), 1),
+            (&format!("/events/view/{event_id}"), Value::Null, 1),
+            (&format!("/attributes/view/{attribute_id}"), Value::Null, 1),
+            (&format!("/attributes/view/{}", attribute_uuid(10)), Value::Null, 1),
+            ("/eventReports/index", Value::Null, 0),
+            ("/shadow_attributes/index/all:1", Value::Null, 0),
+            // Last, because forwarding the sighting opens its event in the background.
+            ("/sightings/add", json!({ "values": [host(12)] }), 1),
+        ];
+        settled_counters(&bench.alone.node.services.catalog).await;
+        for (target, body, opened) in requests {
+            bench.reopen();
+            let before = bench.counters();
+            let (parts, text) = bench.ask(&key, if body.is_null() { "GET" } else { "POST" }, target, &body).await;
+            assert_eq!(parts.status, StatusCode::OK, "{target} {body}: {text}");
+            let after = bench.counters();
+            let cost = [after.objects_opened - before.objects_opened, after.summaries_read - before.summaries_read];
+            assert_eq!(cost, [opened, opened], "{target} {body}");
+            assert!(
+                opened > 0 || after.rows_read - before.rows_read < EVENTS as u64,
+                "{target} {body}: {before:?} {after:?}"
+            );
+        }
+        while !bench.alone.node.services.store.sightings.sightings_due(1).unwrap().is_empty() {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+
+        // A server that pulls gets its whole list from summaries, and the same as from opened events.
+        let before = bench.counters().objects_opened;
+        let (_, minimal) = bench.call(&key, "POST", "/events/index", json!({ "minimal": 1, "published": 1 })).await;
+        // The one with a sighting.
+        assert_eq!(bench.counters().objects_opened - before, 1);
+        let full = bench.get(&key, "/events/index").await.unwrap();
+        assert_eq!(minimal.as_array().unwrap().len(), EVENTS);
+        for (minimal, full) in minimal.as_array().unwrap().iter().zip(full.as_array().unwrap()) {
+            assert!(
+                ["id", "uuid", "timestamp", "sighting_timestamp"].iter().all(|key| minimal[key] == full[key]),
+                "{minimal}"
+            );
+            assert_eq!(minimal["orgc_uuid"], full["Orgc"]["uuid"]);
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn withdrawing_the_newest_version_hides_the_event_everywhere() {
+        let (bench, key) = Bench::filled(1).await;
+        let other = bench.account(AccountKind::Organisation, &["need to know"]);
+        let without = bench.listings(&other).await;
+        for version in [CREATED, CREATED + 1] {
+            bench.publish(numbered(2, "tlp:green", version)).await;
+        }
+        let with = bench.listings(&key).await;
+        assert!(with.iter().filter(|listing| listing.contains("Event 2")).count() > 10);
+        bench.erase_newest(2);
+        without.iter().zip(&bench.listings(&other).await).for_each(|(before, after)| assert_eq!(before, after));
+        // A server that has pulled it gets a tombstone, and nothing of its content.
+        for listing in bench.listings(&key).await {
+            assert!(!listing.contains("Event 2"), "{listing}");
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn hidden_events_change_no_listing_count_cursor_or_etag() {
+        let (mut bench, key) = Bench::filled(5).await;
+        let (access, request) = (bench.gateways(&GatewayConfig::default()).context.access, Arc::new(()));
+        let principal = bench.accounts.snapshot().all().next().unwrap().principal();
+        let feed = || {
+            let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
+            let (mut pages, mut cursor) = (Vec::<(usize, bool, String)>::new(), None::<String>);
+            while pages.last().is_none_or(|(count, ..)| *count > 0) {
+                let page = reader.changes(cursor.as_deref(), 2).unwrap().unwrap();
+                pages.push((page.changes.len(), page.more, page.cursor.clone()));
+                cursor = Some(page.cursor);
+            }
+            pages
+        };
+        let before = (bench.listings(&key).await, feed());
+        assert_eq!(
+            before.1.iter().map(|(count, more, _)| (*count, *more)).collect::<Vec<_>>(),
+            [(2, true), (2, true), (1, false), (0, false)]
+        );
+
+        for number in [1, 3, 5, 99] {
+            let mut event = numbered(number, "tlp:red", CREATED + 7);
+            event["Attribute"].as_array_mut().unwrap().push(json!({ "type": "domain", "value": host(2) }));
+            bench.publish(event).await;
+        }
+        bench.publish(numbered(1, "tlp:red", CREATED + 8)).await;
+        bench.erase_newest(5);
+        for _ in 0..2 {
+            let after = bench.listings(&key).await;
+            before.0.iter().zip(&after).for_each(|(before, after)| assert_eq!(before, after));
+            bench.reopen();
+        }
+        assert_eq!(before.1, feed());
+        let opened = settled_counters(&bench.alone.node.services.catalog).await.objects_opened;
+        bench.call(&key, "POST", "/attributes/restSearch", json!({ "value": host(3) })).await;
+        assert_eq!(bench.counters().objects_opened, opened, "a hidden event is never opened");
+    }
 }

@@ -41,98 +41,6 @@ struct Told {
     text: String,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nobody_gets_more_than_their_account_allows() {
-    let bench = Bench::open().await;
-    bench.publish(layered()).await;
-    bench.publish(event(STRICT, STRICT_TITLE, "tlp:amber+strict")).await;
-    bench.publish(event(RED, RED_TITLE, "tlp:red")).await;
-    let elsewhere = bench.add("Another organisation", AccountKind::Constituent, &["contributes"], None);
-    let mut draft = event(DRAFT, DRAFT_TITLE, "tlp:green");
-    draft["published"] = json!(false);
-    let (parts, text) = bench.ask(elsewhere.key.as_ref().unwrap(), "POST", "/events/add", &draft).await;
-    assert_eq!(parts.status, StatusCode::OK, "{text}");
-
-    let principals = principals(&bench, &elsewhere.accounts[0].id);
-    let checks = join_all(principals.iter().map(|principal| check(&bench, principal))).await;
-    let calls: usize = checks.iter().map(|(count, _)| count).sum();
-    let faults: Vec<String> = checks.into_iter().flat_map(|(_, faults)| faults).collect();
-    assert!(faults.is_empty(), "{} of {calls} calls:\n{}", faults.len(), faults.join("\n"));
-    assert!(calls > 5_000, "only {calls} calls");
-}
-
-/// Every kind of writer tries every change on things that it sees, and that the CERT has published with other accounts.
-#[tokio::test(flavor = "multi_thread")]
-async fn nobody_changes_what_belongs_to_others() {
-    use AccountKind::{Constituent, Organisation, Person};
-    const OBJECTS: &str = "/taxii2/cti/collections/all/objects/";
-    const INDICATOR: &str = "indicator--8e2e2d2b-17d4-4cbf-938f-000000000001";
-    let envelope = |modified: &str, revoked: bool| {
-        json!({ "objects": [{
-            "type": "indicator", "spec_version": "2.1", "id": INDICATOR, "created": "2026-03-01T12:00:00.000Z",
-            "modified": modified, "revoked": revoked, "valid_from": "2026-03-01T12:00:00Z", "pattern_type": "stix",
-            "pattern": "[domain-name:value = 'beacon.example.org']",
-            "object_marking_refs": ["marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da"],
-        }]})
-    };
-    let bench = Bench::open().await;
-    let officer = bench.account(Person, &["publishes"]);
-    let ask = async |key: &str, method: &str, target: &str, body: &Value| {
-        let content_type = if target == OBJECTS { "application/taxii+json" } else { "application/json" };
-        bench.ask_as(content_type, key, method, target, body).await
-    };
-    let made = async |target: &str, body: Value, field: &str| {
-        let (parts, text) = ask(&officer, "POST", target, &body).await;
-        assert!(parts.status.is_success(), "{target}: {text}");
-        serde_json::from_str::<Value>(&text).unwrap().pointer(field).unwrap().as_str().unwrap().to_owned()
-    };
-    let alert = made("/alerts", json!({ "title": "Wiper", "severity": "critical", "label": "green" }), "/id").await;
-    let bundle = made(OBJECTS, envelope("2026-03-01T12:00:00.000Z", false), "/x_cresset_object").await;
-    let misp = made("/events/add", event(LAYERED, "Official", "tlp:green"), "/Event/uuid").await;
-
-    let mut of_alert = ["update", "clear", "acknowledge"]
-        .map(|action| ("POST", format!("/alerts/{alert}/{action}"), json!({ "note": "Over" })))
-        .to_vec();
-    let mut of_others = vec![
-        ("POST", OBJECTS.to_owned(), envelope("2026-03-09T12:00:00.000Z", true)),
-        ("DELETE", format!("{OBJECTS}{INDICATOR}/"), Value::Null),
-        ("POST", format!("/events/edit/{misp}"), json!({ "info": "Changed", "published": true })),
-        ("POST", format!("/events/delete/{misp}"), Value::Null),
-    ];
-    for uuid in [&alert, &bundle, &misp] {
-        let calls = if *uuid == alert { &mut of_alert } else { &mut of_others };
-        let mut later = event(uuid, "Changed", "tlp:green");
-        later["timestamp"] = json!("1990000000");
-        calls.push(("POST", "/events/add".to_owned(), later));
-        calls.push(("POST", "/withdrawals".to_owned(), json!({ "uuid": uuid, "class": "error", "reason": "mine" })));
-    }
-    let all = [of_alert.clone(), of_others].concat();
-    let catalog = &bench.alone.node.services.catalog;
-    let head = catalog.head().unwrap();
-    for (organisation, kind, rights, calls) in [
-        ("Sensors", Organisation, &["need to know", "publishes"][..], &all),
-        ("Sensors", Organisation, &["need to know", "publishes", "alerts"], &all),
-        ("Ministry", Person, &["need to know", "publishes", "cleared"], &all),
-        ("Grid", Constituent, &["need to know", "contributes"], &all),
-        ("CERT Example", Constituent, &["contributes"], &all),
-        ("CERT Example", Organisation, &["need to know", "publishes"], &of_alert),
-    ] {
-        let key = bench.add(organisation, kind, rights, None).key.unwrap();
-        for (method, target, body) in calls {
-            let (parts, text) = ask(&key, method, target, body).await;
-            let place = format!("{organisation} {rights:?}: {method} {target}: {} {text}", parts.status);
-            // A document may be kept for an operator, or fail object by object.
-            let may_succeed = [OBJECTS, "/events/add"].contains(&target.as_str());
-            assert!(parts.status.is_client_error() || (may_succeed && parts.status.is_success()), "{place}");
-            assert!(catalog.head().unwrap() == head, "something was changed: {place}");
-        }
-    }
-    made(&format!("/alerts/{alert}/clear"), json!({ "note": "Over" }), "/id").await;
-    for uuid in [bundle, misp] {
-        made("/withdrawals", json!({ "uuid": uuid, "class": "error", "reason": "ours" }), "/uuid").await;
-    }
-}
-
 /// An assistant that can make requests of its own must not get with its key what `/mcp` withholds.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_assistants_account_calls_nothing_but_its_endpoint() {
@@ -243,4 +151,104 @@ fn absent_like(id: &str) -> String {
     let (last, rest) = id.as_bytes().split_last().unwrap();
     let other = if *last == b'7' { '8' } else { '7' };
     format!("{}{other}", std::str::from_utf8(rest).unwrap())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn nobody_gets_more_than_their_account_allows() {
+        let bench = Bench::open().await;
+        bench.publish(layered()).await;
+        bench.publish(event(STRICT, STRICT_TITLE, "tlp:amber+strict")).await;
+        bench.publish(event(RED, RED_TITLE, "tlp:red")).await;
+        let elsewhere = bench.add("Another organisation", AccountKind::Constituent, &["contributes"], None);
+        let mut draft = event(DRAFT, DRAFT_TITLE, "tlp:green");
+        draft["published"] = json!(false);
+        let (parts, text) = bench.ask(elsewhere.key.as_ref().unwrap(), "POST", "/events/add", &draft).await;
+        assert_eq!(parts.status, StatusCode::OK, "{text}");
+
+        let principals = principals(&bench, &elsewhere.accounts[0].id);
+        let checks = join_all(principals.iter().map(|principal| check(&bench, principal))).await;
+        let calls: usize = checks.iter().map(|(count, _)| count).sum();
+        let faults: Vec<String> = checks.into_iter().flat_map(|(_, faults)| faults).collect();
+        assert!(faults.is_empty(), "{} of {calls} calls:\n{}", faults.len(), faults.join("\n"));
+        assert!(calls > 5_000, "only {calls} calls");
+    }
+
+    /// Every kind of writer tries every change on things that it sees, and that the CERT has published with other accounts.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn nobody_changes_what_belongs_to_others() {
+        use AccountKind::{Constituent, Organisation, Person};
+        const OBJECTS: &str = "/taxii2/cti/collections/all/objects/";
+        const INDICATOR: &str = "indicator--8e2e2d2b-17d4-4cbf-938f-000000000001";
+        let envelope = |modified: &str, revoked: bool| {
+            json!({ "objects": [{
+                "type": "indicator", "spec_version": "2.1", "id": INDICATOR, "created": "2026-03-01T12:00:00.000Z",
+                "modified": modified, "revoked": revoked, "valid_from": "2026-03-01T12:00:00Z", "pattern_type": "stix",
+                "pattern": "[domain-name:value = 'beacon.example.org']",
+                "object_marking_refs": ["marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da"],
+            }]})
+        };
+        let bench = Bench::open().await;
+        let officer = bench.account(Person, &["publishes"]);
+        let ask = async |key: &str, method: &str, target: &str, body: &Value| {
+            let content_type = if target == OBJECTS { "application/taxii+json" } else { "application/json" };
+            bench.ask_as(content_type, key, method, target, body).await
+        };
+        let made = async |target: &str, body: Value, field: &str| {
+            let (parts, text) = ask(&officer, "POST", target, &body).await;
+            assert!(parts.status.is_success(), "{target}: {text}");
+            serde_json::from_str::<Value>(&text).unwrap().pointer(field).unwrap().as_str().unwrap().to_owned()
+        };
+        let alert = made("/alerts", json!({ "title": "Wiper", "severity": "critical", "label": "green" }), "/id").await;
+        let bundle = made(OBJECTS, envelope("2026-03-01T12:00:00.000Z", false), "/x_cresset_object").await;
+        let misp = made("/events/add", event(LAYERED, "Official", "tlp:green"), "/Event/uuid").await;
+
+        let mut of_alert = ["update", "clear", "acknowledge"]
+            .map(|action| ("POST", format!("/alerts/{alert}/{action}"), json!({ "note": "Over" })))
+            .to_vec();
+        let mut of_others = vec![
+            ("POST", OBJECTS.to_owned(), envelope("2026-03-09T12:00:00.000Z", true)),
+            ("DELETE", format!("{OBJECTS}{INDICATOR}/"), Value::Null),
+            ("POST", format!("/events/edit/{misp}"), json!({ "info": "Changed", "published": true })),
+            ("POST", format!("/events/delete/{misp}"), Value::Null),
+        ];
+        for uuid in [&alert, &bundle, &misp] {
+            let calls = if *uuid == alert { &mut of_alert } else { &mut of_others };
+            let mut later = event(uuid, "Changed", "tlp:green");
+            later["timestamp"] = json!("1990000000");
+            calls.push(("POST", "/events/add".to_owned(), later));
+            calls.push((
+                "POST",
+                "/withdrawals".to_owned(),
+                json!({ "uuid": uuid, "class": "error", "reason": "mine" }),
+            ));
+        }
+        let all = [of_alert.clone(), of_others].concat();
+        let catalog = &bench.alone.node.services.catalog;
+        let head = catalog.head().unwrap();
+        for (organisation, kind, rights, calls) in [
+            ("Sensors", Organisation, &["need to know", "publishes"][..], &all),
+            ("Sensors", Organisation, &["need to know", "publishes", "alerts"], &all),
+            ("Ministry", Person, &["need to know", "publishes", "cleared"], &all),
+            ("Grid", Constituent, &["need to know", "contributes"], &all),
+            ("CERT Example", Constituent, &["contributes"], &all),
+            ("CERT Example", Organisation, &["need to know", "publishes"], &of_alert),
+        ] {
+            let key = bench.add(organisation, kind, rights, None).key.unwrap();
+            for (method, target, body) in calls {
+                let (parts, text) = ask(&key, method, target, body).await;
+                let place = format!("{organisation} {rights:?}: {method} {target}: {} {text}", parts.status);
+                // A document may be kept for an operator, or fail object by object.
+                let may_succeed = [OBJECTS, "/events/add"].contains(&target.as_str());
+                assert!(parts.status.is_client_error() || (may_succeed && parts.status.is_success()), "{place}");
+                assert!(catalog.head().unwrap() == head, "something was changed: {place}");
+            }
+        }
+        made(&format!("/alerts/{alert}/clear"), json!({ "note": "Over" }), "/id").await;
+        for uuid in [bundle, misp] {
+            made("/withdrawals", json!({ "uuid": uuid, "class": "error", "reason": "ours" }), "/uuid").await;
+        }
+    }
 }

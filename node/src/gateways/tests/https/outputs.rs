@@ -60,47 +60,56 @@ async fn read(bench: &Bench, targets: Vec<String>) -> String {
     told
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_a_sign_governs_is_in_no_output_of_a_receiving_hub() {
-    let bench = Bench::open().await;
-    let (origin, receiver) = (bench.alone.start_peer("EE", Formats::default()).await, &bench.alone.node.services);
-    // Sightings and manifests are made by the hub itself.
-    let formats = Vec::from_iter(
-        Formats::default().names().filter(|name| !["sightings", "attachment"].contains(name)).chain(["list"]),
-    );
-    let (mut objects, mut controls) = (Vec::new(), Vec::new());
-    // What no description can fill in.
-    let mut lists = vec!["/feeds/rules/yara".to_owned(), "/feeds/rules/sigma".to_owned()];
-    for (number, format) in (1..).step_by(3).zip(formats) {
-        let host = format!("control{number}.example.org");
-        let control = sample(format, number, &host, "Seen in June");
-        let shown = [host.as_str(), "Anchor dragged", "Flaw in a pump"].into_iter().find(|text| control.contains(text));
-        let shown = shown.map(str::to_owned);
-        let uuid = publish(&origin, format, control).await.unwrap_or_else(|error| panic!("{format}: {error}"));
-        controls.push((format, uuid.clone(), shown));
-        objects.push(uuid);
-        let beside = sample(format, number + 1, "open.example.org", "canary.example.org, TLP:RED");
-        let anywhere = sample(format, number + 2, "canary.example.org", "This document is TLP:RED.");
-        for restricted in [beside, anywhere] {
-            // A refusal releases nothing either.
-            objects.extend(publish(&origin, format, restricted).await.ok());
-        }
-        let advisories = (number..number + 3).map(|number| format!("/csaf/green/2026/ex-{number:012}.json"));
-        lists.extend(advisories.filter(|_| format == "csaf"));
-    }
-    block_in_place(|| replicate(&origin, receiver));
-    let is_stored =
-        |uuid: &str| receiver.catalog.current(&ObjectUuid::parse_hyphenated(uuid).unwrap()).unwrap().live().is_some();
+mod slow {
+    use super::*;
 
-    let targets = |uuid: &str, of_object: bool| {
-        let calls = described::calls(uuid).into_iter().filter(|call| call.method == "GET");
-        Vec::from_iter(calls.map(|call| call.target).filter(|target| target.contains(uuid) == of_object))
-    };
-    lists.extend(targets(LAYERED, false));
-    let of_objects = objects.iter().filter(|uuid| is_stored(uuid)).map(|uuid| targets(uuid, true));
-    let told = join_all(of_objects.chain([lists]).map(|targets| read(&bench, targets))).await.concat();
-    for (format, uuid, shown) in controls {
-        assert!(is_stored(&uuid) && shown.is_none_or(|text| told.contains(&text)), "no output has the open `{format}`");
+    #[tokio::test(flavor = "multi_thread")]
+    async fn what_a_sign_governs_is_in_no_output_of_a_receiving_hub() {
+        let bench = Bench::open().await;
+        let (origin, receiver) = (bench.alone.start_peer("EE", Formats::default()).await, &bench.alone.node.services);
+        // Sightings and manifests are made by the hub itself.
+        let formats = Vec::from_iter(
+            Formats::default().names().filter(|name| !["sightings", "attachment"].contains(name)).chain(["list"]),
+        );
+        let (mut objects, mut controls) = (Vec::new(), Vec::new());
+        // What no description can fill in.
+        let mut lists = vec!["/feeds/rules/yara".to_owned(), "/feeds/rules/sigma".to_owned()];
+        for (number, format) in (1..).step_by(3).zip(formats) {
+            let host = format!("control{number}.example.org");
+            let control = sample(format, number, &host, "Seen in June");
+            let shown =
+                [host.as_str(), "Anchor dragged", "Flaw in a pump"].into_iter().find(|text| control.contains(text));
+            let shown = shown.map(str::to_owned);
+            let uuid = publish(&origin, format, control).await.unwrap_or_else(|error| panic!("{format}: {error}"));
+            controls.push((format, uuid.clone(), shown));
+            objects.push(uuid);
+            let beside = sample(format, number + 1, "open.example.org", "canary.example.org, TLP:RED");
+            let anywhere = sample(format, number + 2, "canary.example.org", "This document is TLP:RED.");
+            for restricted in [beside, anywhere] {
+                // A refusal releases nothing either.
+                objects.extend(publish(&origin, format, restricted).await.ok());
+            }
+            let advisories = (number..number + 3).map(|number| format!("/csaf/green/2026/ex-{number:012}.json"));
+            lists.extend(advisories.filter(|_| format == "csaf"));
+        }
+        block_in_place(|| replicate(&origin, receiver));
+        let is_stored = |uuid: &str| {
+            receiver.catalog.current(&ObjectUuid::parse_hyphenated(uuid).unwrap()).unwrap().live().is_some()
+        };
+
+        let targets = |uuid: &str, of_object: bool| {
+            let calls = described::calls(uuid).into_iter().filter(|call| call.method == "GET");
+            Vec::from_iter(calls.map(|call| call.target).filter(|target| target.contains(uuid) == of_object))
+        };
+        lists.extend(targets(LAYERED, false));
+        let of_objects = objects.iter().filter(|uuid| is_stored(uuid)).map(|uuid| targets(uuid, true));
+        let told = join_all(of_objects.chain([lists]).map(|targets| read(&bench, targets))).await.concat();
+        for (format, uuid, shown) in controls {
+            assert!(
+                is_stored(&uuid) && shown.is_none_or(|text| told.contains(&text)),
+                "no output has the open `{format}`"
+            );
+        }
+        assert_exports_are_clean(&bench, &bench.account(AccountKind::Organisation, &["need to know"]), &[]).await;
     }
-    assert_exports_are_clean(&bench, &bench.account(AccountKind::Organisation, &["need to know"]), &[]).await;
 }

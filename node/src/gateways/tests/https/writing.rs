@@ -98,39 +98,6 @@ fn changes(event: &str, attribute: &str) -> Vec<(String, Value)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_changes_what_is_not_theirs_nor_hears_that_it_is_there() {
-    let bench = Bench::open().await;
-    let writer = bench.account(AccountKind::Person, &["publishes", "need to know", "cleared"]);
-    let reader = bench.account(AccountKind::Person, &["need to know"]);
-    let stranger = bench.stranger(&["contributes", "need to know"]);
-    bench.done(&writer, "/events/add", draft()).await;
-    // Published by an operator: nobody behind the hub owns it, and the stranger does not see it.
-    bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
-    for hidden in [DRAFT, SECRET] {
-        for ((target, body), (nowhere, nothing)) in changes(hidden, &uuid(1)).into_iter().zip(changes(UNKNOWN, UNKNOWN))
-        {
-            let (status, refused) = bench.call(&stranger, "POST", &target, body.clone()).await;
-            let expected = bench.call(&stranger, "POST", &nowhere, nothing).await;
-            assert_eq!((status, &refused["message"]), (expected.0, &expected.1["message"]), "{target}");
-            assert_eq!(status, StatusCode::NOT_FOUND, "{target}: {refused}");
-            if hidden == DRAFT {
-                let (status, refused) = bench.call(&reader, "POST", &target, body).await;
-                assert_eq!(status, StatusCode::FORBIDDEN, "{target}: {refused}");
-            }
-        }
-    }
-    let offers = json!([DRAFT, SECRET, UNKNOWN].map(|uuid| json!({ "Event": { "uuid": uuid, "timestamp": "1" } })));
-    assert_eq!(bench.done(&stranger, "/events/filterEventIdsForPush", offers).await, json!([DRAFT, SECRET, UNKNOWN]));
-    // A visible one is refused by name: only its owner changes it.
-    bench.publish(layered()).await;
-    let (status, refused) =
-        bench.call(&stranger, "POST", &format!("/events/edit/{LAYERED}"), json!({ "info": "mine" })).await;
-    assert_eq!(status, StatusCode::FORBIDDEN, "{refused}");
-    assert!(refused["message"].as_str().unwrap().contains("handed this event in"), "{refused}");
-    assert_eq!(values(&bench.view(&writer).await.unwrap()).len(), 4);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_event_goes_from_draft_to_draft_and_others_see_what_is_published() {
     let bench = Bench::open().await;
     let writer = bench.account(AccountKind::Person, &["publishes", "need to know"]);
@@ -586,5 +553,46 @@ async fn what_a_caller_does_not_see_is_wanted_whatever_its_time() {
     for time in ["1", "99999999999"] {
         let offer = json!([{ "Event": { "uuid": DRAFT, "timestamp": time } }]);
         assert_eq!(bench.done(&colleague, "/events/filterEventIdsForPush", offer).await, json!([DRAFT]));
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn nobody_changes_what_is_not_theirs_nor_hears_that_it_is_there() {
+        let bench = Bench::open().await;
+        let writer = bench.account(AccountKind::Person, &["publishes", "need to know", "cleared"]);
+        let reader = bench.account(AccountKind::Person, &["need to know"]);
+        let stranger = bench.stranger(&["contributes", "need to know"]);
+        bench.done(&writer, "/events/add", draft()).await;
+        // Published by an operator: nobody behind the hub owns it, and the stranger does not see it.
+        bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
+        for hidden in [DRAFT, SECRET] {
+            for ((target, body), (nowhere, nothing)) in
+                changes(hidden, &uuid(1)).into_iter().zip(changes(UNKNOWN, UNKNOWN))
+            {
+                let (status, refused) = bench.call(&stranger, "POST", &target, body.clone()).await;
+                let expected = bench.call(&stranger, "POST", &nowhere, nothing).await;
+                assert_eq!((status, &refused["message"]), (expected.0, &expected.1["message"]), "{target}");
+                assert_eq!(status, StatusCode::NOT_FOUND, "{target}: {refused}");
+                if hidden == DRAFT {
+                    let (status, refused) = bench.call(&reader, "POST", &target, body).await;
+                    assert_eq!(status, StatusCode::FORBIDDEN, "{target}: {refused}");
+                }
+            }
+        }
+        let offers = json!([DRAFT, SECRET, UNKNOWN].map(|uuid| json!({ "Event": { "uuid": uuid, "timestamp": "1" } })));
+        assert_eq!(
+            bench.done(&stranger, "/events/filterEventIdsForPush", offers).await,
+            json!([DRAFT, SECRET, UNKNOWN])
+        );
+        // A visible one is refused by name: only its owner changes it.
+        bench.publish(layered()).await;
+        let (status, refused) =
+            bench.call(&stranger, "POST", &format!("/events/edit/{LAYERED}"), json!({ "info": "mine" })).await;
+        assert_eq!(status, StatusCode::FORBIDDEN, "{refused}");
+        assert!(refused["message"].as_str().unwrap().contains("handed this event in"), "{refused}");
+        assert_eq!(values(&bench.view(&writer).await.unwrap()).len(), 4);
     }
 }

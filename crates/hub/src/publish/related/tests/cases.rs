@@ -186,39 +186,6 @@ async fn many_green_reports_do_not_hide_a_restricting_neighbour() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_reports_with_terms_of_use_do_not_hide_a_stricter_one() {
-    let terms = SET.definition(1, "statement", "Copyright Ferry Labs");
-    let (source, named) = (SET.indicator(2, GREEN, "open.example.org"), SET.organisation(3, "", "Canary Clinic"));
-    let report = |number, colour: &str, members: &[&Value]| {
-        let mut report = SET.report(number, colour, members);
-        report["object_marking_refs"] = json!([colour, terms["id"]]);
-        report
-    };
-    let mut reports = Vec::from_iter((10..30).map(|number| report(number, GREEN, &[&source, &named])));
-    reports.push(report(30, RED, &[&named]));
-    for way in ["one document", "many documents", "an index without variants"] {
-        let mut hubs = Hubs::start().await;
-        hubs.publish(&[terms.clone(), source.clone()], None).await;
-        // Documents are found in the order of their ids, so the stricter report is the last.
-        let bundles = reports.chunks(if way == "one document" { reports.len() } else { 1 });
-        let file = Vec::from_iter(bundles.map(|objects| hubs.bundle(objects).to_string())).join("\n");
-        hubs.send(file, PublishQuery::default()).await;
-        if way == "an index without variants" {
-            let catalog = &hubs.origin.services.catalog;
-            settled_counters(catalog).await;
-            for record in Vec::from_iter(catalog.scan(&Query::default()).map(Result::unwrap)) {
-                remove_links(catalog, &record);
-            }
-            catalog.store.cursors.remove_cursor("catalog/link-variants").unwrap();
-            hubs = hubs.restart().await;
-        }
-        hubs.publish(std::slice::from_ref(&named), Some("green")).await;
-        let seen = (hubs.has_text("open.example.org", false), hubs.has_text("Canary Clinic", true));
-        assert_eq!(seen, (true, false), "{way}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_change_that_restricts_and_releases_restricts_at_once_and_releases_after_the_hold_window() {
     let mut hubs = Hubs::configured(|config| config.publish.hold = 60).await;
     let waiting = SET.indicator(1, &SET.id("marking-definition", 9), "waiting.example.org");
@@ -236,33 +203,6 @@ async fn a_change_that_restricts_and_releases_restricts_at_once_and_releases_aft
     block_in_place(|| hold::pass(&hubs.origin.services.publisher)).unwrap();
     hubs.replicate();
     hubs.assert_serves(SET, &[&waiting, &other]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_long_recall_keeps_no_other_request_waiting() {
-    let mut hubs = Hubs::start().await;
-    let indicator = SET.indicator(1, GREEN, "zq1.example.org");
-    let first = uuid_of(&hubs.publish(std::slice::from_ref(&indicator), None).await);
-    let (publisher, catalog) = (hubs.origin.services.publisher.clone(), hubs.origin.services.catalog.clone());
-    settled_counters(&catalog).await;
-    // The recall cannot end while its document is locked.
-    let locked = publisher.related.marking.enter([first].into());
-    let (bundle, recaller) = (hubs.bundle(&[later(&indicator, RED)]), publisher.clone());
-    let cause = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
-    let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };
-    let recall =
-        tokio::spawn(async move { recaller.publish(Some(1_001), bundle.to_string().into_bytes(), query).await });
-    hubs.until(|_| catalog.current(&cause).unwrap().live().is_some()).await;
-    settled_counters(&catalog).await;
-
-    let other = SET.indicator(2, GREEN, "other.example.org");
-    let unrelated = hubs.publish(std::slice::from_ref(&other), None);
-    tokio::time::timeout(Duration::from_secs(120), unrelated).await.expect("it waits for the recall");
-    assert!(!recall.is_finished());
-    drop(locked);
-    recall.await.unwrap().unwrap();
-    hubs.replicate();
-    hubs.assert_serves(SET, &[&other]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -375,48 +315,114 @@ async fn withdrawing_a_restricted_object_releases_nothing_that_it_restricted() {
     assert!(!hubs.has_text("Zq1", true));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn documents_that_were_stored_without_links_are_found() {
-    let mut hubs = Hubs::start().await;
-    let (indicator, victim) = (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, RED, "Hospital Zq1"));
-    let uuid = uuid_of(&hubs.publish(&[indicator.clone(), SET.sighting(3, GREEN, &indicator, &victim)], None).await);
-    let catalog = &hubs.origin.services.catalog;
-    settled_counters(catalog).await;
-    // As release 0.2.0 left it: found by its format, without links, and without the row that says that all have them.
-    let record = catalog.current(&uuid).unwrap().live().unwrap();
-    remove_links(catalog, &record);
-    catalog.store.cursors.remove_cursor("catalog/linked-since").unwrap();
+mod slow {
+    use super::*;
 
-    let mut hubs = hubs.restart().await;
-    hubs.publish(&[victim], None).await;
-    hubs.assert_serves(SET, &[&indicator]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_request_reads_no_more_in_a_larger_store() {
-    let mut hubs = Hubs::start().await;
-    let producer = SET.organisation(1, GREEN, "Ferry CERT");
-    let request = |number: u32| {
-        let mut indicator = SET.indicator(number, GREEN, &format!("host{number}.example.org"));
-        indicator["created_by_ref"] = producer["id"].clone();
-        [producer.clone(), indicator]
-    };
-    let mut costs = Vec::new();
-    // Both stores are larger than a page of the index.
-    for numbers in [10..210, 300..500] {
-        let last = numbers.end;
-        let file: Vec<String> = numbers.map(|number| hubs.bundle(&request(number)).to_string()).collect();
-        hubs.send(file.join("\n"), PublishQuery::default()).await;
-        let (catalog, mut attempts) = (hubs.origin.services.catalog.clone(), Vec::new());
-        let mut before = settled_counters(&catalog).await;
-        // A background task that is late with the file adds to one attempt. A cost of the request is in all of them.
-        for number in last..last + 3 {
-            hubs.publish(&request(number), None).await;
-            let after = settled_counters(&catalog).await;
-            attempts.push((after.rows_read - before.rows_read, after.objects_opened - before.objects_opened));
-            before = after;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_request_reads_no_more_in_a_larger_store() {
+        let mut hubs = Hubs::start().await;
+        let producer = SET.organisation(1, GREEN, "Ferry CERT");
+        let request = |number: u32| {
+            let mut indicator = SET.indicator(number, GREEN, &format!("host{number}.example.org"));
+            indicator["created_by_ref"] = producer["id"].clone();
+            [producer.clone(), indicator]
+        };
+        let mut costs = Vec::new();
+        // Both stores are larger than a page of the index.
+        for numbers in [10..210, 300..500] {
+            let last = numbers.end;
+            let file: Vec<String> = numbers.map(|number| hubs.bundle(&request(number)).to_string()).collect();
+            hubs.send(file.join("\n"), PublishQuery::default()).await;
+            let (catalog, mut attempts) = (hubs.origin.services.catalog.clone(), Vec::new());
+            let mut before = settled_counters(&catalog).await;
+            // A background task that is late with the file adds to one attempt. A cost of the request is in all of them.
+            for number in last..last + 3 {
+                hubs.publish(&request(number), None).await;
+                let after = settled_counters(&catalog).await;
+                attempts.push((after.rows_read - before.rows_read, after.objects_opened - before.objects_opened));
+                before = after;
+            }
+            costs.extend(attempts.into_iter().min());
         }
-        costs.extend(attempts.into_iter().min());
+        assert!(costs[1].0 <= costs[0].0 + 10 && costs[1].1 <= costs[0].1, "{costs:?}");
     }
-    assert!(costs[1].0 <= costs[0].0 + 10 && costs[1].1 <= costs[0].1, "{costs:?}");
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_long_recall_keeps_no_other_request_waiting() {
+        let mut hubs = Hubs::start().await;
+        let indicator = SET.indicator(1, GREEN, "zq1.example.org");
+        let first = uuid_of(&hubs.publish(std::slice::from_ref(&indicator), None).await);
+        let (publisher, catalog) = (hubs.origin.services.publisher.clone(), hubs.origin.services.catalog.clone());
+        settled_counters(&catalog).await;
+        // The recall cannot end while its document is locked.
+        let locked = publisher.related.marking.enter([first].into());
+        let (bundle, recaller) = (hubs.bundle(&[later(&indicator, RED)]), publisher.clone());
+        let cause = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
+        let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };
+        let recall =
+            tokio::spawn(async move { recaller.publish(Some(1_001), bundle.to_string().into_bytes(), query).await });
+        hubs.until(|_| catalog.current(&cause).unwrap().live().is_some()).await;
+        settled_counters(&catalog).await;
+
+        let other = SET.indicator(2, GREEN, "other.example.org");
+        let unrelated = hubs.publish(std::slice::from_ref(&other), None);
+        tokio::time::timeout(Duration::from_secs(120), unrelated).await.expect("it waits for the recall");
+        assert!(!recall.is_finished());
+        drop(locked);
+        recall.await.unwrap().unwrap();
+        hubs.replicate();
+        hubs.assert_serves(SET, &[&other]);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn many_reports_with_terms_of_use_do_not_hide_a_stricter_one() {
+        let terms = SET.definition(1, "statement", "Copyright Ferry Labs");
+        let (source, named) = (SET.indicator(2, GREEN, "open.example.org"), SET.organisation(3, "", "Canary Clinic"));
+        let report = |number, colour: &str, members: &[&Value]| {
+            let mut report = SET.report(number, colour, members);
+            report["object_marking_refs"] = json!([colour, terms["id"]]);
+            report
+        };
+        let mut reports = Vec::from_iter((10..30).map(|number| report(number, GREEN, &[&source, &named])));
+        reports.push(report(30, RED, &[&named]));
+        for way in ["one document", "many documents", "an index without variants"] {
+            let mut hubs = Hubs::start().await;
+            hubs.publish(&[terms.clone(), source.clone()], None).await;
+            // Documents are found in the order of their ids, so the stricter report is the last.
+            let bundles = reports.chunks(if way == "one document" { reports.len() } else { 1 });
+            let file = Vec::from_iter(bundles.map(|objects| hubs.bundle(objects).to_string())).join("\n");
+            hubs.send(file, PublishQuery::default()).await;
+            if way == "an index without variants" {
+                let catalog = &hubs.origin.services.catalog;
+                settled_counters(catalog).await;
+                for record in Vec::from_iter(catalog.scan(&Query::default()).map(Result::unwrap)) {
+                    remove_links(catalog, &record);
+                }
+                catalog.store.cursors.remove_cursor("catalog/link-variants").unwrap();
+                hubs = hubs.restart().await;
+            }
+            hubs.publish(std::slice::from_ref(&named), Some("green")).await;
+            let seen = (hubs.has_text("open.example.org", false), hubs.has_text("Canary Clinic", true));
+            assert_eq!(seen, (true, false), "{way}");
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn documents_that_were_stored_without_links_are_found() {
+        let mut hubs = Hubs::start().await;
+        let (indicator, victim) =
+            (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, RED, "Hospital Zq1"));
+        let uuid =
+            uuid_of(&hubs.publish(&[indicator.clone(), SET.sighting(3, GREEN, &indicator, &victim)], None).await);
+        let catalog = &hubs.origin.services.catalog;
+        settled_counters(catalog).await;
+        // As release 0.2.0 left it: found by its format, without links, and without the row that says that all have them.
+        let record = catalog.current(&uuid).unwrap().live().unwrap();
+        remove_links(catalog, &record);
+        catalog.store.cursors.remove_cursor("catalog/linked-since").unwrap();
+
+        let mut hubs = hubs.restart().await;
+        hubs.publish(&[victim], None).await;
+        hubs.assert_serves(SET, &[&indicator]);
+    }
 }

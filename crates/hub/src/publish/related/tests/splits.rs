@@ -163,11 +163,15 @@ async fn check(samples: &[(&str, Make)], is_restricted: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restricted_canary_is_served_nowhere_however_its_set_is_split() {
-    check(&RESTRICTED, true).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_unrestricted_set_arrives_whole_however_it_is_split() {
     check(&UNRESTRICTED, false).await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_restricted_canary_is_served_nowhere_however_its_set_is_split() {
+        check(&RESTRICTED, true).await;
+    }
 }
