@@ -166,15 +166,15 @@ pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[M
     }
 }
 
-/// Makes a batch without sightings, whose container has these further text fields. Hubs that do not know them ignore them.
-pub fn notice(uuid: ObjectUuid, made: UnixSeconds, fields: &[(&str, &str)]) -> CtiObject {
+/// Makes a batch without sightings, whose container has a title and these further text fields. Hubs that do not know them ignore them.
+pub fn notice(uuid: ObjectUuid, made: UnixSeconds, title: &str, fields: &[(&str, &str)]) -> CtiObject {
     let empty = batch(uuid, made, false, &[]);
     let field = |&(key, text): &(&str, &str)| Attribute {
         path: vec![PathStep::Key(key.into())],
         value: serde_json::Value::from(text).to_string(),
     };
     let extend = |mut container: Unit| {
-        container.attributes.extend(fields.iter().map(field));
+        container.attributes.extend([("info", title)].iter().chain(fields).map(field));
         container
     };
     let units: Units = empty.units.into_iter().map(extend).collect();

@@ -70,7 +70,7 @@ fn with_prefix(mut bytes: [u8; 16]) -> ObjectUuid {
 
 /// A declaration of these sites.
 pub(crate) fn object(uuid: ObjectUuid, version: u64, sites: &[String]) -> CtiObject {
-    notice(uuid, UnixSeconds(version), &[("info", "Declared sites: not indicators"), (SITES_FIELD, &sites.join(" "))])
+    notice(uuid, UnixSeconds(version), "Declared sites: not indicators", &[(SITES_FIELD, &sites.join(" "))])
 }
 
 /// Reads the declarations; `None` if they are still the `known` ones.
