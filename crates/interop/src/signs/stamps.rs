@@ -59,7 +59,9 @@ pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool, is_in_list:
 fn restricts_in_sentence(term: Term, context: Context<'_>, is_phrase: bool) -> bool {
     let previous = words(context.clause_before()).next_back();
     // "TLP:RED means named recipients only" explains a label.
-    if previous.is_some_and(|word| is(word, Cue::Means)) && context.sentence_before().contains("TLP") {
+    if words(context.clause_before()).rev().take(2).any(|word| is(word, Cue::Means))
+        && context.sentence_before().contains("TLP")
+    {
         return false;
     }
     let object = match term {
