@@ -82,6 +82,7 @@ test: $(if $(P),setup,build) ## the quick tests and the demo; P=hub runs all tes
 test-system: build softtoken ## the slow tests, the second verifier, the simulator, torture, scenarios and the console in a browser
 	@./.ci/setup $(TEST_PACKAGES) postgresql chromium e2fsprogs $$(command -v npm >/dev/null || echo npm) \
 	  $$(command -v qemu-storage-daemon >/dev/null || echo qemu-system-common)
+	@./.ci/suricata
 	@$(WITH_TOKEN) ./.ci/test-system
 
 test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)
