@@ -1,7 +1,7 @@
 #![no_main]
 
 // The crate would bring the database with it.
-#[path = "../../../crates/attachments/src/https/headers.rs"]
+#[path = "../../../crates/features/attachments/src/https/headers.rs"]
 mod headers;
 
 use data_encoding::BASE64;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use cresset_spec_tests::{text, workspace};
 
-const NEUTRAL_CRATES: [&str; 3] = ["crates/policy/src", "crates/hub/src", "crates/gateway/src"];
+const NEUTRAL_CRATES: [&str; 3] = ["crates/policy/src", "crates/hub/src", "crates/platform/gateway/src"];
 
 /// Keeps the released entry points of the policy crate, which take no schema.
 const MISP_DEFAULTS: &str = "crates/policy/src/misp_defaults.rs";
@@ -19,7 +19,7 @@ const MISP_ITEMS: [&str; 16] = [
 /// Words that MISP uses as keys, and these files for something else.
 const HOMONYMS: [(&str, &[&str]); 4] = [
     // A column of the table of accounts, named after the option `--organisation-uuid`.
-    ("crates/gateway/src/accounts/columns.rs", &["organisation_uuid"]),
+    ("crates/platform/gateway/src/accounts/columns.rs", &["organisation_uuid"]),
     ("crates/policy/src/cedar.rs", &["content", "sector"]),
     ("crates/policy/src/detectors/look.rs", &["info", "email", "name"]),
     ("crates/policy/src/detectors/values.rs", &["default", "deleted"]),

@@ -19,31 +19,43 @@ const DIRECTION: [(&str, &[&str]); 40] = [
     // Its tests send a policy bundle.
     ("crates/network", &["protocol", "crypto", "token", "policy"]),
     ("crates/hub", &["protocol", "crypto", "token", "policy", "interop", "provenance", "network", "federation"]),
-    ("crates/gateway", &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub"]),
-    ("crates/feeds", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/intelmq", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/taxii", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/misp", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/lake", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/siem", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/alerts", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/analysis", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/constituents", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "analysis"]),
-    ("crates/report", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis"]),
+    ("crates/platform/gateway", &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub"]),
+    ("crates/features/feeds", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/features/intelmq", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/features/taxii", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/features/misp", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/features/lake", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/features/siem", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/features/alerts", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/features/analysis", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway"]),
+    (
+        "crates/features/constituents",
+        &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "analysis"],
+    ),
+    (
+        "crates/features/report",
+        &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis"],
+    ),
     ("crates/federation", &["protocol", "crypto"]),
     (
-        "crates/transfer",
+        "crates/features/transfer",
         &["protocol", "crypto", "federation", "policy", "interop", "provenance", "hub", "gateway", "alerts"],
     ),
-    ("crates/matching", &["protocol", "crypto", "policy", "interop", "hub", "gateway", "alerts", "provenance"]),
-    ("crates/attachments", &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub", "gateway"]),
-    ("crates/mcp", &["protocol", "policy", "interop", "hub", "gateway", "analysis"]),
     (
-        "crates/notify",
+        "crates/features/matching",
+        &["protocol", "crypto", "policy", "interop", "hub", "gateway", "alerts", "provenance"],
+    ),
+    (
+        "crates/features/attachments",
+        &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub", "gateway"],
+    ),
+    ("crates/features/mcp", &["protocol", "policy", "interop", "hub", "gateway", "analysis"]),
+    (
+        "crates/features/notify",
         &["protocol", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis", "constituents"],
     ),
     (
-        "crates/console",
+        "crates/app/console",
         &[
             "protocol",
             "crypto",
@@ -69,7 +81,7 @@ const DIRECTION: [(&str, &[&str]); 40] = [
         ],
     ),
     (
-        "crates/api",
+        "crates/platform/api",
         &[
             "protocol",
             "policy",
@@ -93,7 +105,7 @@ const DIRECTION: [(&str, &[&str]); 40] = [
         ],
     ),
     (
-        "crates/control",
+        "crates/app/control",
         &[
             "protocol",
             "crypto",
@@ -122,7 +134,7 @@ const DIRECTION: [(&str, &[&str]); 40] = [
         ],
     ),
     (
-        "crates/commands",
+        "crates/app/commands",
         &[
             "protocol",
             "provenance",
@@ -185,7 +197,7 @@ const DIRECTION: [(&str, &[&str]); 40] = [
             "commands",
         ],
     ),
-    ("crates/csaf", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/features/csaf", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("pki", &["protocol", "federation", "crypto", "token", "policy", "cli"]),
     ("audit", &["protocol", "federation", "timestamp", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.

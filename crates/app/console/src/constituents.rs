@@ -1,0 +1,258 @@
+//! Which constituents an object concerns, and what concerns one of them.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use cresset_constituents::{
+    Audience, Concerns, Constituent, ITEMS_MAX, Items, ObjectHead, Readable, Reason, Selection, Status, audience_csv,
+    items_csv,
+};
+use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::{Marks, Output};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render};
+
+const ACCOUNTS_PER_PAGE: usize = 50;
+const OBJECTS_PER_PAGE: usize = 20;
+/// Reasons of one row, and fixes of one reason; the CSV file has all.
+const REASONS_SHOWN: usize = 5;
+const FIXES_SHOWN: usize = 3;
+
+#[derive(Template)]
+#[template(path = "constituents/object.html")]
+struct AudiencePage {
+    page: Page,
+    object: ObjectHead,
+    total: usize,
+    excluded: usize,
+    /// From 1.
+    number: usize,
+    pages: usize,
+    rows: Vec<(Constituent, Cell)>,
+}
+
+#[derive(Template)]
+#[template(path = "constituents/account.html")]
+struct AccountPage {
+    page: Page,
+    id: String,
+    assets: usize,
+    rows: Vec<(ObjectHead, Cell)>,
+    /// The cursor of the next page.
+    older: Option<String>,
+}
+
+/// What `constituents/cells.html` shows of a row.
+struct Cell {
+    lines: Vec<Line>,
+    more: usize,
+    tone: &'static str,
+    access: &'static str,
+}
+
+struct Line {
+    reason: Reason,
+    tone: &'static str,
+    is_host: bool,
+    more_fixes: usize,
+}
+
+pub(crate) fn routes(context: &GatewayContext) -> Router {
+    Router::new()
+        .route("/objects/{uuid}/constituents", get(of_object))
+        .route("/objects/{uuid}/constituents.csv", get(of_object_as_csv))
+        .route("/constituents/{id}", get(of_account))
+        .route("/constituents/{id}/concerns.csv", get(of_account_as_csv))
+        .with_state(Arc::new(Concerns::new(context)))
+}
+
+async fn of_object(
+    State(concerns): State<Arc<Concerns>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    query: Fields,
+) -> PageResult {
+    let audience = audience(concerns, &viewer, &id, Output::INTERACTIVE).await?;
+    let (total, excluded) = (audience.count(), audience.excluded());
+    let pages = total.div_ceil(ACCOUNTS_PER_PAGE).max(1);
+    let number = query.text("page").parse().unwrap_or(1_usize).clamp(1, pages);
+    let row = |mut one: Constituent| {
+        let cell = Cell::new(std::mem::take(&mut one.reasons), one.readable);
+        (one, cell)
+    };
+    let rows = audience.constituents((number - 1) * ACCOUNTS_PER_PAGE..number * ACCOUNTS_PER_PAGE).map(row).collect();
+    let page = viewer.page(Nav::Search, "Constituents concerned");
+    render(&AudiencePage { page, object: audience.object, total, excluded, number, pages, rows })
+}
+
+async fn of_object_as_csv(State(concerns): State<Arc<Concerns>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    let audience = audience(concerns, &viewer, &id, Output::staff(Surface::Csv, Marks::Exercise)).await?;
+    viewer.blocking(move || Ok(download("constituents", &audience.object.uuid, audience_csv(&audience)))).await
+}
+
+async fn of_account(
+    State(concerns): State<Arc<Concerns>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    query: Fields,
+) -> PageResult {
+    let (account, found) = newest(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE, Output::INTERACTIVE).await?;
+    let rows =
+        found.items.into_iter().map(|it| (it.object, Cell::new(it.reasons, it.readable.unwrap_or(Readable::All))));
+    render(&AccountPage {
+        page: viewer.page(Nav::Search, format!("What concerns {}", account.organisation.name)),
+        id: account.id.to_string(),
+        assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
+        rows: rows.collect(),
+        older: found.more.then_some(found.cursor),
+    })
+}
+
+async fn of_account_as_csv(
+    State(concerns): State<Arc<Concerns>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    query: Fields,
+) -> PageResult {
+    let (account, found) =
+        newest(concerns, &viewer, &id, &query, ITEMS_MAX, Output::staff(Surface::Csv, Marks::Exercise)).await?;
+    // The name says when there are older objects than the file has.
+    let name = if found.more { "newest-concerns" } else { "concerns" };
+    Ok(download(name, &account.id.to_string(), format!("\u{feff}{}", items_csv(&found.items, true))))
+}
+
+async fn audience(concerns: Arc<Concerns>, viewer: &Viewer, id: &str, output: Output) -> Result<Audience, PageError> {
+    let id = ObjectUuid::parse_hyphenated(id).map_err(|_| PageError::not_found())?;
+    let hint = "Check the address. Withdrawn objects and TLP:RED are not compared with constituents' assets.";
+    viewer
+        .read_for(output, move |reader| {
+            concerns.audience(reader, &id)?.ok_or_else(|| PageError::not_found().hint(hint))
+        })
+        .await
+}
+
+async fn newest(
+    concerns: Arc<Concerns>,
+    viewer: &Viewer,
+    id: &str,
+    query: &Fields,
+    limit: usize,
+    output: Output,
+) -> Result<(Arc<Account>, Items), PageError> {
+    let account = concerns.account(id).filter(|account| account.is_constituent()).ok_or_else(PageError::not_found)?;
+    let selection = Selection { since: 0, cursor: query.optional("before"), limit };
+    let read = viewer.read_for(output, move |reader| {
+        let found = concerns.newest(reader, &account, &selection)?;
+        Ok((account, found))
+    });
+    read.await
+}
+
+fn download(name: &str, id: &str, text: String) -> Response {
+    let disposition = format!("attachment; filename=\"{name}-{id}.csv\"");
+    ([(CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()), (CONTENT_DISPOSITION, disposition)], text).into_response()
+}
+
+impl Cell {
+    fn new(reasons: Vec<Reason>, readable: Readable) -> Self {
+        let (tone, access) = match readable {
+            Readable::All => ("ok", "May read it"),
+            Readable::Part => ("warn", "May read a part"),
+            Readable::Nothing => ("bad", "May not read it"),
+        };
+        let more = reasons.len().saturating_sub(REASONS_SHOWN);
+        Self { lines: reasons.into_iter().take(REASONS_SHOWN).map(Line::new).collect(), more, tone, access }
+    }
+}
+
+impl Line {
+    fn new(mut reason: Reason) -> Self {
+        let (tone, is_host) = match reason.status {
+            Status::Victim => ("bad", true),
+            Status::Listed => ("warn", true),
+            Status::Affected => ("bad", false),
+            Status::UnderInvestigation => ("warn", false),
+            Status::Uncertain => ("info", false),
+        };
+        let more_fixes = reason.fixes.len().saturating_sub(FIXES_SHOWN);
+        reason.fixes.truncate(FIXES_SHOWN);
+        Self { reason, tone, is_host, more_fixes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::StatusCode;
+    use cresset_alerts::Alerts;
+    use cresset_gateway::accounts::AccountKind;
+    use cresset_gateway::fixture::TestGateway;
+    use cresset_hub::log::two_person::OperatorApproval;
+    use cresset_hub::policy::national;
+    use cresset_interop::csaf::CSAF_MEDIA_TYPE;
+
+    use super::*;
+    use crate::fixture::{Browser, account};
+    use crate::{Console, ConsoleConfig};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_advisory_leads_to_its_constituents_and_says_who_may_not_read_it() {
+        let hub = TestGateway::start().await;
+        hub.account_of("=Water <b>", AccountKind::Constituent, &[]);
+        hub.set_assets("=Water <b>", &["Pump Controller 4.1"]);
+        let water = hub.context.accounts.snapshot().all().next().unwrap().id;
+        let advisory = include_str!("../../../../testnet/samples/advisory.json").replace("\"GREEN\"", "\"AMBER\"");
+        hub.publish(CSAF_MEDIA_TYPE, advisory.clone()).await;
+        let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context)));
+        let analyst = account(&hub, AccountKind::Person, &[]);
+        let browser = Browser::signed_in(console.unwrap().router(), &hub.context, &analyst);
+        let object = "/objects/e21db18b-332f-5164-9687-cd8ae1690fa4/constituents";
+        let own = format!("/constituents/{water}");
+        let paths = [object.to_owned(), own.clone(), format!("{object}.csv"), format!("{own}/concerns.csv")];
+        let mut before = Vec::new();
+        for path in &paths {
+            let text = browser.get(path).await.text();
+            assert!(text.contains("CVE-2026-990042") && text.contains("Update to 4.2."), "{text}");
+            assert!(path.ends_with(".csv") || (text.contains("May not read it") && !text.contains("Water <b>")));
+            before.push(text);
+        }
+        assert!(before[2].contains("\"'=Water <b>\"") && before[3].contains(",no,affected,"), "{before:?}");
+
+        let hidden = advisory.replace("\"AMBER\"", "\"RED\"").replace("\"id\": \"EX", "\"id\": \"RED-EX");
+        hub.publish(CSAF_MEDIA_TYPE, hidden).await;
+        for (path, before) in paths.iter().zip(&before).skip(2) {
+            assert_eq!(browser.get(path).await.text(), *before);
+        }
+        assert_eq!(browser.get(&format!("/constituents/{analyst}")).await.status, StatusCode::NOT_FOUND);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_rule_against_csv_files_holds_for_these_too() {
+        let hub = TestGateway::start().await;
+        hub.account_of("Water", AccountKind::Constituent, &[]);
+        hub.set_assets("Water", &["Pump Controller 4.1"]);
+        let own = format!("/constituents/{}", hub.context.accounts.snapshot().all().next().unwrap().id);
+        hub.publish(CSAF_MEDIA_TYPE, include_str!("../../../../testnet/samples/advisory.json")).await;
+        let rule = r#"@id("no-csv") @words("nothing goes into a spreadsheet")
+            forbid (principal, action == Action::"export", resource) when { context.surface == "csv" };"#;
+        let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
+        let at = hub.context.hub.now();
+        let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at };
+        tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+        let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context)));
+        let analyst = account(&hub, AccountKind::Person, &[]);
+        let browser = Browser::signed_in(console.unwrap().router(), &hub.context, &analyst);
+        let object = "/objects/e21db18b-332f-5164-9687-cd8ae1690fa4/constituents";
+        for (page, file) in [(object, format!("{object}.csv")), (own.as_str(), format!("{own}/concerns.csv"))] {
+            assert!(browser.get(page).await.text().contains("CVE-2026-990042"), "{page}");
+            assert!(!browser.get(&file).await.text().contains("CVE-2026-990042"), "{file}");
+        }
+    }
+}

@@ -1,0 +1,229 @@
+mod growth;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{Request, StatusCode};
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::TestGateway;
+use cresset_hub::access::{AccountId, Principal};
+use cresset_hub::log::two_person::OperatorApproval;
+use cresset_hub::policy::national;
+use cresset_hub::text::time;
+use cresset_hub::withdrawal::{Class, Order};
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::sightings::{Sighting, SightingKind};
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_policy::Client;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use serde_json::{Value, json};
+
+use crate::FeedsGateway;
+
+const SAMPLE: &str = include_str!("../../../../../testnet/samples/intelmq.ndjson");
+const TEXT: &str = "/feeds/blocklist/text";
+const DAY_S: u64 = 86_400;
+const GREEN: &[&str] = &["tlp:green", "PAP:GREEN"];
+
+async fn start() -> (TestGateway, String) {
+    let mut hub = TestGateway::start().await;
+    hub.mount(Arc::new(FeedsGateway::new(&hub.context)));
+    let key = hub.account(AccountKind::Organisation, &[]);
+    (hub, key)
+}
+
+fn uuid(number: u8) -> ObjectUuid {
+    ObjectUuid::parse_hyphenated(&format!("0b1c2d3e-0000-4000-8000-{number:012}")).unwrap()
+}
+
+fn attribute(type_name: &str, value: &str) -> Value {
+    json!({ "type": type_name, "category": "Network activity", "value": value, "to_ids": true })
+}
+
+fn event_of(number: u8, version: u64, attributes: &[Value], tags: &[&str]) -> String {
+    let (uuid, tags) = (uuid(number).hyphenated(), Vec::from_iter(tags.iter().map(|name| json!({ "name": name }))));
+    json!({ "Event": { "uuid": uuid, "timestamp": version.to_string(), "info": "x", "Tag": tags, "Attribute": attributes } }).to_string()
+}
+
+/// A MISP event with one domain.
+fn event(number: u8, version: u64, domain: &str, tags: &[&str]) -> String {
+    event_of(number, version, &[attribute("domain", domain)], tags)
+}
+
+fn withdraw(hub: &TestGateway, number: u8) {
+    let order = Order { uuid: uuid(number), class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
+    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_hold_what_tlp_pap_and_roles_allow_of_all_formats() {
+    let (hub, key) = start().await;
+    hub.publish(INTELMQ_MEDIA_TYPE, SAMPLE).await;
+    hub.publish(MISP_MEDIA_TYPE, event(1, 1, "amber.example", &["tlp:amber", "PAP:GREEN"])).await;
+    hub.publish(MISP_MEDIA_TYPE, event(2, 1, "passive.example", &["tlp:green"])).await;
+    hub.publish(MISP_MEDIA_TYPE, event(3, 1, "Panel.badhost[.]example", &["tlp:clear", "PAP:CLEAR"])).await;
+    let all = hub.get(&key, TEXT).await;
+    assert_eq!(
+        (all.text().as_str(), all.header("x-tlp")),
+        ("203.0.113.41\namber.example\npanel.badhost.example\n", "TLP:AMBER")
+    );
+    let constituent = hub.account_of("Grid", AccountKind::Constituent, &[]);
+    for (key, query) in [(&constituent, "?type=domain"), (&key, "?type=domain,url&tlp=green")] {
+        let list = hub.get(key, &format!("{TEXT}{query}")).await;
+        assert_eq!((list.text().as_str(), list.header("x-tlp")), ("panel.badhost.example\n", "TLP:GREEN"));
+    }
+    let zone = hub.get(&constituent, "/feeds/blocklist/rpz").await.text();
+    let records = "@ NS localhost.\n32.41.113.0.203.rpz-ip CNAME .\npanel.badhost.example CNAME .\n*.panel.badhost.example CNAME .\n";
+    assert!(zone.starts_with("; TLP:GREEN\n") && zone.ends_with(records), "{zone}");
+    let rules = hub.get(&constituent, "/feeds/blocklist/suricata").await.text();
+    assert_eq!(rules.lines().filter(|line| line.starts_with("alert ")).count(), 4, "{rules}");
+    for query in ["?type=colour", "?last=soon", "?tlp=blue", "?limit=1", "?min_score=101", "?comments=some"] {
+        assert_eq!(hub.get(&key, &format!("{TEXT}{query}")).await.status, StatusCode::BAD_REQUEST, "{query}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_etag_changes_with_the_visible_list_only() {
+    let (hub, key) = start().await;
+    hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", &["tlp:green", "PAP:GREEN"])).await;
+    let etag = hub.get(&key, "/feeds/blocklist/rpz").await.header("etag").to_owned();
+    let again = async || {
+        let request = Request::get("/feeds/blocklist/rpz").header("authorization", &key).header("if-none-match", &etag);
+        hub.send(request.body(Body::empty()).unwrap()).await
+    };
+    hub.hub.pass(3_600);
+    hub.publish(MISP_MEDIA_TYPE, event(2, 1, "hidden.example", &["tlp:red", "PAP:GREEN"])).await;
+    assert_eq!(again().await.status, StatusCode::NOT_MODIFIED);
+    let recent = hub.get(&key, &format!("{TEXT}?last=10m")).await;
+    assert!(recent.text().is_empty() && !recent.headers.contains_key("x-withheld-by"), "{recent:?}");
+    hub.publish(MISP_MEDIA_TYPE, event(1, 3, "a.example", &["tlp:green"])).await;
+    let emptied = again().await;
+    assert!(!emptied.text().contains("example") && emptied.header("x-withheld-by") == "PAP", "{emptied:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawn_and_expired_indicators_leave_a_cached_list() {
+    let (hub, key) = start().await;
+    hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", &["tlp:green", "PAP:GREEN"])).await;
+    let (created, now) = ("2020-01-01T00:00:00.000Z", hub.context.hub.now().0);
+    let indicator = json!({
+        "type": "indicator", "spec_version": "2.1", "id": "indicator--0b1c2d3e-0000-4000-8000-000000000002",
+        "created": created, "modified": created, "valid_from": created, "valid_until": time(now + 3_600),
+        "pattern_type": "stix", "pattern": "[domain-name:value = 'b.example']", "labels": ["tlp:green", "PAP:GREEN"],
+    });
+    hub.publish(STIX_MEDIA_TYPE, indicator.to_string()).await;
+    assert_eq!(hub.get(&key, TEXT).await.text(), "a.example\nb.example\n");
+    withdraw(&hub, 1);
+    assert_eq!(hub.get(&key, TEXT).await.text(), "b.example\n");
+    hub.hub.pass(3_600);
+    assert_eq!(hub.get(&key, TEXT).await.text(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_has_one_entry_however_many_report_it() {
+    let (hub, key) = start().await;
+    let long = |end: &str| format!("the-same-first-sixteen-bytes.{end}.example");
+    let first =
+        [attribute("hostname", &long("b")), attribute("ip-src", "203.0.113.7"), attribute("domain", &long("a"))];
+    let second = [attribute("domain", &long("b")), attribute("ip-dst|port", "203.0.113.7|443"), first[1].clone()];
+    hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &first, GREEN)).await;
+    hub.publish(MISP_MEDIA_TYPE, event_of(2, 1, &second, GREEN)).await;
+    assert_eq!(hub.get(&key, TEXT).await.text(), format!("203.0.113.7\n{}\n{}\n", long("a"), long("b")));
+    let zone = hub.get(&key, "/feeds/blocklist/rpz?type=domain").await.text();
+    assert_eq!((zone.matches(" CNAME .").count(), zone.matches("*.").count()), (4, 2), "{zone}");
+    assert_eq!(hub.get(&key, "/feeds/blocklist/suricata?type=ip").await.text().matches("alert ").count(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn last_and_min_score_follow_the_clock_and_the_last_sighting() {
+    let (hub, key) = start().await;
+    let mut scanner = attribute("ip-src", "203.0.113.7");
+    scanner["last_seen"] = json!("2016-03-01T00:00:00Z");
+    let attributes = [scanner, attribute("domain", "a.example")];
+    hub.publish(MISP_MEDIA_TYPE, event_of(1, hub.context.hub.now().0, &attributes, GREEN)).await;
+    let list = async |query: &str| hub.get(&key, &format!("{TEXT}?{query}")).await.text();
+    assert_eq!(list("min_score=0").await, "203.0.113.7\na.example\n");
+    assert_eq!([list("last=1h").await, list("min_score=79").await], ["a.example\n"; 2]);
+    // Less than a checkpoint lasts, so only the lists themselves can notice.
+    hub.hub.pass(DAY_S / 2);
+    assert_eq!(
+        [list("last=1h").await, list("min_score=79").await, list("min_score=30").await],
+        ["", "", "a.example\n"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_false_positive_leaves_a_cached_list_whoever_else_reports_it() {
+    let (hub, key) = start().await;
+    let mut wrong = attribute("domain", "wrong.example");
+    wrong["uuid"] = json!(uuid(100).hyphenated());
+    hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &[wrong, attribute("domain", "a.example")], GREEN)).await;
+    hub.publish(MISP_MEDIA_TYPE, event(2, 1, "wrong.example", GREEN)).await;
+    assert_eq!(hub.get(&key, TEXT).await.text(), "a.example\nwrong.example\n");
+    let (account, seen) = (AccountId::of_connector("a sensor"), UnixSeconds(hub.context.hub.now().0));
+    let reporter = Principal { account, organisation: uuid(200), client: Client::ORGANISATION, assets: None };
+    let sighting =
+        Sighting { uuid: uuid(101), event: uuid(1), attribute: uuid(100), seen, kind: SightingKind::FalsePositive };
+    hub.context.sightings.report(&reporter, vec![(sighting, String::new())]).unwrap();
+    assert_eq!(hub.get(&key, TEXT).await.text(), "a.example\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cached_list_is_not_served_beyond_the_label_of_a_new_version() {
+    let (hub, key) = start().await;
+    let constituent = hub.account_of("Grid", AccountKind::Constituent, &[]);
+    hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", GREEN)).await;
+    let both = async || [hub.get(&key, TEXT).await.text(), hub.get(&constituent, TEXT).await.text()];
+    assert_eq!(both().await, ["a.example\n"; 2]);
+    hub.publish(MISP_MEDIA_TYPE, event(1, 3, "a.example", &["tlp:amber", "PAP:GREEN"])).await;
+    assert_eq!(both().await, ["a.example\n", ""]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cached_list_follows_embargoes_and_the_policy() {
+    let (hub, key) = start().await;
+    let constituent = hub.account_of("Grid", AccountKind::Constituent, &[]);
+    let embargo = format!("cresset:not-before=\"{}\"", time(hub.context.hub.now().0 + 3_600));
+    let mut later = attribute("domain", "b.example");
+    later["Tag"] = json!([{ "name": embargo }]);
+    hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &[attribute("domain", "a.example"), later], GREEN)).await;
+    let both = async || [hub.get(&key, TEXT).await.text(), hub.get(&constituent, TEXT).await.text()];
+    assert_eq!(both().await, ["a.example\nb.example\n", "a.example\n"]);
+    hub.hub.pass(3_600);
+    assert_eq!(both().await, ["a.example\nb.example\n"; 2]);
+    let policies = r#"@id("own-only") @words("only our own systems")
+        forbid (principal, action == Action::"export", resource) when { !principal.own };"#;
+    let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+    let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
+    tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    assert_eq!(both().await, ["a.example\nb.example\n", ""]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_list_says_why_and_reveals_nothing_hidden() {
+    let mut hub = TestGateway::start().await;
+    let feeds = Arc::new(FeedsGateway::new(&hub.context));
+    hub.mount(feeds.clone());
+    let key = hub.account_of("Grid", AccountKind::Constituent, &[]);
+    let commented = async || hub.get(&key, &format!("{TEXT}?comments=true")).await.text();
+    let nothing = commented().await;
+    assert!(nothing.starts_with("# The list is empty.\n# This account sees no indicator"), "{nothing}");
+    assert!(!feeds.block_lists.status().unwrap().withheld_by_pap);
+
+    hub.publish(MISP_MEDIA_TYPE, event(1, 1, "hidden.example", &["tlp:amber"])).await;
+    assert_eq!(commented().await, nothing);
+    assert!(feeds.block_lists.status().unwrap().withheld_by_pap);
+
+    hub.publish(MISP_MEDIA_TYPE, event(2, 1, "passive.example", &["tlp:green"])).await;
+    let plain = hub.get(&key, TEXT).await;
+    assert!(plain.body.is_empty() && plain.header("x-cresset-notice").contains("[national.default_pap]"), "{plain:?}");
+    for (route, sign) in [("rpz", ';'), ("suricata", '#')] {
+        let text = hub.get(&key, &format!("/feeds/blocklist/{route}")).await.text();
+        assert!(text.lines().any(|line| line.starts_with(sign) && line.contains("[national.default_pap]")), "{text}");
+    }
+
+    hub.publish(MISP_MEDIA_TYPE, event_of(3, 1, &[attribute("ip-dst", "8.8.8.8")], GREEN)).await;
+    let benign = hub.get(&key, &format!("{TEXT}?type=ip&comments=true")).await.text();
+    assert_eq!(benign, "# The list is empty.\n# Values that are known as benign: 1.\n");
+}

@@ -1,0 +1,146 @@
+//! Names and types of the columns. `deploy/lake/trino.sql` repeats them, and a test compares the two.
+
+use serde::{Deserialize, Serialize};
+
+use self::Kind::{Flag, Integer, Text, Time, Word};
+
+/// A table of the lake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Table {
+    Objects,
+    Observables,
+    Sightings,
+    IntelmqEvents,
+    Alerts,
+    Provenance,
+    Topics,
+}
+
+/// The type of a column. Every column may be null.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Text that seldom repeats.
+    Text,
+    /// Text that repeats, and is worth a dictionary.
+    Word,
+    Integer,
+    /// UTC, without a zone: engines differ in how they show zones.
+    Time,
+    Flag,
+}
+
+pub(super) type Column = (&'static str, Kind);
+
+/// The only column with statistics, by which engines skip files. Those of other columns would copy values into the files' metadata.
+pub(super) const SHARED_AT: &str = "shared_at";
+
+/// Every table begins with these.
+const COMMON: [Column; 10] = [
+    ("object_uuid", Word),
+    ("object_version", Integer),
+    ("hub", Word),
+    ("country", Word),
+    ("log", Word),
+    ("leaf", Integer),
+    (SHARED_AT, Time),
+    ("tlp", Word),
+    ("pap", Word),
+    ("marking", Word),
+];
+
+impl Table {
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Objects,
+        Self::Observables,
+        Self::Sightings,
+        Self::IntelmqEvents,
+        Self::Alerts,
+        Self::Provenance,
+        Self::Topics,
+    ];
+
+    /// Its name, which is that of its folder.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Objects => "objects",
+            Self::Observables => "observables",
+            Self::Sightings => "sightings",
+            Self::IntelmqEvents => "intelmq_events",
+            Self::Alerts => "alerts",
+            Self::Provenance => "provenance",
+            Self::Topics => "topics",
+        }
+    }
+
+    pub(super) fn columns(self) -> impl Iterator<Item = Column> {
+        let own: &[Column] = match self {
+            Self::Objects => &[("format", Word), ("title", Text), ("creator", Word), ("tags", Word)],
+            Self::Observables => &[
+                ("attribute_uuid", Text),
+                ("type", Word),
+                ("value", Text),
+                ("observable", Text),
+                ("kind", Word),
+                ("to_detect", Flag),
+                ("first_seen", Time),
+                ("last_seen", Time),
+                ("modified", Time),
+                ("valid_until", Time),
+            ],
+            Self::Sightings => &[
+                ("sighting_uuid", Text),
+                ("attribute_uuid", Word),
+                ("kind", Word),
+                ("seen_at", Time),
+                ("reporter", Word),
+            ],
+            Self::IntelmqEvents => &[
+                ("time_source", Time),
+                ("feed", Word),
+                ("classification", Word),
+                ("malware", Word),
+                ("source_ip", Text),
+                ("source_fqdn", Text),
+                ("source_url", Text),
+                ("source_country", Word),
+                ("source_asn", Integer),
+                ("event", Text),
+            ],
+            Self::Alerts => &[
+                ("kind", Word),
+                ("severity", Word),
+                ("title", Text),
+                ("cleared", Flag),
+                ("exercise", Flag),
+                ("aware_at", Time),
+                ("document", Text),
+            ],
+            Self::Provenance => &[("is_current", Flag), ("stored_at", Time), ("leaf_hash", Text)],
+            Self::Topics => &[("kind", Word), ("topic", Word), ("name", Word)],
+        };
+        COMMON.iter().chain(own).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shipped_definitions_have_every_column() {
+        let shipped = include_str!("../../../../../deploy/lake/trino.sql");
+        let shipped = shipped.split_whitespace().collect::<Vec<_>>().join(" ");
+        for table in Table::ALL {
+            let define = |(name, kind): Column| match kind {
+                Text | Word => format!("{name} varchar"),
+                Integer => format!("{name} bigint"),
+                Time => format!("{name} timestamp"),
+                Flag => format!("{name} boolean"),
+            };
+            let columns = table.columns().map(define).collect::<Vec<_>>().join(", ");
+            let expected = format!("{} ( {columns} )", table.name());
+            assert!(shipped.contains(&expected), "{expected}");
+        }
+    }
+}
