@@ -33,7 +33,8 @@ fn leaves_without_openings(c: &mut Criterion) {
     group.bench_function("leaves without openings", |b| b.iter(|| run(&bundle, consortium)));
     group.bench_function("sha-256 floor", |b| b.iter(|| floor(&bundle)));
     group.finish();
-    let (ours, floor) = (fastest(|| run(&bundle, consortium)), fastest(|| floor(&bundle)));
+    let ours = fastest(|| run(&bundle, consortium));
+    let floor = fastest(|| floor(&bundle));
     println!(
         "replay: {:.0} leaves/s on one core; SHA-256 floor {:.0} leaves/s; ratio {:.2}",
         rate(ours),

@@ -122,7 +122,10 @@ fn describe(result: &Path, archive: &Path) -> String {
     let report: serde_json::Value = serde_json::from_slice(&std::fs::read(result).unwrap()).unwrap();
     let logs = report["logs"].as_array().unwrap();
     let sum = |pointer| logs.iter().map(|log| log.pointer(pointer).unwrap().as_u64().unwrap()).sum::<u64>();
-    let (leaves, releases, decisions) = (sum("/size"), sum("/records/releases_confirmed"), sum("/records/decisions"));
-    let (checkpoints, mib) = (sum("/checkpoints"), archive.metadata().unwrap().len() >> 20);
+    let leaves = sum("/size");
+    let releases = sum("/records/releases_confirmed");
+    let decisions = sum("/records/decisions");
+    let checkpoints = sum("/checkpoints");
+    let mib = archive.metadata().unwrap().len() >> 20;
     format!("{leaves} leaves, {releases} releases, {decisions} decisions, {checkpoints} checkpoints ({mib} MiB)")
 }

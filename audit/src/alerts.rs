@@ -85,7 +85,8 @@ impl AlertRecords {
         if self.releases.len() == RELEASES_MAX {
             self.releases.pop_front();
         }
-        let (object, has_recipients) = ((share.uuid, share.version), share.views > 0);
+        let object = (share.uuid, share.version);
+        let has_recipients = share.views > 0;
         self.releases.push_back(Release { object, index, time, has_recipients });
     }
 
@@ -115,7 +116,9 @@ impl AlertRecords {
 impl AlertReport {
     /// Joins the records of all logs, each with its hub.
     pub(crate) fn of<'r>(logs: impl Iterator<Item = (HubId, &'r AlertRecords)>, chain: &RosterChain) -> Self {
-        let (names, mut alerts, mut steps_omitted) = (Names::of(chain), BTreeMap::<_, Vec<_>>::new(), 0);
+        let names = Names::of(chain);
+        let mut alerts = BTreeMap::<_, Vec<_>>::new();
+        let mut steps_omitted = 0;
         for (hub, records) in logs {
             steps_omitted += records.omitted;
             records.steps.iter().for_each(|step| alerts.entry(step.share.alert).or_default().push((hub, step)));
@@ -175,7 +178,8 @@ const fn name(step: AlertStep) -> &'static str {
 }
 
 fn words(by: &HubId, Logged { share, release, .. }: &Logged, names: &Names) -> String {
-    let (hub, object) = (names.long(by), if share.warning.is_some() { "the early warning" } else { "the alert" });
+    let hub = names.long(by);
+    let object = if share.warning.is_some() { "the early warning" } else { "the alert" };
     let evidence = match release {
         Some(release) if release.has_recipients => "",
         Some(_) => " (no member gets it)",

@@ -54,9 +54,11 @@ pub(crate) fn anchoring(
 /// The time up to which everything in a log is confirmed: a second before the earliest later leaf that is not HEADS, or else the time of
 /// the last leaf. `None` if no leaf is confirmed. The leaves are read again, so that a replay need not keep their times.
 pub(crate) fn confirmed_until(replica: &Replica<'_>, confirmed_size: u64) -> Option<u64> {
-    let (paths, size) = (LogPaths(replica.listed.log), replica.listed.size);
+    let paths = LogPaths(replica.listed.log);
+    let size = replica.listed.size;
     let last_confirmed = confirmed_size.min(size.0).checked_sub(1)?;
-    let (mut earliest, mut last) = (None::<u64>, None);
+    let mut earliest = None::<u64>;
+    let mut last = None;
     for (number, width) in leaf_bundles(size).filter(|(number, _)| *number >= last_confirmed / TILE_WIDTH) {
         let leaves = decode_leaves(&replica.bundle.require(&paths.leaves(number, width)).ok()?).ok()?;
         for (index, leaf) in (number * TILE_WIDTH..).zip(&leaves) {

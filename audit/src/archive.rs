@@ -68,14 +68,16 @@ fn regular_files(file: &File) -> Result<Vec<Member>, ArchiveError> {
     let size = file.metadata().map_err(|error| ArchiveError::Io(error.kind()))?.len();
     let budget = Cell::new(HEADER_BYTES_MAX);
     let mut archive = tar::Archive::new(Budgeted { file, budget: &budget });
-    let (mut members, mut end) = (Vec::new(), 0);
+    let mut members = Vec::new();
+    let mut end = 0;
     for (count, entry) in archive.entries_with_seek().map_err(|_| ArchiveError::Damaged(0))?.enumerate() {
         let entry = entry.map_err(|_| ArchiveError::Damaged(end))?;
         budget.set(HEADER_BYTES_MAX);
         if count == ENTRIES_MAX {
             return Err(ArchiveError::TooMany);
         }
-        let (offset, bytes) = (entry.raw_file_position(), entry.size());
+        let offset = entry.raw_file_position();
+        let bytes = entry.size();
         end = offset.saturating_add(bytes);
         if end > size {
             return Err(ArchiveError::Damaged(size));

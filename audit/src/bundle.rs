@@ -40,7 +40,8 @@ impl<'s> Bundle<'s> {
 
     pub(crate) fn open_observed(source: &'s dyn Source, observer: Option<Observer<'_>>) -> Result<Self, BundleFault> {
         let bytes = source.read(MANIFEST_PATH, BUNDLE_MANIFEST_BYTES_MAX)?;
-        let (manifest, digest) = (BundleManifest::decode(&bytes)?, file_digest(&bytes));
+        let manifest = BundleManifest::decode(&bytes)?;
+        let digest = file_digest(&bytes);
         drop(bytes);
         if manifest.logs.iter().filter(|log| log.own).count() > 1 {
             return Err(BundleFault::TwoOwners);

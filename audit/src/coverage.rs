@@ -73,7 +73,8 @@ fn only_a_replica(replay: &LogReplay) -> String {
 
 /// Leaves that another bundle has and the hub's own lacks. HEADS leaves hide nothing: a running hub adds one every few minutes.
 fn later_leaves(cx: &Context<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
-    let (end, paths) = (replay.listed.size.0, LogPaths(replay.listed.log));
+    let end = replay.listed.size.0;
+    let paths = LogPaths(replay.listed.log);
     let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
     let mut earliest = UnixSeconds(u64::MAX);
     for (number, width) in leaf_bundles(longest.listed.size).filter(|(n, width)| n * TILE_WIDTH + width > end) {
@@ -103,7 +104,8 @@ fn later_leaves(cx: &Context<'_>, replay: &LogReplay, longest: &Replica<'_>) -> 
 fn later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &Replays) -> Option<String> {
     let named = replays.values().filter_map(|other| Some((*other.named_anywhere.get(&replay.listed.log)?, other)));
     let (size, other) = named.max_by_key(|(size, _)| *size).filter(|(size, _)| *size > longest.listed.size.0)?;
-    let (by, end) = (other.listed.origin.domain(), longest.listed.size);
+    let by = other.listed.origin.domain();
+    let end = longest.listed.size;
     Some(format!("{by} knows it at size {size}, the bundle ends before, at size {end}: ask for a newer bundle"))
 }
 
@@ -125,7 +127,8 @@ fn later_receipts(cx: &Context<'_>, replay: &LogReplay, replays: &Replays) -> Op
 }
 
 fn ends_before_period(cx: &Context<'_>, replay: &LogReplay) -> Option<String> {
-    let (until, newest) = (cx.period.until?.0, replay.newest_anywhere.0);
+    let until = cx.period.until?.0;
+    let newest = replay.newest_anywhere.0;
     (should_grow(replay) && until.saturating_sub(newest) > STALE_SECONDS)
         .then(|| format!("it is shown up to {}, and the period under audit ends at {}", when(newest), when(until)))
 }

@@ -26,7 +26,8 @@ pub(crate) fn check(
     let mut ledger = ledger(cx, replays);
     check_exports(&ledger, findings);
     let Some(chain) = &cx.chain else { return ledger };
-    let (complete, hubs) = (shown_until(chain, &cx.opened, replays), Names::of(chain).all());
+    let complete = shown_until(chain, &cx.opened, replays);
+    let hubs = Names::of(chain).all();
     for partner in partners {
         let name = cx.agreements.name(&partner.transfers.consortium);
         let sent = Sending::of(&partner.transfers, partner.names.all(), &partner.complete, cx.consortium);
@@ -44,7 +45,8 @@ pub(crate) fn check(
 
 fn ledger(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>) -> Ledger {
     let take = |(log, replay): (&LogId, &mut LogReplay)| {
-        let (hub, records) = (replay.owner.as_ref()?.hub, std::mem::take(&mut replay.records.transfers));
+        let hub = replay.owner.as_ref()?.hub;
+        let records = std::mem::take(&mut replay.records.transfers);
         Some((
             *log,
             LogTransfers {
@@ -65,7 +67,8 @@ fn ledger(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>) -> Ledger 
     let abroad = |consortium: ConsortiumId| {
         let entries = cx.agreements.entries().filter(|partner| partner.consortium == consortium);
         let roster = cx.agreements.chains.get(&consortium).map(|chain| (chain.current().version(), Names::of(chain)));
-        let (name, served_by) = (cx.agreements.name(&consortium), entries.map(|partner| partner.hub).collect());
+        let name = cx.agreements.name(&consortium);
+        let served_by = entries.map(|partner| partner.hub).collect();
         (consortium, Abroad { name, served_by, roster })
     };
     Ledger { consortium: cx.consortium, logs, partners: named.into_iter().map(abroad).collect() }
@@ -85,7 +88,8 @@ fn check_exports(ledger: &Ledger, findings: &mut Findings) {
                 }
                 None => continue,
             };
-            let (object, partner) = (export.object.hyphenated(), ledger.name(&export.receiver.consortium));
+            let object = export.object.hyphenated();
+            let partner = ledger.name(&export.receiver.consortium);
             let what = format!("object {object} left for `{partner}`, but {fault}");
             findings.of_leaf(Verdict::Invalid, log, export.leaf, what);
         }
@@ -138,7 +142,8 @@ impl Sending {
     fn compare(&self, name: &str, receiving: &mut Ledger, public_only: bool) -> Vec<Fault> {
         let mut faults = Vec::new();
         for (log, importer) in &mut receiving.logs {
-            let (hub, mut unmatched) = (importer.hub, Vec::new());
+            let hub = importer.hub;
+            let mut unmatched = Vec::new();
             let mut fault = |verdict, leaf, what: String| faults.push(Fault { verdict, log: *log, leaf, what });
             for (identity, import) in &mut importer.records.imports {
                 if import.partner != self.consortium {

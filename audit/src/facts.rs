@@ -154,9 +154,14 @@ impl Facts {
         });
         let mut portions: Vec<Portion> = portions.collect();
         portions.shrink_to_fit();
-        let ((leaf, time), named) = (at, self.intern(audit.named.clone()));
-        let (object, version, units) = (share.uuid, share.version, audit.unit_count());
-        let (format, message, views) = (None, None, Vec::new());
+        let (leaf, time) = at;
+        let named = self.intern(audit.named.clone());
+        let object = share.uuid;
+        let version = share.version;
+        let units = audit.unit_count();
+        let format = None;
+        let message = None;
+        let views = Vec::new();
         let release = Release { leaf, time, object, version, units, format, message, named, portions, views, reasons };
         self.releases.push(release);
     }

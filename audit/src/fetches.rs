@@ -19,13 +19,16 @@ pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, 
     for (log, replay) in &*replays {
         let Some(owner) = &replay.owner else { continue };
         for fetch in &replay.records.attachments.fetches {
-            let (found, hub) = (ground(replay, fetch, replays), names.domain(&fetch.hub));
+            let found = ground(replay, fetch, replays);
+            let hub = names.domain(&fetch.hub);
             if let Some((verdict, fault)) = fault(replay, fetch, found.map(|(ground, _)| ground.standing)) {
                 let what = format!("{hub} was served the attachment {}, but {fault}", fetch.object.hyphenated());
                 gathered.findings.of_leaf(verdict, log, fetch.leaf, what);
             }
             let Some((Ground { release, .. }, about)) = found else { continue };
-            let (leaf, time, what) = (fetch.leaf, fetch.time, format!("content served to {hub}"));
+            let leaf = fetch.leaf;
+            let time = fetch.time;
+            let what = format!("content served to {hub}");
             gathered.journeys.about(&about, release, Step { by: owner.domain.clone(), index: leaf, time, what });
             let event = Event { target: release, by: owner.hub, leaf, time, kind: EventKind::Served(fetch.hub) };
             events.extend((leaf < replay.records.signed_size).then_some((*log, about, event)));

@@ -79,7 +79,9 @@ pub fn flip_test(
     if replay(&memory).digest() != untouched.digest() {
         return Err(FlipError::Undetermined);
     }
-    let (mut verdicts, mut unnoticed, mut flips) = (BTreeMap::new(), Vec::new(), 0);
+    let mut verdicts = BTreeMap::new();
+    let mut unnoticed = Vec::new();
+    let mut flips = 0;
     for flip in positions(&memory, plan) {
         let Some(altered) = turn(&memory, &flip, plan.resealed) else { continue };
         let verdict = replay(&altered).verdict();

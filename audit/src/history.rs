@@ -113,7 +113,8 @@ impl History {
         transfers: Ledger,
         partners: Vec<Self>,
     ) -> Self {
-        let (mut logs, complete) = (BTreeMap::new(), shown_until(&chain, opened, &replays));
+        let mut logs = BTreeMap::new();
+        let complete = shown_until(&chain, opened, &replays);
         let mut events: BTreeMap<LogId, Vec<Event>> = BTreeMap::new();
         for (log, replay) in replays {
             let (Some(owner), records) = (replay.owner, replay.records) else { continue };
@@ -123,7 +124,8 @@ impl History {
             if !opened.contains(&log) {
                 continue;
             }
-            let (releases, recipients) = (records.facts.releases, records.recipients);
+            let releases = records.facts.releases;
+            let recipients = records.recipients;
             logs.insert(
                 log,
                 LogHistory {

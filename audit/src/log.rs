@@ -95,7 +95,8 @@ impl<'a, 'c> Replay<'a, 'c> {
             return Err(LogFault::Genesis("its manifest does not fit its origin"));
         }
         let rostered = cx.chain.as_ref().and_then(|chain| log_entry(chain, &listed.log));
-        let (mut owner, mut entry) = (None, None);
+        let mut owner = None;
+        let mut entry = None;
         if let Some((hub, log)) = rostered {
             let first = log.keys.first().map(|period| &period.keys);
             if log.origin != listed.origin.as_str() || hub.id != manifest.hub || first != Some(&manifest.keys) {

@@ -88,7 +88,8 @@ impl Agreements {
         let length = |chain: &RosterChain| (chain.current().version(), chain.iter().count());
         let (short, long) = if length(&chain) > length(&known) { (known, chain) } else { (chain, known) };
         if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
-            let (name, version) = (self.name(&consortium), twin.version());
+            let name = self.name(&consortium);
+            let version = twin.version();
             findings.of_bundle(Verdict::Diverged, format!("partner `{name}` has two rosters of version {version}"));
         }
         self.chains.insert(consortium, long);
@@ -124,7 +125,8 @@ impl Agreements {
 
     /// The versions that a hub may have followed: the one that it had logged, and those that were issued since.
     fn followed(&self, occasion: &Occasion) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
-        let (known, latest) = (occasion.known, occasion.time.saturating_add(GRACE_SECONDS));
+        let known = occasion.known;
+        let latest = occasion.time.saturating_add(GRACE_SECONDS);
         self.versions.iter().filter(move |(roster, _)| {
             roster.version() == known || (roster.version() > known && roster.body().issued.0 <= latest)
         })

@@ -102,9 +102,11 @@ pub fn examine_across(
     let own_chains = abroad.iter().chain([&home]).filter_map(|side| side.chain.clone());
     let chains: Vec<RosterChain> = own_chains.chain(partners.rosters.iter().cloned()).collect();
     abroad.iter_mut().chain([&mut home]).for_each(|side| side.add_chains(&chains));
-    let (mut histories, mut results) = (Vec::new(), PartnerResults::new());
+    let mut histories = Vec::new();
+    let mut results = PartnerResults::new();
     for side in abroad {
-        let (id, name) = (side.consortium, home.agreements.name(&side.consortium));
+        let id = side.consortium;
+        let name = home.agreements.name(&side.consortium);
         let Examined { report, history } = side.replay_as_partner(request, options);
         if report.verdict() > Verdict::Witnessed {
             let cause = report.findings.iter().find(|finding| finding.verdict == report.verdict);
@@ -167,7 +169,9 @@ impl<'s> Side<'s> {
             Demand::Fraction(fraction) => Demand::Fraction(fraction),
             Demand::Policy(_) => Demand::Fraction(Fraction::Majority),
         };
-        let (consortium, public_only, until) = (Some(self.consortium), request.public_only, request.until);
+        let consortium = Some(self.consortium);
+        let public_only = request.public_only;
+        let until = request.until;
         let request = Request { sources: Vec::new(), consortium, demand, public_only, until, hubs: Vec::new() };
         // Only a journey follows releases abroad; transfers are always kept.
         let keep = if matches!(options.keep, Keep::Object(_)) { options.keep } else { Keep::Rosters };
@@ -213,7 +217,8 @@ fn replay_side(
     coverage::check(&cx, &replicas, &mut replays, &mut gathered.findings);
     let report_of = |primary: &Replica<'_>| {
         let listed = primary.listed;
-        let (in_scope, worst) = (cx.scope.contains(&listed.log), gathered.findings.worst_of(&listed.log));
+        let in_scope = cx.scope.contains(&listed.log);
+        let worst = gathered.findings.worst_of(&listed.log);
         match replays.get(&listed.log) {
             Some(replay) => {
                 let anchoring = anchoring(replay, &replays, cx.chain.as_ref(), &request.demand);
@@ -280,7 +285,8 @@ fn open<'s>(
     options: &Options<'_>,
     gathered: &mut Gathered,
 ) -> Result<Vec<Bundle<'s>>, Unreadable> {
-    let (mut bundles, mut faults) = (Vec::new(), BTreeSet::new());
+    let mut bundles = Vec::new();
+    let mut faults = BTreeSet::new();
     for (position, source) in (first..).zip(sources) {
         match Bundle::open_observed(*source, options.observer) {
             Ok(bundle) => bundles.push(bundle),

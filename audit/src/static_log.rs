@@ -45,7 +45,8 @@ pub fn verify(source: &dyn Source, chain: &RosterChain) -> Result<StaticLog, Str
     let keys = keys.ok_or_else(|| format!("no roster lists keys of {} for the checkpoint's time", claimed.origin))?;
     let checkpoint = SignedCheckpoint::open(&note, &claimed.origin, keys, &Verifier).map_err(invalid)?.checkpoint;
 
-    let (mut tree, mut roots) = (Frontier::new(), Vec::new());
+    let mut tree = Frontier::new();
+    let mut roots = Vec::new();
     for (index, width) in leaf_bundles(checkpoint.size) {
         let path = |width| format!("tile/entries/{}", number_path(index, width));
         let leaves = decode_leaves(&read(source, path, width, 2 + LEAF_BYTES)?).map_err(|error| words(&error))?;
@@ -63,7 +64,8 @@ pub fn verify(source: &dyn Source, chain: &RosterChain) -> Result<StaticLog, Str
             roots.extend(compare(source, TileId { level, index }, hashes)?);
         }
     }
-    let (origin, root) = (checkpoint.origin.to_string(), checkpoint.root.to_string());
+    let origin = checkpoint.origin.to_string();
+    let root = checkpoint.root.to_string();
     Ok(StaticLog { origin, size: checkpoint.size.0, root, time: time.0 })
 }
 

@@ -107,7 +107,8 @@ pub fn verify(source: &dyn Source, authorities: &Authorities, within: u64) -> Re
     for listed in bundle.manifest().logs.iter().filter(|listed| listed.own || sizes.contains_key(&listed.log)) {
         let mut due = sizes.get(&listed.log).cloned().unwrap_or_default();
         let mut log = StampedLog { origin: listed.origin.to_string(), size: listed.size.0, ..StampedLog::default() };
-        let (mut frontier, mut times) = (Frontier::new(), Vec::new());
+        let mut frontier = Frontier::new();
+        let mut times = Vec::new();
         for (number, width) in leaf_bundles(listed.size) {
             let path = LogPaths(listed.log).leaves(number, width);
             for leaf in decode_leaves(&bundle.require(&path)?).map_err(|_| TimestampsError::Leaves(path))? {
@@ -152,7 +153,9 @@ impl StampedLog {
 /// `times` are those of the leaves. The bundle's own time is only a claim, so the newest leaf counts if it is later.
 fn gaps(times: &[u64], stamps: &[Stamp], exported: u64, within: u64) -> Vec<Gap> {
     let end = times.iter().copied().fold(exported, u64::max);
-    let (mut gaps, mut later_stamps, mut stamped) = (Vec::<Gap>::new(), stamps.iter().rev().peekable(), None::<u64>);
+    let mut gaps = Vec::<Gap>::new();
+    let mut later_stamps = stamps.iter().rev().peekable();
+    let mut stamped = None::<u64>;
     for (index, &dated) in (0..times.len() as u64).rev().zip(times.iter().rev()) {
         while let Some(stamp) = later_stamps.next_if(|stamp| stamp.size > index) {
             stamped = Some(stamped.map_or(stamp.time, |time| time.min(stamp.time)));

@@ -73,10 +73,13 @@ fn receive(c: &mut Criterion) {
 
     let dir = tempfile::tempdir().unwrap();
     let keys = FileKeyStore::open(dir.path().join("keys")).unwrap();
-    let (p384, ml_dsa) = (KeyName::new("p384").unwrap(), KeyName::new("ml-dsa").unwrap());
-    let (p384_key, ml_dsa_key) = (keys.generate_p384(&p384).unwrap(), keys.generate_ml_dsa_65(&ml_dsa).unwrap());
+    let p384 = KeyName::new("p384").unwrap();
+    let ml_dsa = KeyName::new("ml-dsa").unwrap();
+    let p384_key = keys.generate_p384(&p384).unwrap();
+    let ml_dsa_key = keys.generate_ml_dsa_65(&ml_dsa).unwrap();
     let message = checkpoint.bytes_to_sign(UnixSeconds(1)).as_bytes().to_vec();
-    let (first, second) = (keys.sign_p384(&p384, &message).unwrap(), keys.sign_ml_dsa_65(&ml_dsa, &message).unwrap());
+    let first = keys.sign_p384(&p384, &message).unwrap();
+    let second = keys.sign_ml_dsa_65(&ml_dsa, &message).unwrap();
     let verify = || {
         assert!(Verifier.verify_p384(&p384_key, black_box(&message), &first));
         assert!(Verifier.verify_ml_dsa_65(&ml_dsa_key, black_box(&message), &second));

@@ -215,7 +215,8 @@ impl Config {
         cresset_notify::validate(&config.notify)?;
         let servers = config.misp.iter().map(|server| (&server.name, &server.id));
         let links: Vec<_> = servers.chain(config.feed.iter().map(|feed| (&feed.name, &feed.id))).collect();
-        let (mut names, mut ids) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = BTreeSet::new();
+        let mut ids = BTreeSet::new();
         let is_taken = |(name, id): &(&String, &Option<String>)| {
             // Two that remembered in one place would take each other's events for their own.
             !names.insert(name.to_string()) | !ids.insert(id.as_ref().unwrap_or(name).clone())
@@ -434,7 +435,8 @@ mod tests {
         let text = format!("{before}\n[[misp]]\n{}", lines.join("\n"));
         std::fs::write(&path, &text).unwrap();
         let config = Config::load(&path).unwrap();
-        let (server, feed) = (&config.misp[0], &config.feed[0]);
+        let server = &config.misp[0];
+        let feed = &config.feed[0];
         assert_eq!((server.every, server.networks.0.len(), server.pull, feed.every), (300, 1, true, 3_600));
         assert_eq!((config.taxii[0].every, config.taxii[0].label.map(|tlp| tlp.label())), (900, Some("TLP:GREEN")));
         std::fs::write(&path, text.replace("open-feed", "national")).unwrap();

@@ -49,14 +49,17 @@ impl Bench {
     }
 
     async fn require_second_person(&self) {
-        let (name, policies, reason) = ("national".into(), FOUR_EYES.into(), "the act".into());
+        let name = "national".into();
+        let policies = FOUR_EYES.into();
+        let reason = "the act".into();
         let request = AdoptRequest { name, version: None, policies, reason };
         self.hub.node.control.policies.adopt_policy(OPERATOR, request).await.unwrap();
     }
 
     /// Returns the path of its page.
     fn contribute(&self, number: u8, tlp: &str) -> String {
-        let (object, version) = (ObjectUuid::parse_hyphenated(&uuid(number)).unwrap(), ObjectVersion(1_790_000_000));
+        let object = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
+        let version = ObjectVersion(1_790_000_000);
         let media_type = self.hub.node.services.publisher.format(None).media_type();
         let new = NewSubmission { media_type, object, version, title: "Submitted".into() };
         let by = self.account(AccountKind::Constituent, &[]);
@@ -66,7 +69,8 @@ impl Bench {
 
     /// The decision record of a stored object.
     fn record(&self, number: u8) -> Option<ReleaseAudit> {
-        let (services, uuid) = (&self.hub.node.services, ObjectUuid::parse_hyphenated(&uuid(number)).unwrap());
+        let services = &self.hub.node.services;
+        let uuid = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
         let object = services.catalog.current(&uuid).unwrap().live()?.object;
         let part = services.store.logs.audit_part(&object.log, object.index).unwrap()?;
         Some(ReleaseAudit::from_bytes(&part.audit).unwrap())
@@ -81,7 +85,8 @@ impl Bench {
 #[tokio::test(flavor = "multi_thread")]
 async fn hidden_objects_change_no_page() {
     let bench = Bench::start().await;
-    let (operator, cleared) = (bench.person(&[Publishes]).await, bench.person(&[Publishes, Cleared]).await);
+    let operator = bench.person(&[Publishes]).await;
+    let cleared = bench.person(&[Publishes, Cleared]).await;
     bench.publish(event(1, "green", &["", "red"]), 0).await;
     let contribution = bench.contribute(5, "red");
     let pages = async || {
@@ -123,9 +128,11 @@ async fn hidden_objects_change_no_page() {
 #[tokio::test(flavor = "multi_thread")]
 async fn red_opens_only_on_request_and_into_the_reading_log() {
     let bench = Bench::start().await;
-    let (person, auditor) = (bench.person(&[Cleared]).await, bench.sign_in(AccountKind::Auditor, &[]).await);
+    let person = bench.person(&[Cleared]).await;
+    let auditor = bench.sign_in(AccountKind::Auditor, &[]).await;
     bench.publish(event(1, "red", &[""]), 0).await;
-    let (object, contribution) = (format!("/objects/{}", uuid(1)), bench.contribute(2, "red"));
+    let object = format!("/objects/{}", uuid(1));
+    let contribution = bench.contribute(2, "red");
     for path in ["/search", "/release", &object, &format!("{object}?open=yes"), &format!("{contribution}?open=yes")] {
         let page = person.get(path).await.text();
         assert!(page.contains("Opens on request") && !page.contains("Campaign") && !page.contains("host"), "{path}");
@@ -146,7 +153,8 @@ async fn red_opens_only_on_request_and_into_the_reading_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_operators_act_and_auditors_see_the_log_alone() {
     let bench = Bench::start().await;
-    let (operator, analyst) = (bench.person(&[Publishes]).await, bench.person(&[]).await);
+    let operator = bench.person(&[Publishes]).await;
+    let analyst = bench.person(&[]).await;
     bench.publish(event(1, "green", &[""]), 0).await;
     let plan = operator.submit("/release", &[("text", &event(2, "green", &[""]))]).await;
     let digest = operator.digest(&plan).await;
@@ -209,7 +217,8 @@ async fn the_health_page_names_the_setting_if_pap_empties_the_block_lists() {
 async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
     let bench = Bench::start().await;
     bench.require_second_person().await;
-    let (first, second) = (bench.person(&[Publishes]).await, bench.person(&[Publishes]).await);
+    let first = bench.person(&[Publishes]).await;
+    let second = bench.person(&[Publishes]).await;
     let contribution = bench.contribute(2, "green");
     let file = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
     for (number, plan) in [(1, file), (2, first.submit(&contribution, &[("action", "plan")]).await)] {
@@ -242,7 +251,8 @@ async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_review_is_answered_held_undone_released_and_withdrawn() {
     let bench = Bench::start().await;
-    let (operator, control) = (bench.person(&[Publishes]).await, &bench.hub.node.control);
+    let operator = bench.person(&[Publishes]).await;
+    let control = &bench.hub.node.control;
     control.publishing.publish(OPERATOR, event(1, "", &[""]).into_bytes(), PublishQuery::default()).await.unwrap();
     let case = format!("/release/reviews/{}", control.reviews.review().unwrap().cases[0].id);
     assert!(operator.get(&case).await.text().contains("<h1>Campaign &#60;1&#62;</h1>"));

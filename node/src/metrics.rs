@@ -50,7 +50,8 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     registry.register("peer_mirrored_leaves", "Leaves of the hub's log held here", mirrored);
     registry.register("peer_barred", "Whether an officer suspended the hub, or operators here blocked it", barred);
 
-    let (stale, frozen) = (Family::<Labels, Gauge>::default(), Family::<Labels, Gauge>::default());
+    let stale = Family::<Labels, Gauge>::default();
+    let frozen = Family::<Labels, Gauge>::default();
     for (domain, standing) in &figures.standings {
         let peer = vec![("peer", domain.clone())];
         stale.get_or_create(&peer).set(i64::from(*standing == LogStanding::Stale));

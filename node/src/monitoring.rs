@@ -89,7 +89,8 @@ fn role_metrics(role: &Role) -> Result<String, fmt::Error> {
     for name in ["writer", "standby", "gateway"] {
         roles.get_or_create(&[("role", name)]).set(i64::from(name == current));
     }
-    let (cut_off, lag) = (ConstGauge::new(i64::from(is_cut_off)), ConstGauge::<f64>::new(lag_s));
+    let cut_off = ConstGauge::new(i64::from(is_cut_off));
+    let lag = ConstGauge::<f64>::new(lag_s);
     let lease = if let Role::Writer(status) = role { status.lease.as_ref() } else { None };
     let epoch = ConstGauge::<i64>::new(lease.map_or(0, |lease| lease.epoch().try_into().unwrap_or(i64::MAX)));
     let mut registry = Registry::with_prefix("cresset");

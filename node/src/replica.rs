@@ -62,7 +62,8 @@ impl ReplicaView {
             noted.anything.store(true, Ordering::SeqCst);
             noted.changed.notify_one();
         });
-        let (membership, backend) = (membership_files(&replica)?, Backend::Replica(replica.clone()));
+        let membership = membership_files(&replica)?;
+        let backend = Backend::Replica(replica.clone());
         let accounts = Arc::new(Accounts::open(backend.national(&config.hub))?);
         let node = Node::read_only(config, backend, keys)?;
         let view = Self {

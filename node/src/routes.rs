@@ -28,7 +28,8 @@ use crate::startup::Node;
 /// Each `with_state` gives a service to the routes since the one before it.
 pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
     let Node { control, services, .. } = node;
-    let (context, block_lists) = (&gateways.context, &gateways.feeds.block_lists);
+    let context = &gateways.context;
+    let block_lists = &gateways.feeds.block_lists;
     let data = gateways.data(node);
     Router::new()
         .route("/v1/brake", post(orders::brake))
@@ -185,7 +186,8 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
 }
 
 async fn link(State(console): State<Option<Arc<Console>>>, caller: Caller, body: Body) -> Answer<Link> {
-    let (request, user) = (read_json(body, REQUEST_BYTES_MAX).await?, caller.person()?);
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    let user = caller.person()?;
     let console = console.ok_or_else(|| {
         ServiceError::usage("the console is off")
             .hint("set `listen = \"127.0.0.1:8444\"` in [console], and reload or restart the hub")

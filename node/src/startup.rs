@@ -93,7 +93,8 @@ fn setup(
     clock: Clock,
     drafts: Arc<DraftLookup>,
 ) -> Result<Setup, ConfigError> {
-    let (checks, detectors) = (config.checks()?, config.detectors()?);
+    let checks = config.checks()?;
+    let detectors = config.detectors()?;
     Ok(Setup { backend, keys, clock, formats: Formats::default(), detectors, checks, drafts })
 }
 

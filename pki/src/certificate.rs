@@ -84,7 +84,8 @@ pub(crate) fn check_issued(
     issuer: &Certificate,
     now: UnixSeconds,
 ) -> Result<(), CertificateError> {
-    let (tbs, issuer_tbs) = (certificate.tbs_certificate(), issuer.tbs_certificate());
+    let tbs = certificate.tbs_certificate();
+    let issuer_tbs = issuer.tbs_certificate();
     if tbs.issuer() != issuer_tbs.subject() {
         return Err(CertificateError::Issuer);
     }

@@ -12,7 +12,8 @@ pub(crate) fn ask(question: &str, yes: bool) -> Result<(), PkiError> {
 /// Asks on stderr and reads one line from stdin. Only `y` and `yes` agree; the end of the input does not.
 pub(crate) fn agrees(question: &str) -> bool {
     eprint!("{question} [y/N] ");
-    let (input, mut answer) = (std::io::stdin(), String::new());
+    let input = std::io::stdin();
+    let mut answer = String::new();
     let read = std::io::stderr().flush().and_then(|()| input.lock().read_line(&mut answer));
     if !input.is_terminal() {
         eprintln!();

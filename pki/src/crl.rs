@@ -65,7 +65,8 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<Report, PkiError> {
     let path = arguments.authority.ceremony.join(FILE);
     // Two at once would each continue the same list, and the revocations of one would be lost.
     let _alone = files::lock(&arguments.authority.ceremony)?;
-    let (now, before) = (clock::now(), newest(&path, &authority)?);
+    let now = clock::now();
+    let before = newest(&path, &authority)?;
 
     let mut revoked = before.as_ref().map_or_else(Vec::new, entries);
     revoked.retain(|entry| now.0.saturating_sub(entry.at.0) < KEPT_SECONDS);

@@ -92,7 +92,8 @@ pub(crate) fn run(arguments: &DeskArguments) -> Result<Report, PkiError> {
 
 async fn serve(desk: Arc<Desk>, address: SocketAddr) -> std::io::Result<()> {
     let callers = Callers::listen(address).await?;
-    let (mut interrupted, mut ended) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupted = signal(SignalKind::interrupt())?;
+    let mut ended = signal(SignalKind::terminate())?;
     tracing::info!(address = %axum::serve::Listener::local_addr(&callers)?, "the issuing desk is open");
     let router = Router::new()
         .route("/v1/certificate", post(certificate))

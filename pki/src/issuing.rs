@@ -56,7 +56,8 @@ impl IssuingAuthority {
         let read = |name: &str| -> Result<Certificate, PkiError> {
             Ok(parse_pem(&files::read(&arguments.ceremony.join(name), PEM_BYTES_MAX)?)?)
         };
-        let (root, certificate) = (read(ROOT_FILE)?, read(ISSUING_FILE)?);
+        let root = read(ROOT_FILE)?;
+        let certificate = read(ISSUING_FILE)?;
         let authority = Self { holder: Keyholder::open(&arguments.issuing)?, root, certificate };
         if *authority.key()?.public() != public_key(&authority.certificate)? {
             return Err(PkiError::WrongAuthority("issuing CA"));
@@ -123,7 +124,8 @@ impl IssuingAuthority {
 
     /// Whether a certificate with this serial number is in the register.
     pub(crate) fn has_issued(&self, serial: &[u8]) -> Result<bool, PkiError> {
-        let (register, file) = (self.holder.directory.join(REGISTER), format!("{}.pem", HEXLOWER.encode(serial)));
+        let register = self.holder.directory.join(REGISTER);
+        let file = format!("{}.pem", HEXLOWER.encode(serial));
         if !register.exists() {
             return Ok(false);
         }

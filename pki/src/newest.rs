@@ -37,7 +37,9 @@ pub(crate) fn check(holder: &Keyholder, chain: &RosterChain) -> Result<(), PkiEr
                 return Err(PkiError::OldChain { known: known.version, offered: current.version() });
             };
             if chain.by_digest(&known.digest).is_none() {
-                let (version, known, offered) = (known.version, known.digest, offered.digest());
+                let version = known.version;
+                let known = known.digest;
+                let offered = offered.digest();
                 return Err(PkiError::OtherHistory { version, known, offered, note: path });
             }
             if known.version == current.version() {

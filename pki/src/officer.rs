@@ -21,7 +21,9 @@ pub(crate) fn prepare(holder: &Keyholder) -> Result<Officer, PkiError> {
     if !Journal::open(&holder.directory)?.is_empty() {
         return Err(PkiError::InOffice { role });
     }
-    let (store, p384, ml_dsa) = (holder.store()?, KeyName::new(P384)?, KeyName::new(ML_DSA)?);
+    let store = holder.store()?;
+    let p384 = KeyName::new(P384)?;
+    let ml_dsa = KeyName::new(ML_DSA)?;
     let keys = OfficerKeys {
         p384: or_generate(store.p384(&p384), || store.generate_p384(&p384))?,
         ml_dsa_87: or_generate(store.ml_dsa_87(&ml_dsa), || store.generate_ml_dsa_87(&ml_dsa))?,

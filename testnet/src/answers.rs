@@ -188,7 +188,8 @@ pub(crate) struct Finding {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (log, first) = (self.log.as_deref().unwrap_or("all"), self.first.unwrap_or_default());
+        let log = self.log.as_deref().unwrap_or("all");
+        let first = self.first.unwrap_or_default();
         write!(f, "{} {} ({log} from {first}): {}", self.fault, self.part, self.remedy)
     }
 }

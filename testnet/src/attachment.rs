@@ -60,7 +60,9 @@ impl Drop for Recording {
 
 /// In hexadecimal.
 pub(crate) fn sha256(path: &Path) -> Result<String> {
-    let (mut file, mut hash, mut buffer) = (File::open(path)?, Hash::new(&SHA256), vec![0; MIB as usize]);
+    let mut file = File::open(path)?;
+    let mut hash = Hash::new(&SHA256);
+    let mut buffer = vec![0; MIB as usize];
     loop {
         match file.read(&mut buffer)? {
             0 => return Ok(HEXLOWER.encode(hash.finish().as_ref())),

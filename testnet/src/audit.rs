@@ -210,7 +210,9 @@ pub(crate) fn roots_by_size(bundles: &[PathBuf]) -> Result<BTreeMap<(String, u64
         for path in files_below(bundle)?.iter().filter(|path| is_note(path)) {
             let note = std::fs::read_to_string(path).with_context(|| format!("`{}` is no note", path.display()))?;
             let mut lines = note.lines();
-            let (origin, size, root) = (lines.next(), lines.next(), lines.next());
+            let origin = lines.next();
+            let size = lines.next();
+            let root = lines.next();
             let (Some(origin), Some(size), Some(root)) = (origin, size.and_then(|size| size.parse().ok()), root) else {
                 bail!("`{}` is no note", path.display());
             };
@@ -261,7 +263,8 @@ mod tests {
 
     #[test]
     fn two_roots_for_one_size_are_seen_across_bundles() {
-        let (one, two) = (bundle("AAAA"), bundle("BBBB"));
+        let one = bundle("AAAA");
+        let two = bundle("BBBB");
         let paths = [one.path().to_owned(), one.path().to_owned()];
         assert!(roots_by_size(&paths).unwrap().values().all(|roots| roots.len() == 1));
         let paths = [one.path().to_owned(), two.path().to_owned()];

@@ -144,7 +144,8 @@ impl<'a> Consortium<'a> {
     /// Replays bundles with these options. Heartbeats confirm logs once a minute, and nothing here waits for them.
     pub(crate) fn verify(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::Replay> {
         let replay = audit::replay_with(self.programs, bundles, &self.id, options)?;
-        let (name, verdict) = (self.name, &replay.verdict);
+        let name = self.name;
+        let verdict = &replay.verdict;
         ensure!([0, SIGNED_ONLY].contains(&replay.code), "the bundles of {name} are {verdict}:{}", replay.findings());
         Ok(replay)
     }

@@ -52,7 +52,8 @@ pub(crate) fn write_small(directory: &Path, name: &str) -> Result<(String, PathB
 
 /// A small event of its own under TLP:GREEN, with its UUID.
 pub(crate) fn small(name: &str) -> (String, Value) {
-    let (uuid, time) = (uuid_of(name), "1790000000");
+    let uuid = uuid_of(name);
+    let time = "1790000000";
     let digest = Sha256::digest(name.as_bytes());
     let value = format!("{}.example.org", data_encoding::HEXLOWER.encode(&digest[..8]));
     let event = json!({ "Event": {

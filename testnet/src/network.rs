@@ -133,7 +133,8 @@ impl<'a> Network<'a> {
                 let truth = self.hub(owner);
                 let what = format!("{} to hold the log of {}", self.topology.hubs[n].name, site.name);
                 self.wait(n, &what, CATCH_UP_DEADLINE, |hub| {
-                    let (held, own) = (hub.log_state(&site.country)?, truth.log_state(&site.country)?);
+                    let held = hub.log_state(&site.country)?;
+                    let own = truth.log_state(&site.country)?;
                     if held != own {
                         bail!("it holds {} of {} leaves", held.0, own.0);
                     }

@@ -15,7 +15,8 @@ const DAY_SECONDS: i64 = 86_400;
 
 /// Builds a library from its source, in a directory.
 pub(crate) fn build(directory: &Path, name: &str, source: &str) -> Result<PathBuf> {
-    let (file, library) = (directory.join(format!("{name}.c")), directory.join(format!("{name}.so")));
+    let file = directory.join(format!("{name}.c"));
+    let library = directory.join(format!("{name}.so"));
     std::fs::write(&file, source)?;
     let mut command = Command::new("cc");
     command.args(["-O2", "-shared", "-fPIC", "-o"]).arg(&library).arg(&file);

@@ -24,7 +24,8 @@ pub(crate) fn publish(story: &Story, network: &mut Network<'_>, topology: &Topol
 /// Commands to paste into a shell.
 pub(crate) fn suggestions(topology: &Topology, has_samples: bool) -> Vec<String> {
     let (Some(first), Some(last)) = (topology.hubs.first(), topology.hubs.last()) else { return Vec::new() };
-    let (from, to) = (first.country.to_lowercase(), last.country.to_lowercase());
+    let from = first.country.to_lowercase();
+    let to = last.country.to_lowercase();
     let mut lines =
         vec![format!("cd {}", topology.root.display()), format!("cresset --config {from}/cresset.toml peers")];
     lines.push(format!("cresset --config {from}/cresset.toml console link {DUTY_OFFICER}"));

@@ -48,7 +48,8 @@ pub(crate) struct Options {
 /// Founds the network, starts it and says how to use it.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut programs = Programs::with_any_token()?;
-    let (root, countries) = (absolute(&options.dir)?, Vec::from_iter(options.countries.iter().map(String::as_str)));
+    let root = absolute(&options.dir)?;
+    let countries = Vec::from_iter(options.countries.iter().map(String::as_str));
     let mut topology = if countries.is_empty() {
         Topology::create(&root, options.hubs, OFFICERS)?
     } else {

@@ -28,7 +28,8 @@ pub(crate) struct Webhook {
 impl Webhook {
     /// Starts it, with its key file in a directory.
     pub(crate) async fn start(directory: &Path) -> Result<Self> {
-        let (listener, key_file) = (TcpListener::bind("127.0.0.1:0").await?, directory.join("webhook.key"));
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let key_file = directory.join("webhook.key");
         std::fs::write(&key_file, KEY)?;
         let url = format!("http://{}/hooks/test", listener.local_addr()?);
         let (sender, calls) = unbounded_channel();

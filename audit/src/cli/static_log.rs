@@ -30,7 +30,8 @@ impl Tiles {
         let result = static_log::verify(&Directory::new(&self.directory), &self.rosters.chain()?);
         print(&match &result {
             _ if json => {
-                let (log, reason) = (result.as_ref().ok(), result.as_ref().err());
+                let log = result.as_ref().ok();
+                let reason = result.as_ref().err();
                 format!("{:#}\n", json!({ "verified": result.is_ok(), "log": log, "reason": reason }))
             }
             Ok(log) => {

@@ -44,7 +44,9 @@ pub(super) struct Response<'h> {
 
 impl<'h> Activity<'h> {
     pub(super) fn of(history: &'h History, period: Period) -> Self {
-        let (mut releases, mut objects, mut red_to_unnamed) = (Vec::new(), BTreeSet::new(), 0);
+        let mut releases = Vec::new();
+        let mut objects = BTreeSet::new();
+        let mut red_to_unnamed = 0;
         let mut deliveries: BTreeMap<Tlp, BTreeMap<(HubId, HubId), u64>> = BTreeMap::new();
         let mut withdrawals = BTreeMap::new();
         for (log, release) in history.releases() {
@@ -62,7 +64,8 @@ impl<'h> Activity<'h> {
                 let withdrawn =
                     holding.withdrawn.filter(|(time, _)| is_in_period || period.contains(UnixSeconds(*time)));
                 if let Some((time, class)) = withdrawn {
-                    let (owner, object) = (log.hub, release.object);
+                    let owner = log.hub;
+                    let object = release.object;
                     let new = || Withdrawal { owner, release, time, class, holders: BTreeMap::new() };
                     withdrawals.entry((owner, object, class)).or_insert_with(new).note(&holding, time);
                 }

@@ -37,7 +37,8 @@ fn table(timeline: &Timeline) -> String {
     let steps = timeline.steps.iter().take(STEPS_MAX).map(|step| row(step.time, step.elapsed_s, &step.what));
     let rows: String = aware.into_iter().chain(steps).collect();
     let headings = COLUMNS.map(|column| format!("<th scope=\"col\">{column}</th>")).concat();
-    let (name, id) = (if timeline.exercise { "Exercise" } else { "Alert" }, &timeline.alert);
+    let name = if timeline.exercise { "Exercise" } else { "Alert" };
+    let id = &timeline.alert;
     format!(
         "<h3 class=\"steps\">{name} <code>{id}</code></h3>\n<table class=\"list steps\">\n<thead><tr>{headings}</tr></thead>\n<tbody>\n{rows}</tbody></table>\n"
     )

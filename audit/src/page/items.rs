@@ -33,7 +33,8 @@ pub(super) fn render(activity: &Activity<'_>, titles: &Titles) -> String {
     });
     let mut rows = String::new();
     for (log, release) in latest.iter().take(ROWS_MAX) {
-        let (owner, object) = (escape(activity.history.names.long(&log.hub)), release.object.hyphenated());
+        let owner = escape(activity.history.names.long(&log.hub));
+        let object = release.object.hyphenated();
         let cells = [
             format!("<b>{owner}</b>, {}<small><code>{object}</code></small>", minute(release.time)),
             facts(release),

@@ -34,7 +34,8 @@ pub(super) fn render(activity: &Activity<'_>) -> String {
 }
 
 fn table(activity: &Activity<'_>, hubs: &[HubId], tlp: Tlp, pairs: &BTreeMap<(HubId, HubId), u64>) -> String {
-    let (history, highest) = (activity.history, pairs.values().copied().max().unwrap_or(1));
+    let history = activity.history;
+    let highest = pairs.values().copied().max().unwrap_or(1);
     let cell = |from: &HubId, to: &HubId| match pairs.get(&(*from, *to)) {
         _ if from == to => "<td class=\"self\"></td>".to_owned(),
         None => "<td class=\"zero\">0</td>".to_owned(),

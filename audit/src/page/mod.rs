@@ -35,7 +35,8 @@ pub fn render(examined: &Examined) -> String {
         Some(activity) => {
             let alerts = alerts::render(&report.alerts);
             let items = items::render(activity, &report.titles);
-            let (withdrawals, transfers) = (withdrawals::render(activity), transfers::render(&report.transfers));
+            let withdrawals = withdrawals::render(activity);
+            let transfers = transfers::render(&report.transfers);
             [timeline::render(report, activity), alerts, matrix::render(activity), items, withdrawals, transfers]
                 .concat()
         }

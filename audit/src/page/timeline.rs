@@ -46,9 +46,11 @@ pub(super) fn render(report: &Report, activity: &Activity<'_>) -> String {
 }
 
 fn chart(activity: &Activity<'_>) -> Option<String> {
-    let (first, last) = (activity.releases.first()?.0, activity.releases.last()?.0);
+    let first = activity.releases.first()?.0;
+    let last = activity.releases.last()?.0;
     let (step, unit, format) = INTERVALS.into_iter().find(|(step, ..)| last / step - first / step < BARS_MAX)?;
-    let (start, bars) = (first / step, (last / step - first / step + 1).max(BARS_MIN));
+    let start = first / step;
+    let bars = (last / step - first / step + 1).max(BARS_MIN);
     let mut counts: BTreeMap<(u64, Tlp), u64> = BTreeMap::new();
     for (time, tlp) in &activity.releases {
         *counts.entry((time / step - start, *tlp)).or_default() += 1;

@@ -35,7 +35,8 @@ pub(super) fn audited(report: &Report) -> String {
 }
 
 pub(super) fn render(report: &Report, activity: Option<&Activity<'_>>) -> String {
-    let (verdict, hubs) = (report.verdict(), audited(report));
+    let verdict = report.verdict();
+    let hubs = audited(report);
     let (headline, first) = match verdict {
         Verdict::Witnessed => {
             ("The records hold up", format!("The records of {hubs} are intact, and other hubs have confirmed them."))
@@ -100,7 +101,8 @@ fn conduct(activity: &Activity<'_>) -> String {
 fn figures(report: &Report, activity: &Activity<'_>) -> String {
     let plural = |number: u64, noun: &str| format!("{noun}{}", if number == 1 { "" } else { "s" });
     let decisions: u64 = report.logs.iter().map(|log| log.records.decisions).sum();
-    let (red, withdrawals) = (activity.total(Tlp::Red), activity.withdrawals.len() as u64);
+    let red = activity.total(Tlp::Red);
+    let withdrawals = activity.withdrawals.len() as u64;
     let named = match (red, activity.red_to_unnamed) {
         (0, _) => String::new(),
         (_, 0) => " to named hubs".to_owned(),

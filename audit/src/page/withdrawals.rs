@@ -99,7 +99,8 @@ fn row(activity: &Activity<'_>, withdrawal: &Withdrawal<'_>) -> String {
     if !waiting.is_empty() && withdrawal.class != WithdrawReason::Error {
         open.push(format!("Not yet destroyed: {}", escape(&waiting)));
     }
-    let (owner, object) = (escape(names.long(&withdrawal.owner)), withdrawal.release.object.hyphenated());
+    let owner = escape(names.long(&withdrawal.owner));
+    let object = withdrawal.release.object.hyphenated();
     let released = format!("{}, released {}", facts(withdrawal.release), minute(withdrawal.release.time));
     let cells = [
         format!(

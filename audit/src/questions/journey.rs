@@ -67,7 +67,8 @@ pub(super) fn table<'h>(history: &History, object: &ObjectUuid, report: &Report)
     if sides.is_empty() {
         let hubs: BTreeSet<&str> = history.senders().iter().map(|hub| history.names.short(hub)).collect();
         let records = if hubs.is_empty() { "any hub".to_owned() } else { list(hubs) };
-        let (uuid, verdict) = (object.hyphenated(), report.verdict());
+        let uuid = object.hyphenated();
+        let verdict = report.verdict();
         return Err(QuestionError::UnknownObject(format!(
             "no release of {uuid} is shown in the records of {records} ({verdict})"
         )));
@@ -171,7 +172,9 @@ fn crossings(ledger: &Ledger, object: &ObjectUuid) -> Vec<Step> {
                 let sender = ledger.hub_abroad(&import.partner, &sender).unwrap_or("the sender");
                 detail += &format!("; in file {file} of {sender}");
             }
-            let (time, leaf, abroad) = (import.time, import.leaf, Some(import.partner));
+            let time = import.time;
+            let leaf = import.leaf;
+            let abroad = Some(import.partner);
             steps.push(Step { time, kind: Kind::Imported, hub: *hub, leaf, version: version.0, detail, abroad });
         }
     }

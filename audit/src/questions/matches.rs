@@ -61,7 +61,8 @@ pub(super) fn table<'h>(
 ) -> Result<Table<'h>, QuestionError> {
     let names = &history.names;
     let find = |typed: &[String]| names.find(typed).map_err(QuestionError::UnknownHub);
-    let (askers, holders) = (find(&filter.askers)?, find(&filter.holders)?);
+    let askers = find(&filter.askers)?;
+    let holders = find(&filter.holders)?;
     let mut releases = history.all_releases();
     releases.retain(|(_, release)| filter.period.contains(UnixSeconds(release.time)));
     let is_wanted = |line: &Line<'_>| {
@@ -99,7 +100,8 @@ fn totals<'h>(names: &'h Names, lines: &[Line<'_>]) -> Totals<'h> {
     for line in lines {
         let Some(asker) = &line.asker else { continue };
         let key = (line.release.time / DAY_SECONDS, names.short(asker), names.short(&line.holder));
-        let (total, size) = (totals.entry(key).or_default(), line.message.size);
+        let total = totals.entry(key).or_default();
+        let size = line.message.size;
         match line.message.kind {
             Kind::Query => (total.queries, total.asked) = (total.queries + 1, total.asked + size),
             Kind::Answer => (total.answers, total.answered) = (total.answers + 1, total.answered + size),
@@ -132,7 +134,8 @@ fn summary(history: &History, report: &Report, lines: &[Line<'_>], totals: &Tota
     );
     let busiest = totals.iter().filter(|(_, total)| total.answered > 0).max_by_key(|(_, total)| total.answered);
     if let Some(((day, asker, holder), total)) = busiest {
-        let (elements, day) = (thousands(total.answered), date(*day));
+        let elements = thousands(total.answered);
+        let day = date(*day);
         text += &format!(" The most in one day: {holder} answered {elements} elements for {asker} on {day}.");
     }
     text + "\nSizes include padding. The records hold neither the values nor whether any matched."

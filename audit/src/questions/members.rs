@@ -19,8 +19,10 @@ pub(super) fn table<'h>(history: &History, report: &Report, period: &Period) -> 
     rows.extend(suspensions.filter(|suspension| overlaps(period, suspension.from, Some(suspension.until))).map(
         |suspension| {
             let country = roster.hub_by_domain(&suspension.hub).map(|hub| hub.country.to_string());
-            let (name, note) = (suspension.hub.as_str(), format!("by {}: {}", suspension.officer, suspension.reason));
-            let (since, until) = (time(suspension.from), time(suspension.until));
+            let name = suspension.hub.as_str();
+            let note = format!("by {}: {}", suspension.officer, suspension.reason);
+            let since = time(suspension.from);
+            let until = time(suspension.until);
             vec!["hub".into(), country.into(), name.into(), "suspended".into(), since, until, Value::Null, note.into()]
         },
     ));
@@ -43,6 +45,8 @@ fn row(Term { standing, roster, since, until }: Term) -> Row {
         MemberKind::Associate => "associate",
         MemberKind::Officer => "officer",
     };
-    let (country, name, status) = (standing.country.into(), standing.name.into(), standing.status.into());
+    let country = standing.country.into();
+    let name = standing.name.into();
+    let status = standing.status.into();
     vec![kind.into(), country, name, status, time(since), time(until), roster.into(), standing.roles.into()]
 }

@@ -90,7 +90,8 @@ pub(super) fn rules<'h>(
 ) -> Result<Table<'h>, QuestionError> {
     let terms = in_force(history, report, period, hubs)?;
     let mut rules: BTreeMap<_, Vec<Row>> = BTreeMap::new();
-    let (mut seen, mut unreadable) = (BTreeSet::new(), BTreeSet::new());
+    let mut seen = BTreeSet::new();
+    let mut unreadable = BTreeSet::new();
     for bundles in terms.iter().map(|term| &term.policy.bundles) {
         let digests: Vec<PolicyDigest> =
             bundles.iter().filter_map(|bundle| PolicyDigest::from_hex(&bundle.digest).ok()).collect();
@@ -104,7 +105,8 @@ pub(super) fn rules<'h>(
                 continue;
             };
             let rows = engine.rules().filter(|rule| rule.layer == layer).map(|rule| {
-                let (clause, words) = (rule.clause.as_deref().map(plain), plain(&rule.words));
+                let clause = rule.clause.as_deref().map(plain);
+                let words = plain(&rule.words);
                 vec![
                     bundle.name.clone().into(),
                     plain(&rule.id).into(),

@@ -70,7 +70,8 @@ pub(super) fn table<'h>(
     report: &'h Report,
 ) -> Result<Table<'h>, QuestionError> {
     let find = |names| history.names.find(names).map_err(QuestionError::UnknownHub);
-    let (from, to) = (find(&filter.from)?, find(&filter.to)?);
+    let from = find(&filter.from)?;
+    let to = find(&filter.to)?;
     let mut releases = history.all_releases();
     releases.retain(|(log, release)| admits(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time)));
     let all = releases.len();
@@ -104,7 +105,9 @@ impl<'h> Selected<'h> {
     }
 
     fn summary(&self, report: &Report) -> String {
-        let (mut named, mut by_tlp, mut objects) = (0, BTreeMap::<Tlp, u64>::new(), BTreeSet::new());
+        let mut named = 0;
+        let mut by_tlp = BTreeMap::<Tlp, u64>::new();
+        let mut objects = BTreeSet::new();
         for (_, release, holding) in self.holdings() {
             if self.filter.unnamed && holding.is_named {
                 named += 1;
@@ -119,7 +122,8 @@ impl<'h> Selected<'h> {
         if senders.is_empty() {
             return "Unknown: no bundle has the sender's own records.".to_owned();
         }
-        let (senders, recipients) = (list(senders), list(self.to.iter().map(|hub| names.short(hub))));
+        let senders = list(senders);
+        let recipients = list(self.to.iter().map(|hub| names.short(hub)));
         let whom = match (recipients.is_empty(), self.filter.unnamed) {
             (true, false) => "to other hubs".to_owned(),
             (true, true) => "to a hub that was not named".to_owned(),

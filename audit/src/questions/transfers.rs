@@ -46,7 +46,8 @@ enum Crossing<'h> {
 pub(super) fn table<'h>(history: &'h History, period: &Period, report: &Report) -> Table<'h> {
     let mut crossings: Vec<(u64, HubId, u64, Crossing<'h>)> = Vec::new();
     for (id, log) in history.transfers.audited() {
-        let (exports, imports) = (log.records.exports.iter(), log.records.imports.iter());
+        let exports = log.records.exports.iter();
+        let imports = log.records.imports.iter();
         crossings.extend(exports.map(|export| (export.time, log.hub, export.leaf, Crossing::Left(export))));
         crossings.extend(
             imports.map(|(what, import)| (import.time, log.hub, import.leaf, Crossing::Arrived(id, what, import))),
@@ -87,7 +88,8 @@ fn summary(history: &History, report: &Report) -> String {
 }
 
 fn left(history: &History, hub: &HubId, export: &Export) -> Row {
-    let (names, receiver) = (&history.names, &export.receiver.consortium);
+    let names = &history.names;
+    let receiver = &export.receiver.consortium;
     let (item, origin, format, class) = match &export.item {
         Sent::View { origin, format, .. } => {
             let origin = log_entry(&history.chain, origin).map(|(hub, _)| names.short(&hub.id));
@@ -118,7 +120,8 @@ fn left(history: &History, hub: &HubId, export: &Export) -> Row {
 }
 
 fn arrived(history: &History, (hub, log): (&HubId, &LogId), (object, version, _): &Identity, import: &Import) -> Row {
-    let (names, ledger) = (&history.names, &history.transfers);
+    let names = &history.names;
+    let ledger = &history.transfers;
     let (withdrawn, class) = history.logs.get(log).and_then(|log| log.withdrawal_of(import.latest)).unzip();
     vec![
         time(import.time),

@@ -34,7 +34,8 @@ impl Records<'_, '_> {
         self.out.alerts.note_release(at.index, at.leaf.time.0, &share);
         let key = (self.log, share.uuid, share.version);
         let origin = self.owner.as_ref().map(|owner| owner.hub);
-        let (roster, policies) = (self.cx.chain.as_ref(), &self.cx.policies);
+        let roster = self.cx.chain.as_ref();
+        let policies = &self.cx.policies;
         let judged = judge(LeafIndex(at.index), at.leaf, share, audit, origin.as_ref(), roster, policies);
         for (verdict, what) in judged.faults {
             match audit {
@@ -78,7 +79,8 @@ impl Records<'_, '_> {
         };
         let key = (self.log, share.uuid, share.version);
         let how = if at.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
-        let (marking, format) = (&share.marking, format_name(&share.media_type));
+        let marking = &share.marking;
+        let format = format_name(&share.media_type);
         let imported = self.import(at, &share, gathered).map(|words| format!("; {words}")).unwrap_or_default();
         let message = Message::of(&share);
         // Daily messages to every hub would push the shared objects out of the report.
@@ -155,7 +157,9 @@ impl Records<'_, '_> {
             Ok(share) => share,
             Err(error) => return self.invalid(at, gathered, chain(&error)),
         };
-        let (leaf, time, is_all_shown) = (at.index, at.leaf.time.0, self.is_all_shown());
+        let leaf = at.index;
+        let time = at.leaf.time.0;
+        let is_all_shown = self.is_all_shown();
         let ground = self.out.attachments.ground(object, &hub);
         self.out.attachments.fetches.push(Fetch { leaf, time, object, hub, ground, is_all_shown });
     }

@@ -310,7 +310,8 @@ impl<'a, 'c> Records<'a, 'c> {
         if self.shown {
             self.out.counts.openings_missing = account.missing;
             if account.missing > 0 {
-                let (count, leaves) = (account.missing, &account.ranges);
+                let count = account.missing;
+                let leaves = &account.ranges;
                 let what = format!("{count} private openings are neither shown nor erased: leaves {leaves}");
                 gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
                 if let Some(options) = self.cx.signatures.get(&self.bundle.digest()).and_then(Signed::scope_options) {

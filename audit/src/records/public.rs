@@ -120,7 +120,8 @@ impl Records<'_, '_> {
         let rosters = self.cx.chain.as_ref().ok_or_else(|| "there is no roster to judge it by".to_owned());
         match rosters.and_then(|rosters| crate::membership::judge(rosters, share)) {
             Ok(fork) => {
-                let (a, b) = (fork.older.checkpoint.size, fork.newer.checkpoint.size);
+                let a = fork.older.checkpoint.size;
+                let b = fork.newer.checkpoint.size;
                 let what = format!("evidence proves two histories, at sizes {a} and {b}");
                 gathered.findings.of_log(Verdict::Diverged, &share.log, what);
             }

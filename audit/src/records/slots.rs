@@ -67,7 +67,8 @@ impl Records<'_, '_> {
             && (self.cx.scope.contains(&target.log) || self.cx.opened.contains(&target.log))
         {
             let accepted = matches!(outcome, Outcome::Admitted | Outcome::Held);
-            let (log, index) = (target.log, target.index.0);
+            let log = target.log;
+            let index = target.index.0;
             self.out.receipts.push(Receipt { log, index, slot: at.index, time: *time, accepted });
         }
         self.note_event(at, (target.log, target.index), EventKind::of(statement));

@@ -51,13 +51,15 @@ impl Records<'_, '_> {
         for item in items {
             let (object, version, item) = match item {
                 Item::Object(view) => {
-                    let (root, origin) = (view.object_root, view.origin.map_or(self.log, |origin| origin.log));
+                    let root = view.object_root;
+                    let origin = view.origin.map_or(self.log, |origin| origin.log);
                     let format = format_name(&view.media_type).into();
                     (view.uuid, view.version, Sent::View { root, format, origin, ceiling })
                 }
                 Item::Withdrawal(taken) => (taken.uuid, taken.version, Sent::Withdrawal(taken.class.0)),
             };
-            let (leaf, time) = (at.index, at.leaf.time.0);
+            let leaf = at.index;
+            let time = at.leaf.time.0;
             self.out.transfers.exports.push(Export { leaf, time, receiver, link, file, object, version, item });
         }
     }
@@ -108,8 +110,12 @@ impl Records<'_, '_> {
                 return None;
             }
         };
-        let (cx, occasion, partner, tlp) = (self.cx, self.occasion(at)?, proof.consortium(), share.marking.tlp);
-        let (name, entry) = (cx.agreements.name(&partner), cx.agreements.permit(&occasion, &partner));
+        let cx = self.cx;
+        let occasion = self.occasion(at)?;
+        let partner = proof.consortium();
+        let tlp = share.marking.tlp;
+        let name = cx.agreements.name(&partner);
+        let entry = cx.agreements.permit(&occasion, &partner);
         let link = entry.ok().map(|entry| entry.link);
         let verified = self.origin(&proof, share, &occasion, link);
         let above = entry.ok().filter(|entry| tlp > entry.ceiling);
@@ -184,7 +190,8 @@ impl Records<'_, '_> {
 
     /// `None` for a log that no roster lists.
     fn occasion(&self, at: &Place<'_>) -> Option<Occasion> {
-        let (hub, time) = (self.owner.as_ref()?.hub, at.leaf.time.0);
+        let hub = self.owner.as_ref()?.hub;
+        let time = at.leaf.time.0;
         let known = self.roster_order.named_before(UnixSeconds(time.saturating_sub(GRACE_SECONDS)));
         Some(Occasion { hub, time, known })
     }

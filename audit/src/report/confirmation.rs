@@ -43,7 +43,8 @@ fn rule(demand: &Demand, votes: &Anchoring) -> String {
     let Demand::Fraction(fraction) = demand else {
         return "A leaf is confirmed once the quorum of the policy file has recorded it.".to_owned();
     };
-    let (name, of) = (fraction.name(), votes.of);
+    let name = fraction.name();
+    let of = votes.of;
     match votes.needed {
         Some(needed) => format!(
             "A leaf is confirmed once it is recorded in the logs of {needed} of the {of} other Member States \

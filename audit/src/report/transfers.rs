@@ -61,7 +61,8 @@ impl PartnerReport {
         let complete = |(id, sum): (ConsortiumId, Self)| {
             let roster = ledger.partners.get(&id).and_then(|partner| partner.roster.as_ref());
             let (verdict, result) = results.get(&id).cloned().unzip();
-            let (partner, roster_version) = (ledger.name(&id).to_owned(), roster.map(|(version, _)| version.0));
+            let partner = ledger.name(&id).to_owned();
+            let roster_version = roster.map(|(version, _)| version.0);
             Self { partner, consortium: id.to_string(), roster_version, verdict, result, ..sum }
         };
         let mut reports: Vec<Self> = sums.into_iter().map(complete).collect();

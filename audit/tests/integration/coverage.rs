@@ -12,7 +12,8 @@ use crate::support::story::Story;
 use crate::support::{expect, expect_clean, replay};
 
 fn of_austria(story: &Story, bundles: &[&InMemory], until: Option<u64>) -> Report {
-    let (hubs, until) = (vec!["AT".to_owned()], until.map(UnixSeconds));
+    let hubs = vec!["AT".to_owned()];
+    let until = until.map(UnixSeconds);
     replay(&Request { hubs, until, ..story.consortium.request(bundles) })
 }
 
@@ -39,7 +40,8 @@ fn heartbeats_between_two_exports_are_no_finding() {
 #[test]
 fn an_old_bundle_covers_its_own_period_only() {
     let mut story = Story::told();
-    let (old, end) = (story.export(0), story.logs[0].now().0 - 1);
+    let old = story.export(0);
+    let end = story.logs[0].now().0 - 1;
     story.publish();
     story.confirm();
     let fresh = story.export(1);
@@ -55,7 +57,8 @@ fn an_old_bundle_covers_its_own_period_only() {
 #[test]
 fn a_receipt_proves_a_release_that_no_replica_shows() {
     let mut story = Story::told();
-    let (old, size) = (story.export(0), story.logs[0].size());
+    let old = story.export(0);
+    let size = story.logs[0].size();
     story.publish();
     story.slot(2, story.leaf(*story.views.last().unwrap()));
     story.logs[2].checkpoint();

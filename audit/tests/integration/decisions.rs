@@ -107,7 +107,8 @@ fn a_release_does_not_go_back_to_an_older_roster() {
         let mut story = Story::begin();
         let old = story.roster();
         story.consortium.change(|body| body.name = "renamed".to_owned());
-        let (new, made) = (story.roster(), story.logs[0].now());
+        let new = story.roster();
+        let made = story.logs[0].now();
         for _ in 0..heads {
             story.logs[0].heads(&[], &new);
         }

@@ -39,7 +39,8 @@ fn forked(log: &Log, common: u64) -> EvidenceShare {
 #[test]
 fn a_proof_names_the_log_and_what_both_histories_share() {
     let story = Story::told();
-    let (log, chain) = (&story.logs[0], story.consortium.chain());
+    let log = &story.logs[0];
+    let chain = story.consortium.chain();
     let file = codec::encode(&forked(log, 3));
     let report = verify(&file, &chain);
     assert!(report.proven, "{}", report.to_text());
@@ -53,7 +54,8 @@ fn a_proof_names_the_log_and_what_both_histories_share() {
 #[test]
 fn what_proves_nothing_says_why() {
     let story = Story::told();
-    let (log, chain) = (&story.logs[0], story.consortium.chain());
+    let log = &story.logs[0];
+    let chain = story.consortium.chain();
     let check = |change: &dyn Fn(&mut EvidenceShare), why: &str| {
         let mut share = forked(log, 3);
         change(&mut share);

@@ -32,7 +32,8 @@ fn announce_change(story: &mut Story) -> Signer {
 /// Any leaf that opens.
 fn note_roster(story: &mut Story) {
     let roster = story.roster();
-    let (version, digest) = (roster.version(), roster.digest());
+    let version = roster.version();
+    let digest = roster.digest();
     let share = RosterShare { kind: KindTag, suite: Suite::Hybrid2026, version, digest, successor: None };
     story.logs[0].public(PublicShare::Roster(share));
 }

@@ -92,7 +92,8 @@ impl Operator<'_> {
     }
 
     fn swap_files(&mut self, a: &str, b: &str) {
-        let (first, second) = (self.bundle.0[a].clone(), self.bundle.0[b].clone());
+        let first = self.bundle.0[a].clone();
+        let second = self.bundle.0[b].clone();
         self.bundle.0.extend([(a.to_owned(), second), (b.to_owned(), first)]);
     }
 
@@ -212,7 +213,8 @@ const SWAPS: &[Way] = &[
         with_manifest(&mut o.bundle, |manifest| manifest.created = UnixSeconds(START + 20));
     }),
     ("the own flag, with an own audit part as its proof", Invalid, "inner MAC", |o| {
-        let (hub, part) = (o.other_hub(), o.bundle.0[&o.paths(0).audit(LeafIndex(0))].clone());
+        let hub = o.other_hub();
+        let part = o.bundle.0[&o.paths(0).audit(LeafIndex(0))].clone();
         o.strip(Some(hub));
         o.bundle.0.insert(o.paths(hub).audit(LeafIndex(0)), part);
     }),

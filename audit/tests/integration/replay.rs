@@ -44,7 +44,9 @@ fn the_told_story_is_witnessed_and_gives_one_result() {
 #[test]
 fn several_bundles_tell_one_journey_in_any_order() {
     let story = Story::told();
-    let (at, lu, ee) = (story.export(0), story.export(1), story.export(2));
+    let at = story.export(0);
+    let lu = story.export(1);
+    let ee = story.export(2);
     let forward = audit(vec![&at, &lu, &ee], story.consortium.id);
     let backward = audit(vec![&ee, &at, &lu, &at], story.consortium.id);
     assert_eq!(forward.digest(), backward.digest());

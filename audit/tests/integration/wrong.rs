@@ -91,7 +91,8 @@ fn the_consortium_is_the_one_that_the_auditor_named() {
     expect(&report, Verdict::Unanchored, "another consortium");
     let report = replay(&Request { consortium: None, ..request(&story, &story.export(0)) });
     expect(&report, Verdict::Unanchored, "named neither");
-    let (ours, theirs) = (story.export(0), other.export(0));
+    let ours = story.export(0);
+    let theirs = other.export(0);
     let report = replay(&Request { sources: vec![&ours, &theirs], consortium: None, ..request(&story, &ours) });
     expect(&report, Verdict::Unanchored, "another consortium");
 }
@@ -168,7 +169,8 @@ fn suspensions_are_shown_if_an_officer_signed_them() {
 fn tiles_leaves_and_checkpoints_are_one_tree() {
     let story = Story::told();
     let log = &story.logs[0];
-    let (paths, size) = (LogPaths(log.id), TreeSize(log.size()));
+    let paths = LogPaths(log.id);
+    let size = TreeSize(log.size());
     let resealed = |path: String, change: fn(&mut Vec<u8>), words: &str| {
         let alter = |b: &mut InMemory| {
             change(b.0.get_mut(&path).unwrap());
@@ -193,7 +195,8 @@ fn tiles_leaves_and_checkpoints_are_one_tree() {
 #[test]
 fn checkpoints_are_signed_by_the_keys_of_their_time() {
     let mut story = Story::told();
-    let (root, before) = (story.logs[0].tree.root(), UnixSeconds(START - 1));
+    let root = story.logs[0].tree.root();
+    let before = UnixSeconds(START - 1);
     story.logs[0].checkpoint_of(root, before);
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "outside every key period");
     let mut story = Story::told();
@@ -214,11 +217,10 @@ fn two_signed_roots_for_one_size_are_a_fork() {
     let mut story = Story::told();
     let log = &story.logs[0];
     let checkpoint = |root| Checkpoint { origin: log.origin.clone(), size: TreeSize(log.size()), root };
-    let (older, newer) = (
-        log.note(checkpoint(log.tree.root()), UnixSeconds(START + 90)),
-        log.note(checkpoint(NodeHash([1; 32])), UnixSeconds(START + 91)),
-    );
-    let (suite, log) = (Suite::Hybrid2026, log.id);
+    let older = log.note(checkpoint(log.tree.root()), UnixSeconds(START + 90));
+    let newer = log.note(checkpoint(NodeHash([1; 32])), UnixSeconds(START + 91));
+    let suite = Suite::Hybrid2026;
+    let log = log.id;
     let share = EvidenceShare { kind: KindTag, suite, log, older, newer, transcript: Vec::new(), fork: None };
     let nothing = EvidenceShare { newer: share.older.clone(), ..share.clone() };
     story.logs[0].evidence = vec![codec::encode(&share)];
@@ -319,8 +321,10 @@ fn decisions_come_out_as_logged_or_the_release_is_not_confirmed() {
     };
     tampered(wanted, Verdict::Invalid, "nobody has approved it");
     let elsewhere = |a: &mut cresset_policy::ReleaseAudit| {
-        let (roster, content) = (cresset_protocol::ids::RosterDigest([9; 32]), [0; 32]);
-        let (plan, approvers) = (a.plan_digest(&roster, &content), vec![Approver { user: 2, at: UnixSeconds(1) }]);
+        let roster = cresset_protocol::ids::RosterDigest([9; 32]);
+        let content = [0; 32];
+        let plan = a.plan_digest(&roster, &content);
+        let approvers = vec![Approver { user: 2, at: UnixSeconds(1) }];
         a.approval = Some(Approval { plan, roster, content, publisher: 1, approvers });
     };
     tampered(elsewhere, Verdict::Invalid, "approved under a roster");
@@ -342,7 +346,8 @@ fn decisions_are_made_under_the_policy_of_log_and_roster() {
         when { principal.country == "PL" };"#;
     let baseline = PolicyBundle::baseline();
     let agreed = PolicyBundle::overlay("agreement", 1, Layer::Consortium, text);
-    let (alone, both) = (policy(slice::from_ref(&baseline)), policy(&[baseline, agreed.clone()]));
+    let alone = policy(slice::from_ref(&baseline));
+    let both = policy(&[baseline, agreed.clone()]);
     let released = |logged: &[PolicyShare], decided: &PolicyShare, named: bool| {
         let mut story = Story::begin_under(logged);
         if named {
@@ -482,10 +487,13 @@ fn a_hub_that_leaves_accounts_for_what_it_held() {
         let mut story = Story::told();
         let target = story.leaf(story.views[0]);
         if let Some(kept_on) = kept_on {
-            let (extent, cause, at) = (ErasedExtent::PayloadAndOpening, EraseCause::Leaving, UnixSeconds(START + 200));
+            let extent = ErasedExtent::PayloadAndOpening;
+            let cause = EraseCause::Leaving;
+            let at = UnixSeconds(START + 200);
             story.state(1, vec![Statement::Erase { target, extent, cause, at, kept_on: kept_on.map(Into::into) }]);
         }
-        let (reason, successor) = (EndReason::Planned, None);
+        let reason = EndReason::Planned;
+        let successor = None;
         let share =
             CloseShare { kind: KindTag, suite: Suite::Hybrid2026, reason, successor, destruction: Some(destruction) };
         story.logs[1].public(PublicShare::Close(share));
@@ -565,7 +573,8 @@ fn a_later_generation_is_recovered_if_a_roster_lists_it() {
     assert!(report.to_text().contains("The earlier generation hub.at.example/prov/1 is not in scope"));
 
     // The whole hub is both generations, each from its own bundle. The ended log does not pass for the present one.
-    let (ended, present) = (story.export(0), all(&story, &next));
+    let ended = story.export(0);
+    let present = all(&story, &next);
     let of_hub =
         |bundles: &[&InMemory]| replay(&Request { hubs: vec!["AT".to_owned()], ..story.consortium.request(bundles) });
     expect(&of_hub(&[&present]), Verdict::Incomplete, "its own hub's bundle is not among these");
@@ -619,7 +628,8 @@ fn what_a_later_version_wrote_is_incomplete_and_is_still_checked_against_its_lea
     for kind in [unknown(33, 0), unknown(10, 0), unknown(32, 0x0004), LeafKind::Private] {
         let mut story = Story::begin();
         story.publish();
-        let (flags, share) = (cresset_protocol::log::leaf::LeafFlags::default(), &[0xa1, 0x00, 0x18, 0x63]);
+        let flags = cresset_protocol::log::leaf::LeafFlags::default();
+        let share = &[0xa1, 0x00, 0x18, 0x63];
         let at = story.logs[0].private(crate::support::log::Record { kind, flags, share, audit: b"why", header: None });
         story.logs[0].checkpoint();
         expect(&audit(&story, &story.export(0)), Verdict::Incomplete, "use a newer cresset-audit");

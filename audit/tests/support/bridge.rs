@@ -59,8 +59,10 @@ impl Bridge {
 
     /// `terms` changes the north's entry for the south, and the south's for the north.
     pub fn build_with(terms: impl FnOnce(&mut Partner, &mut Partner)) -> Self {
-        let (mut north, mut south) = (Traffic::begin(), Traffic::begin());
-        let (mut outward, mut inward) = (entry("south", &south), entry("north", &north));
+        let mut north = Traffic::begin();
+        let mut south = Traffic::begin();
+        let mut outward = entry("south", &south);
+        let mut inward = entry("north", &north);
         terms(&mut outward, &mut inward);
         agree(&mut north, vec![outward]);
         agree(&mut south, vec![inward]);
@@ -98,7 +100,9 @@ impl Bridge {
         let states: Vec<LogState<'_>> = logs.iter().map(state).collect();
         let mut file = Vec::new();
         closed.write(&records, &states, &mut file).unwrap();
-        let (partner, heads, now) = (entry("north", &self.north), Heads::default(), UnixSeconds(self.north.now));
+        let partner = entry("north", &self.north);
+        let heads = Heads::default();
+        let now = UnixSeconds(self.north.now);
         let known = Known { partner: &partner, chain: None, heads: &heads, now, verifier: &Verifier };
         verify(file.as_slice(), &self.key, &known).unwrap().objects[0].origin_proof()
     }
@@ -129,7 +133,9 @@ impl Bridge {
     /// The north's bridge logs the records of a file.
     pub fn log_file(&mut self, draft: Draft) -> (Closed, Vec<Logged>) {
         self.files += 1;
-        let (to, roster, time) = (self.key.public(), self.north.story.roster(), UnixSeconds(self.north.now));
+        let to = self.key.public();
+        let roster = self.north.story.roster();
+        let time = UnixSeconds(self.north.now);
         let header = Header { to: &to, link: self.link, roster: &roster, number: self.files, time, fills: None };
         let closed = draft.close(&header).unwrap();
         let mut records = Vec::new();
@@ -150,11 +156,13 @@ impl Bridge {
 
     /// The south's bridge takes in an object that goes to no other hub. `share_of` is the object of the share that it logs.
     pub fn keep(&mut self, object: ObjectUuid, share_of: ObjectUuid, tlp: Tlp, proof: &OriginProof) {
-        let (story, marking) = (&mut self.south.story, Marking::new(tlp));
+        let story = &mut self.south.story;
+        let marking = Marking::new(tlp);
         (story.sender, story.object) = (BRIDGE, object);
         let markings = std::slice::from_ref(&marking);
         let event = Event { sender: BRIDGE, object, markings, named: &[], time: self.south.now };
-        let (roster, engine) = (story.roster(), Engine::baseline().unwrap());
+        let roster = story.roster();
+        let engine = Engine::baseline().unwrap();
         let plan = plan_event(&engine, &roster, &event);
         assert!(plan.views.is_empty());
         let mut table = plan.audit.to_bytes().unwrap();

@@ -124,7 +124,8 @@ impl Log {
     }
 
     pub fn public_bound(&mut self, share: PublicShare, binding: Binding) -> u64 {
-        let (kind, flags) = (share.leaf_kind(), LeafFlags::default());
+        let kind = share.leaf_kind();
+        let flags = LeafFlags::default();
         let audit = empty_audit(self.blinding(2));
         let opening = self.opening(&share.to_bytes(), audit.inner_mac());
         self.audits.insert(self.size(), audit);
@@ -154,7 +155,9 @@ impl Log {
 
     /// An envelope header in wire form. No test opens the envelope.
     pub fn header(&self, addressing: Addressing, relay: Relay) -> Vec<u8> {
-        let (consortium, log, suite) = (self.consortium, self.id, Suite::Hybrid2026.code());
+        let consortium = self.consortium;
+        let log = self.id;
+        let suite = Suite::Hybrid2026.code();
         let terms = HeaderTerms { consortium, log, suite, relay, addressing, salt: [3; 32], padded_bytes: 4_096 };
         terms.complete(KeyCommitment([4; 32]), SegmentRoot([5; 32])).unwrap().to_wire()
     }
@@ -164,7 +167,8 @@ impl Log {
         for _ in 0..count {
             let n = self.size();
             let commitment = Commitment(cresset_protocol::log::merkle::leaf_hash(&n.to_be_bytes()).0);
-            let (kind, flags) = (LeafKind::Private, LeafFlags::default());
+            let kind = LeafKind::Private;
+            let flags = LeafFlags::default();
             self.push(
                 Leaf { kind, flags, time: UnixSeconds(START), commitment, binding: Binding([1; 32]) },
                 None,
@@ -230,7 +234,8 @@ impl Log {
             out.insert(paths.tile(tile, width), (0..width).flat_map(node).collect());
         }
         for (n, width) in leaf_bundles(TreeSize(size)) {
-            let (start, end) = (n * TILE_WIDTH, n * TILE_WIDTH + width);
+            let start = n * TILE_WIDTH;
+            let end = n * TILE_WIDTH + width;
             out.insert(paths.leaves(n, width), encode_leaves(&self.leaves[start as usize..end as usize]));
             let items: Vec<SidecarItem> =
                 self.beside.range(start..end).filter_map(|(at, item)| self.shown(*at, item, own)).collect();

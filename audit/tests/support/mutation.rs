@@ -47,7 +47,8 @@ fn mutated(script: &[u8]) -> InMemory {
 }
 
 fn apply(content: &mut Vec<u8>, edit: &[u8]) {
-    let (at, value) = (usize::from(u16::from_be_bytes([edit[2], edit[3]])) % content.len().max(1), edit[4]);
+    let at = usize::from(u16::from_be_bytes([edit[2], edit[3]])) % content.len().max(1);
+    let value = edit[4];
     match edit[1] % 8 {
         0 => content.insert(at, value),
         _ if content.is_empty() => {}

@@ -63,7 +63,8 @@ impl Story {
         let roster = consortium.chain().current();
         for log in &mut logs {
             log.genesis();
-            let (version, digest) = (roster.version(), roster.digest());
+            let version = roster.version();
+            let digest = roster.digest();
             let share = RosterShare { kind: KindTag, suite: Suite::Hybrid2026, version, digest, successor: None };
             log.public(PublicShare::Roster(share));
             for share in policies {
@@ -141,7 +142,8 @@ impl Story {
     }
 
     pub fn grant_as(&mut self, audience: AudienceId, hubs: &[HubId]) {
-        let (roster, serial) = (self.roster(), GrantSerial(self.logs[self.sender].size()));
+        let roster = self.roster();
+        let serial = GrantSerial(self.logs[self.sender].size());
         let share = KeyGrantShare {
             kind: KindTag,
             suite: Suite::Hybrid2026.code(),

@@ -50,7 +50,8 @@ impl Shared {
 
 impl Traffic {
     pub fn begin() -> Self {
-        let (story, engine) = (Story::begin(), Engine::baseline().unwrap());
+        let story = Story::begin();
+        let engine = Engine::baseline().unwrap();
         let mut traffic = Self {
             roster: story.roster(),
             story,
@@ -77,7 +78,8 @@ impl Traffic {
     }
 
     pub fn share_as(&mut self, sender: usize, object: ObjectUuid, markings: &[Marking], named: &[u8]) -> Shared {
-        let (story, roster) = (&mut self.story, self.roster.clone());
+        let story = &mut self.story;
+        let roster = self.roster.clone();
         (story.sender, story.object) = (sender, object);
         let plan = plan_event(&self.engine, &roster, &Event { sender, object, markings, named, time: self.now });
         story.decide(&plan, &plan.audit.to_bytes().unwrap(), plan.views.len() as u32, &roster);
@@ -89,7 +91,8 @@ impl Traffic {
             shared.views.push((story.leaf(index), view.hubs));
         }
         for hub in 0..4 {
-            let (outcome, at) = (Outcome::Admitted, UnixSeconds(self.now + 1));
+            let outcome = Outcome::Admitted;
+            let at = UnixSeconds(self.now + 1);
             self.waiting[hub].extend(shared.view_of(hub).map(|target| Statement::Receive {
                 target,
                 outcome,
@@ -129,7 +132,9 @@ impl Traffic {
     pub fn withdraw(&mut self, shared: &Shared, class: WithdrawReason, reason: &str) {
         let log = &mut self.story.logs[shared.sender];
         for (view, _) in &shared.views {
-            let (target, target_leaf, code) = (view.index, view.leaf, WithdrawCode(class));
+            let target = view.index;
+            let target_leaf = view.leaf;
+            let code = WithdrawCode(class);
             let share = WithdrawShare {
                 kind: KindTag,
                 suite: Suite::Hybrid2026,
@@ -138,7 +143,8 @@ impl Traffic {
                 target_log: None,
                 reason: code,
             };
-            let (share, audit) = (&share.to_bytes(), reason.as_bytes());
+            let share = &share.to_bytes();
+            let audit = reason.as_bytes();
             if log.leaves[target.0 as usize].kind == LeafKind::Private {
                 log.private(Record {
                     kind: LeafKind::Private,
@@ -164,7 +170,9 @@ impl Traffic {
 
     /// A recipient destroys its copy, or keeps it on a ground.
     pub fn destroy(&mut self, shared: &Shared, hub: usize, kept_on: Option<&str>) {
-        let (target, at, kept_on) = (shared.view_of(hub).unwrap(), UnixSeconds(self.now), kept_on.map(str::to_owned));
+        let target = shared.view_of(hub).unwrap();
+        let at = UnixSeconds(self.now);
+        let kept_on = kept_on.map(str::to_owned);
         self.waiting[hub].push(Statement::Erase {
             target,
             extent: ErasedExtent::Payload,
@@ -176,7 +184,9 @@ impl Traffic {
 
     pub fn destroy_own(&mut self, shared: &Shared) {
         for (view, _) in &shared.views {
-            let (extent, cause, erased) = (ErasedExtent::Payload, EraseCause::Withdrawn, UnixSeconds(self.now));
+            let extent = ErasedExtent::Payload;
+            let cause = EraseCause::Withdrawn;
+            let erased = UnixSeconds(self.now);
             let share = EraseShare {
                 kind: KindTag,
                 suite: Suite::Hybrid2026,
@@ -219,7 +229,8 @@ impl Traffic {
 }
 
 pub fn sign(bundle: &mut InMemory, log: &Log, period: Period, concerning: &[u8]) {
-    let (manifest, hubs) = (file_digest(&bundle.0[MANIFEST_PATH]), concerning.iter().copied().map(hub_id).collect());
+    let manifest = file_digest(&bundle.0[MANIFEST_PATH]);
+    let hubs = concerning.iter().copied().map(hub_id).collect();
     let statement = ExportStatement { manifest, log: log.id, period, hubs };
     let signature = statement.sign_with(log.signer.sign_log(&statement.signing_bytes()));
     bundle.0.insert(SIGNATURE_PATH.to_owned(), signature.to_bytes());

@@ -41,7 +41,8 @@ pub fn from_matches<C: Parser>(matches: &ArgMatches) -> C {
 }
 
 fn completions(shell: Shell, mut command: Command) -> Vec<u8> {
-    let (name, mut script) = (command.get_name().to_owned(), Vec::new());
+    let name = command.get_name().to_owned();
+    let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, name, &mut script);
     script
 }

@@ -12,7 +12,8 @@ use cresset_protocol::log::record::{Blinding, Opening};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 
 fn envelopes(criterion: &mut Criterion) {
-    let (consortium, log) = (ConsortiumId([1; 32]), LogId([2; 32]));
+    let consortium = ConsortiumId([1; 32]);
+    let log = LogId([2; 32]);
     let audience = AudienceKey::generate(&consortium, &log, GrantSerial(1)).expect("randomness");
     let opening = Opening { r: Blinding::new([3; 32]), share: vec![4; 200], inner_mac: [5; 32] };
     let payload = vec![6; 1000];

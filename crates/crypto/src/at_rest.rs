@@ -107,7 +107,8 @@ fn decrypt(key: &[u8; 32], label: Domain, context: &[u8], stored: &[u8]) -> Resu
     let (nonce, rest) = stored.split_first_chunk::<NONCE_BYTES>().ok_or(AtRestError::Open)?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>().ok_or(AtRestError::Open)?;
     let mut out = Zeroizing::new(vec![0; ciphertext.len()]);
-    let (nonce, aad) = (Nonce::assume_unique_for_key(*nonce), Aad::from(label.message(&[context])));
+    let nonce = Nonce::assume_unique_for_key(*nonce);
+    let aad = Aad::from(label.message(&[context]));
     cipher(key)?
         .open_separate_gather(nonce, aad, ciphertext, tag, out.as_mut_slice())
         .map_err(|_| AtRestError::Open)?;

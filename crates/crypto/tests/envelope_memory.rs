@@ -35,7 +35,8 @@ fn peak_kb() -> u64 {
 
 #[test]
 fn a_large_envelope_needs_little_memory() {
-    let (consortium, log) = (ConsortiumId([1; 32]), LogId([2; 32]));
+    let consortium = ConsortiumId([1; 32]);
+    let log = LogId([2; 32]);
     let audience = AudienceKey::generate(&consortium, &log, GrantSerial(1)).unwrap();
     let opening = Opening { r: Blinding::new([3; 32]), share: vec![4; 200], inner_mac: [5; 32] };
     let draft =

@@ -49,7 +49,9 @@ fn ml_dsa<P: ml_dsa::MlDsaParams>(file: &str, at_least: usize, verify: impl Fn(&
     let mut with_context = 0;
     for case in &cases {
         let key = hex(&case.group["publicKey"]);
-        let (message, signature, context) = (hex(&case.test["msg"]), hex(&case.test["sig"]), hex(&case.test["ctx"]));
+        let message = hex(&case.test["msg"]);
+        let signature = hex(&case.test["sig"]);
+        let context = hex(&case.test["ctx"]);
         let valid = case.result() == "valid";
         with_context += usize::from(!context.is_empty());
         assert_eq!(verify(&key, &message, &signature), valid && context.is_empty(), "{case}");
@@ -105,7 +107,8 @@ fn ml_kem_1024_decapsulation() {
     let (Some(cases), Some(keys)) = (cases("mlkem_1024"), cases("mlkem_1024_keygen_seed")) else { return };
     let mut through_aws_lc = 0;
     for case in &cases {
-        let (seed, ciphertext) = (hex(&case.test["seed"]), hex(&case.test["c"]));
+        let seed = hex(&case.test["seed"]);
+        let ciphertext = hex(&case.test["c"]);
         let valid = case.result() == "valid";
         // The implementation below HPKE.
         let secret = decapsulate_hpke(&seed, &ciphertext);
@@ -163,7 +166,8 @@ fn ml_kem_1024_encapsulation() {
 #[test]
 fn ecdh_p384() {
     let Some(cases) = cases("ecdh_secp384r1") else { return };
-    let (mut run, mut not_applicable) = (0, 0);
+    let mut run = 0;
+    let mut not_applicable = 0;
     for case in &cases {
         // SubjectPublicKeyInfo of an uncompressed point on the named curve.
         let prefix = "3076301006072a8648ce3d020106052b81040022036200";
@@ -193,7 +197,9 @@ fn aes_256_gcm() {
         let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &hex(&case.test["key"])).unwrap());
         let nonce = || Nonce::try_assume_unique_for_key(&hex(&case.test["iv"])).unwrap();
         let aad = hex(&case.test["aad"]);
-        let (message, ciphertext, tag) = (hex(&case.test["msg"]), hex(&case.test["ct"]), hex(&case.test["tag"]));
+        let message = hex(&case.test["msg"]);
+        let ciphertext = hex(&case.test["ct"]);
+        let tag = hex(&case.test["tag"]);
         let mut opened = vec![0; ciphertext.len()];
         let result = key.open_separate_gather(nonce(), Aad::from(&aad), &ciphertext, &tag, &mut opened);
         assert_eq!(result.is_ok(), case.result() == "valid", "{case}");

@@ -56,7 +56,8 @@ pub(crate) struct Encrypted<W> {
 impl<W: Write> Encrypted<W> {
     pub(crate) fn start(mut out: W, to: &ReceiverKey, len: u64) -> io::Result<Self> {
         let padded = padme(len).filter(|padded| *padded <= FILE_BYTES_MAX).ok_or(io::ErrorKind::FileTooLarge)?;
-        let (key, fingerprint) = (random_secret::<32>().map_err(io::Error::other)?, to.fingerprint());
+        let key = random_secret::<32>().map_err(io::Error::other)?;
+        let fingerprint = to.fingerprint();
         let stanza =
             hpke_seal(&to.key, &context(&fingerprint, padded), &[], key.as_slice()).map_err(io::Error::other)?;
         out.write_all(&[MAGIC.as_slice(), &fingerprint.0, &padded.to_be_bytes(), &stanza].concat())?;
@@ -127,7 +128,8 @@ impl<R: Read> Decrypted<R> {
     }
 
     fn next_segment(&mut self) -> Result<(), FileError> {
-        let (number, len) = (self.segments.number, self.segments.next_len());
+        let number = self.segments.number;
+        let len = self.segments.next_len();
         self.segment.resize(len + SEGMENT_TAG_BYTES, 0);
         self.file.read_exact(&mut self.segment)?;
         let nonce = self.segments.next_nonce();

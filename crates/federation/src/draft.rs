@@ -194,7 +194,8 @@ impl Draft {
             suspensions: (!self.suspensions.is_empty()).then_some(self.suspensions),
         };
         let bytes = codec::encode(&manifest);
-        let (digest, mut records) = (manifest_digest(&bytes), Vec::new());
+        let digest = manifest_digest(&bytes);
+        let mut records = Vec::new();
         for (part, audit) in (0..).zip(&manifest.records) {
             let share = TransferShare {
                 kind: KindTag,
@@ -210,7 +211,9 @@ impl Draft {
             };
             records.push(Record { share: share.to_bytes(), audit: audit.to_bytes() });
         }
-        let (rosters, objects, origin_logs) = (self.rosters, self.objects, self.origin_logs);
+        let rosters = self.rosters;
+        let objects = self.objects;
+        let origin_logs = self.origin_logs;
         Ok(Closed { to: header.to.clone(), manifest: bytes, records, rosters, objects, origin_logs })
     }
 }
@@ -221,7 +224,9 @@ fn roster_len(roster: &VerifiedRoster) -> u64 {
 
 /// Cuts items into records, by number and by the size of an audit part.
 fn batches(items: Vec<Item>) -> Vec<Vec<Item>> {
-    let (mut full, mut open, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut full = Vec::new();
+    let mut open = Vec::new();
+    let mut bytes = 0;
     for item in items {
         let len = codec::encode(&item).len();
         if open.len() == RECORD_ITEMS_MAX || bytes + len + AUDIT_OVERHEAD_BYTES > AUDIT_BYTES_MAX {

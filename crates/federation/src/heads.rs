@@ -60,7 +60,8 @@ impl Heads {
 
     /// Compares a checkpoint with the known one as far as the proofs allow, and keeps the larger. After a lost file none may fit.
     pub(crate) fn advance(&mut self, signed: &Signed<'_>, earlier: &[Consistency]) -> Result<(), FileError> {
-        let (tree, log) = (&signed.checkpoint.checkpoint, signed.log.id);
+        let tree = &signed.checkpoint.checkpoint;
+        let log = signed.log.id;
         let new = Head { log, size: tree.size, root: tree.root, time: signed.checkpoint.timestamp };
         let mut roots = vec![(new.size, new.root)];
         for proof in earlier {

@@ -80,7 +80,8 @@ impl<'r> Signed<'r> {
 
     /// Checks that the leaf is under this checkpoint and says what its opening says, and gives its share.
     pub(crate) fn share_of<'i>(&self, included: &'i Included) -> Result<&'i [u8], ProofError> {
-        let (Included { logged, path }, tree) = (included, &self.checkpoint.checkpoint);
+        let Included { logged, path } = included;
+        let tree = &self.checkpoint.checkpoint;
         if logged.log != self.log.id {
             return Err(ProofError::OtherLog(logged.log));
         }

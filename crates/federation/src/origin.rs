@@ -124,7 +124,8 @@ pub(crate) fn origin_of(
     included: &Included,
     item: Option<&ProvenItem>,
 ) -> Result<Origin, OriginError> {
-    let (opened, logged) = (signed.share_of(included)?, &included.logged);
+    let opened = signed.share_of(included)?;
+    let logged = &included.logged;
     let (is_described, sent_to, imported_from) = match (item, logged.leaf.kind) {
         (None, LeafKind::Publish | LeafKind::Private) => {
             let published = PublishShare::from_bytes(opened)?;

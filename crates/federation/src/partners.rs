@@ -273,7 +273,8 @@ impl Partners {
 fn entries(map: &[u8]) -> Result<BTreeMap<u64, &[u8]>, CodecError> {
     codec::check_canonical(map)?;
     let shape = |error: minicbor::decode::Error| CodecError::Shape(error.to_string());
-    let (mut decoder, mut entries) = (Decoder::new(map), BTreeMap::new());
+    let mut decoder = Decoder::new(map);
+    let mut entries = BTreeMap::new();
     for _ in 0..decoder.map().map_err(shape)?.unwrap_or_default() {
         let key = decoder.u64().map_err(shape)?;
         let start = decoder.position();

@@ -119,7 +119,8 @@ impl Arrived {
 
     /// The proof for the importer's shares. It is made on demand: the objects of a file share their checkpoints.
     pub fn origin_proof(&self) -> OriginProof {
-        let (included, item) = (self.included.clone(), self.item.clone());
+        let included = self.included.clone();
+        let item = self.item.clone();
         OriginProof { consortium: self.origin.consortium, included, note: self.note.to_string(), item }
     }
 }
@@ -159,7 +160,8 @@ pub fn verify_plaintext(plaintext: impl Read, receiver: &Receiver, known: &Known
     }
 
     let has_expired = roster.validity(known.now) == Validity::Expired;
-    let (mut withdrawals, mut objects) = (manifest.repeated, Vec::new());
+    let mut withdrawals = manifest.repeated;
+    let mut objects = Vec::new();
     for ((audit, tree), record) in manifest.records.into_iter().zip(trees).zip(&proofs.records) {
         for proven in tree.prove(audit.items) {
             match &proven.item {
@@ -221,7 +223,8 @@ fn read_rosters(
     manifest: &Manifest,
     known: &Known<'_>,
 ) -> Result<(RosterChain, bool), FileError> {
-    let (mut chain, mut changed) = (known.chain.cloned(), false);
+    let mut chain = known.chain.cloned();
+    let mut changed = false;
     for digest in &manifest.rosters {
         let signed: SignedRoster = parts.item("a roster version", ROSTER_FRAME_BYTES_MAX)?;
         if roster_digest(&signed.body) != *digest {
@@ -301,7 +304,8 @@ fn check_records<'r>(
     }
     let mut trees = Vec::with_capacity(parts);
     for ((part, record), audit) in (0..).zip(&proofs.records).zip(&manifest.records) {
-        let (share, tree) = (TransferShare::decode(signed.share_of(record)?)?, audit.tree()?);
+        let share = TransferShare::decode(signed.share_of(record)?)?;
+        let tree = audit.tree()?;
         let expected = TransferShare { part, root: tree.root(), ..first.clone() };
         if record.logged.leaf.kind != LeafKind::Private || share != expected {
             return Err(Damage::NotLogged("a Transfer record"));

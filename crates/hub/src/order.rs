@@ -54,7 +54,8 @@ impl PublishOrder {
 
     /// The part that is stored.
     pub(crate) fn without_amendments(&self) -> Self {
-        let (addressing, media_type) = (self.addressing.clone(), self.media_type.clone());
+        let addressing = self.addressing.clone();
+        let media_type = self.media_type.clone();
         Self { addressing, media_type, derived_from: self.derived_from.clone(), amendments: Amendments::new(), ..*self }
     }
 

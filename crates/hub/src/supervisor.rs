@@ -100,7 +100,8 @@ async fn repeat<F: Future<Output = ()>>(
 ) -> Option<TaskEnded> {
     let mut pause = RESTART_PAUSE_MIN;
     loop {
-        let (began, task) = (Instant::now(), start());
+        let began = Instant::now();
+        let task = start();
         let panicked = AssertUnwindSafe(task).catch_unwind().await.is_err();
         if may_return && !panicked {
             return None;
@@ -141,9 +142,11 @@ mod tests {
             ran.send(()).unwrap();
             async {}
         });
-        let (attempts, (done, mut finished)) = (Arc::new(AtomicUsize::new(0)), mpsc::unbounded_channel());
+        let attempts = Arc::new(AtomicUsize::new(0));
+        let (done, mut finished) = mpsc::unbounded_channel();
         supervisor.job("job", move || {
-            let (attempt, done) = (attempts.fetch_add(1, Ordering::SeqCst), done.clone());
+            let attempt = attempts.fetch_add(1, Ordering::SeqCst);
+            let done = done.clone();
             async move {
                 assert!(attempt > 0, "the first attempt fails");
                 done.send(attempt).unwrap();

@@ -98,7 +98,8 @@ pub fn values(indicator: &Indicator) -> Vec<Value> {
     let type_name = indicator.type_name.as_str();
     let listed = |observable: &Observable| {
         let value = without_port(observable);
-        let (kind, text) = (kind_of(&value)?, value.to_string());
+        let kind = kind_of(&value)?;
+        let text = value.to_string();
         let form = Form {
             kind: position(&KINDS, kind),
             in_text: is_plain_line(&text),
@@ -177,7 +178,8 @@ impl Syntax {
         let mut entries = Vec::new();
         for indicator in indicators(schema, view).filter(|indicator| indicator.to_detect) {
             let is_harmless = is_false_positive(&indicator, warnings);
-            let (tlp, valid_until) = (listed_tlp(&indicator), indicator.valid_until);
+            let tlp = listed_tlp(&indicator);
+            let valid_until = indicator.valid_until;
             let entry = |(kind, lines): (_, String)| Entry {
                 kind,
                 tlp,

@@ -77,7 +77,10 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
     if CATALOGUE_TYPES.contains(&unit.type_name.as_str()) && unit.kind != UnitKind::Attribute {
         return Vec::new();
     }
-    let (mut found, mut value, mut modified, mut first_seen) = (Vec::new(), None, None, None);
+    let mut found = Vec::new();
+    let mut value = None;
+    let mut modified = None;
+    let mut first_seen = None;
     for (roles, text) in fields(schema, unit) {
         if roles.has(FieldRoles::MODIFIED) {
             modified = modified.or_else(|| milliseconds(&text));
@@ -119,9 +122,11 @@ pub fn details<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item
 /// Digests that a document has only if nothing in it was corrected: one for each element with a modification time, or else one for
 /// the whole object. They cover the TLP, and neither the ids nor the version that a hub assigns.
 pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
-    let (mut dated, mut all) = (Vec::new(), Vec::new());
+    let mut dated = Vec::new();
+    let mut all = Vec::new();
     for unit in units.iter() {
-        let (mut hasher, mut is_dated) = (Sha256::new().chain_update(unit.marking.tlp.label()), false);
+        let mut hasher = Sha256::new().chain_update(unit.marking.tlp.label());
+        let mut is_dated = false;
         for field in stated(schema, &unit) {
             let roles = schema.roles(&unit, field);
             let is_version = unit.kind == UnitKind::Container && roles.has(FieldRoles::MODIFIED);

@@ -269,7 +269,8 @@ fn as_list(text: &[u8], options: list::Options<'_>, may_be_report: bool) -> Resu
         && list.understood < list.other_lines
         && !(may_be_report && list.has_evident_value)
     {
-        let (found, all) = (list.understood, list.understood + list.other_lines);
+        let found = list.understood;
+        let all = list.understood + list.other_lines;
         let hint = "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
         return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));
     }

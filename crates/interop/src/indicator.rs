@@ -57,11 +57,13 @@ pub struct Indicator {
 /// The indicators of a view, in the order of its units. Deleted ones and those shown only in a generalised form are skipped.
 pub fn indicators<'v>(schema: &'v dyn Schema, view: &'v VerifiedView) -> impl Iterator<Item = Indicator> + 'v {
     let media_type = view.share().media_type.as_str();
-    let (is_misp, is_intelmq) = (media_type == MISP_MEDIA_TYPE, media_type == INTELMQ_MEDIA_TYPE);
+    let is_misp = media_type == MISP_MEDIA_TYPE;
+    let is_intelmq = media_type == INTELMQ_MEDIA_TYPE;
     // A MISP object and an IntelMQ event state times for the values in them, whose units follow their own.
     let mut enclosing = HashMap::<PathStep, Times>::new();
     view.units().iter().filter_map(move |unit| {
-        let (indicator, place) = (of_unit(schema, view, &unit), place_of(&unit).filter(|_| is_misp || is_intelmq));
+        let indicator = of_unit(schema, view, &unit);
+        let place = place_of(&unit).filter(|_| is_misp || is_intelmq);
         let Some(place) = place else { return indicator };
         let is_enclosing = if is_misp { unit.kind == UnitKind::Object } else { unit.uuid.is_some() };
         if is_enclosing {
@@ -123,7 +125,8 @@ impl Indicator {
     pub fn of_misp_attribute(object: Option<&Fields>, attribute: &Fields) -> Option<Self> {
         let text = |key: &str| attribute.get(key).and_then(Value::as_str);
         let time = |key: &str| attribute.get(key).and_then(timestamp).or_else(|| timestamp(object?.get(key)?));
-        let (type_name, value) = (text("type")?, text("value")?);
+        let type_name = text("type")?;
+        let value = text("value")?;
         Some(Self {
             uuid: ObjectUuid::parse_hyphenated(text("uuid")?).ok()?,
             type_name: type_name.to_owned(),

@@ -104,7 +104,8 @@ impl TopicKind {
 
 /// The passages of a unit, in the order of its fields. A deleted element has none.
 pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
-    let (mut found, siblings) = (Vec::new(), Siblings::default());
+    let mut found = Vec::new();
+    let siblings = Siblings::default();
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let key = keys(field).next_back().unwrap_or_default();
         // Most fields are these, and asking for their roles would be most of the work.
@@ -246,7 +247,8 @@ mod tests {
         assert_linear("names of a cluster", 16_384, |size| {
             let mut attributes = Vec::from_iter((0..).take(size).map(|ordinal| field("value", ordinal, "Phishing")));
             attributes.extend([field("type", 0, "mitre-attack-pattern"), field("external_id", 0, "T1566")]);
-            let (type_name, marking) = ("GalaxyCluster".to_owned(), Marking::new(Tlp::Green));
+            let type_name = "GalaxyCluster".to_owned();
+            let marking = Marking::new(Tlp::Green);
             let unit = Unit { kind: UnitKind::Other, type_name, uuid: None, marking, attributes };
             let found = passages(&MispSchema, &unit);
             assert_eq!(found.iter().filter(|passage| passage.text == "Phishing - T1566").count(), size);

@@ -46,12 +46,14 @@ impl Topic {
             }
             TopicKind::Technique => {
                 let written = tokens(name).find(|token| is_technique_id(token))?;
-                let (id, rest) = (written.to_ascii_uppercase(), name.replace(written, ""));
+                let id = written.to_ascii_uppercase();
+                let rest = name.replace(written, "");
                 let rest = rest.trim_matches([' ', '-', ':', '[', ']']).trim_end_matches("()");
                 (format!("{id} {rest}").trim_end().to_owned(), id)
             }
             _ => {
-                let (name, mut identity) = (bare_name(kind, name), String::new());
+                let name = bare_name(kind, name);
+                let mut identity = String::new();
                 each_word(name, |word, _| identity.push_str(word));
                 (name.to_owned(), identity)
             }

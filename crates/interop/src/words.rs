@@ -84,7 +84,9 @@ impl Phrase {
     pub fn find(&self, text: &str) -> Option<Range<usize>> {
         let Words(spaced) = Words::of(text);
         let first = spaced.get(..spaced.find(&self.0)?)?.matches(' ').count();
-        let (numbers, mut number, mut found) = (first..first + self.words().count(), 0, None::<Range<usize>>);
+        let numbers = first..first + self.words().count();
+        let mut number = 0;
+        let mut found = None::<Range<usize>>;
         each_word(text, |_, source| {
             if numbers.contains(&number) {
                 found = Some(found.as_ref().map_or(source.start, |found| found.start)..source.end);

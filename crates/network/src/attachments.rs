@@ -95,7 +95,8 @@ impl NetworkHandle {
     /// Serves attachments until it is dropped, which ends every stream. It returns at once if something else serves them.
     pub async fn serve_attachments(&self, source: Arc<dyn AttachmentSource>) {
         let Ok(mut incoming) = self.control.clone().accept(ATTACHMENTS_PROTOCOL) else { return };
-        let (mut running, mut places) = (JoinSet::new(), BTreeMap::<HubId, Arc<Semaphore>>::new());
+        let mut running = JoinSet::new();
+        let mut places = BTreeMap::<HubId, Arc<Semaphore>>::new();
         while let Some((peer, mut stream)) = incoming.next().await {
             while running.try_join_next().is_some() {}
             // Dropping a stream resets it.
@@ -106,8 +107,9 @@ impl NetworkHandle {
                 continue;
             }
             let of_hub = places.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
-            let (place, source, limits) =
-                (of_hub.clone().try_acquire_owned(), source.clone(), self.rate_limits.clone());
+            let place = of_hub.clone().try_acquire_owned();
+            let source = source.clone();
+            let limits = self.rate_limits.clone();
             running.spawn(async move {
                 let serving = async {
                     let Ok(place) = place else { return refuse(&mut stream, Refusal::Busy).await };
@@ -131,7 +133,8 @@ async fn answer_all(
     hub: HubId,
     stream: &mut Stream,
 ) -> Result<Frame, FrameError> {
-    let ((reader, mut writer), source) = (stream.split(), &source);
+    let (reader, mut writer) = stream.split();
+    let source = &source;
     let requests = stream::unfold(reader, move |mut reader| async move {
         Some((stream::iter(next_answers(source, limits, hub, &mut reader).await), reader))
     });

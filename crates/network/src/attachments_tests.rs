@@ -40,7 +40,9 @@ async fn requests_are_answered_in_order_and_within_their_limits() {
     for hub in &mut hubs {
         hub.wait_up(false).await;
     }
-    let (asker, origin, handle) = (&hubs[0].network.handle, consortium.hubs[1].id, hubs[1].network.handle.clone());
+    let asker = &hubs[0].network.handle;
+    let origin = consortium.hubs[1].id;
+    let handle = hubs[1].network.handle.clone();
     assert!(matches!(asker.fetch_attachments(origin).await, Err(RequestError::Unsupported)), "as an older hub");
     let mut serving = Box::pin(async move { handle.serve_attachments(Arc::new(Numbers)).await });
     assert!(serving.as_mut().now_or_never().is_none());

@@ -37,7 +37,8 @@ mod slow {
         let listen = |hub: usize| if hub == 0 { vec![] } else { vec![addresses[hub]] };
         let mut nodes: Vec<_> =
             (0..3).map(|hub| start(&consortium, hub, listen(hub), consortium.membership())).collect();
-        let (proxied, direct) = (consortium.hubs[1].id, consortium.hubs[2].id);
+        let proxied = consortium.hubs[1].id;
+        let direct = consortium.hubs[2].id;
         let is_up = |hub| move |event: &NetworkEvent| matches!(event, NetworkEvent::PeerUp(peer) if peer.hub == hub);
         nodes[0].wait_for("session", is_up(direct)).await;
         nodes[0].wait_for("session", is_up(proxied)).await;

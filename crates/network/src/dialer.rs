@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn a_failing_target_is_tried_less_and_less_and_a_new_session_resets_it() {
-        let (me, other) = (HubId([1; 16]), HubId([2; 16]));
+        let me = HubId([1; 16]);
+        let other = HubId([2; 16]);
         let start = Instant::now();
         let mut dialer = Dialer::new(me);
         dialer.set_targets([me, other].into_iter(), start);
@@ -116,7 +117,8 @@ mod tests {
 
     #[test]
     fn the_larger_id_waits_first() {
-        let (small, large) = (HubId([1; 16]), HubId([2; 16]));
+        let small = HubId([1; 16]);
+        let large = HubId([2; 16]);
         let start = Instant::now();
         let mut dialer = Dialer::new(large);
         dialer.set_targets([small].into_iter(), start);

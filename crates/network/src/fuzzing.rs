@@ -91,9 +91,11 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Builder::new_current_thread
 
 /// Streams for [`check_frames`], with every message type.
 pub fn frame_seeds() -> Vec<Vec<u8>> {
-    let (log, hash) = (LogId([1; 32]), NodeHash([2; 32]));
+    let log = LogId([1; 32]);
+    let hash = NodeHash([2; 32]);
     let leaf = Leaf::from_bytes(&[&b"CRL1\x20"[..], &[0; 75]].concat()).unwrap();
-    let (index, note) = (LeafIndex(7), "note".to_owned());
+    let index = LeafIndex(7);
+    let note = "note".to_owned();
     let messages = [
         codec::encode(&LogRequest::Heads(Stretch { after: Some(log), through: log, digest: hash })),
         codec::encode(&LogRequest::Notes(vec![WantedNote { log, size: Some(TreeSize(300)) }])),

@@ -143,7 +143,8 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
                 }
             }
             FromSwarm::ConnectionClosed(mut event) => {
-                let (peer, connection) = (event.peer_id, event.connection_id);
+                let peer = event.peer_id;
+                let connection = event.connection_id;
                 let shut = self.is_shut(peer, connection);
                 self.forget(connection);
                 if !shut {
@@ -159,7 +160,8 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
                     FromSwarm::DialFailure(failure) => self.forget(failure.connection_id),
                     FromSwarm::ListenFailure(failure) => {
                         self.forget(failure.connection_id);
-                        let (local, remote) = (failure.local_addr.clone(), failure.send_back_addr.clone());
+                        let local = failure.local_addr.clone();
+                        let remote = failure.send_back_addr.clone();
                         self.sessions.take(&Route::Accepted { local, remote });
                     }
                     _ => {}

@@ -10,7 +10,8 @@ use crate::transport::fixture::Consortium;
 use crate::transport::{Authenticated, Membership, RosterRelation, Serial, peer_id};
 
 fn hello(consortium: &Consortium) -> Authenticated {
-    let (membership, hub) = (consortium.membership(), &consortium.roster.hubs[1]);
+    let membership = consortium.membership();
+    let hub = &consortium.roster.hubs[1];
     Authenticated {
         hub: hub.id,
         key: hub.tls_keys[0],
@@ -54,7 +55,8 @@ fn a_finished_hello_is_judged_by_the_roster_of_its_admission() {
     assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Suspended).is_none());
     assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Removed).is_none());
     assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Active) == Some(Gate::Open));
-    let (own, other) = (consortium.roster.hubs[1].clone(), consortium.roster.hubs[2].clone());
+    let own = consortium.roster.hubs[1].clone();
+    let other = consortium.roster.hubs[2].clone();
     let mut with = |change: &dyn Fn(&mut Consortium)| {
         change(&mut consortium);
         let (mut gated, peer) = gated(consortium.membership(), &[&before]);
@@ -113,7 +115,8 @@ fn each_connection_is_judged_by_its_own_hello() {
 async fn a_refused_connection_takes_no_requests() {
     let mut consortium = Consortium::found(2);
     let known = hello(&consortium);
-    let (peer, consortium_id) = (peer_id(&known.key), consortium.membership().consortium);
+    let peer = peer_id(&known.key);
+    let consortium_id = consortium.membership().consortium;
     for is_refused in [false, true] {
         if is_refused {
             consortium.roster.hubs[1].status = HubStatus::Suspended;

@@ -13,7 +13,8 @@ const CONSORTIUM: ConsortiumId = ConsortiumId([7; 32]);
 const BURST: u32 = 1_500;
 
 fn swarm(consortium: &Consortium, hub: usize, behaviour: Behaviour) -> Swarm<Behaviour> {
-    let (identity, verifier) = (consortium.identity(hub), Arc::new(cresset_crypto::Verifier));
+    let identity = consortium.identity(hub);
+    let verifier = Arc::new(cresset_crypto::Verifier);
     let built = crate::transport::build(&identity, consortium.reader().1, clock(), verifier).unwrap();
     let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(Duration::from_secs(600));
     Swarm::new(built.transport, behaviour, built.peer, config)
@@ -38,9 +39,11 @@ async fn a_burst_is_offered_in_control_messages_that_fit_the_default_limit() {
     let mut origin = swarm(&consortium, 1, behaviour(&CONSORTIUM).unwrap());
     let mut old = swarm(&consortium, 2, default_limits_without_mesh());
     relay.listen_on("/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
-    let (origin_id, old_id) = (*origin.local_peer_id(), *old.local_peer_id());
-    let (mut ticks, mut is_sent, mut unvalidated) =
-        (tokio::time::interval(Duration::from_millis(50)), false, Vec::new());
+    let origin_id = *origin.local_peer_id();
+    let old_id = *old.local_peer_id();
+    let mut ticks = tokio::time::interval(Duration::from_millis(50));
+    let mut is_sent = false;
+    let mut unvalidated = Vec::new();
     let mut received = 0;
     let run = async {
         // More than one IHAVE within the limit can name.

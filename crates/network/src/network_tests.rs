@@ -170,7 +170,8 @@ async fn two_hubs_connect_and_every_protocol_answers() {
     for node in &mut nodes {
         node.wait_up(false).await;
     }
-    let (me, other) = (nodes[0].network.handle.clone(), consortium.hubs[1].id);
+    let me = nodes[0].network.handle.clone();
+    let other = consortium.hubs[1].id;
     assert_eq!(me.peers().iter().map(|peer| peer.hub).collect::<Vec<_>>(), [other]);
 
     assert_eq!(me.compare_heads(other, everything()).await.unwrap(), Comparison::Same);
@@ -216,7 +217,8 @@ async fn what_exceeds_a_limit_is_not_even_sent() {
     let (consortium, addresses) = on_loopback(2);
     let mut nodes = start_all(&consortium, &addresses);
     nodes[0].wait_up(false).await;
-    let (me, other) = (nodes[0].network.handle.clone(), consortium.hubs[1].id);
+    let me = nodes[0].network.handle.clone();
+    let other = consortium.hubs[1].id;
     let range = |length| EnvelopeRange { header: HeaderDigest([3; 32]), offset: 0, length };
     for ranges in [vec![], vec![range(0)], vec![range(ENVELOPE_RANGE_BYTES_MAX + 1)], vec![range(1); 257]] {
         assert!(matches!(me.fetch_envelopes(other, ranges).await, Err(RequestError::TooLarge)));
@@ -288,7 +290,8 @@ async fn a_stale_peer_speaks_only_roster_until_it_has_caught_up() {
     let mut current = start(&consortium, 1, vec![addresses[1]], consortium.membership());
     stale.wait_up(true).await;
     current.wait_up(true).await;
-    let (stale_hub, current_hub) = (consortium.hubs[0].id, consortium.hubs[1].id);
+    let stale_hub = consortium.hubs[0].id;
+    let current_hub = consortium.hubs[1].id;
     let handle = current.network.handle.clone();
     assert!(handle.push_roster(stale_hub, vec![]).await.is_ok());
     assert!(matches!(handle.compare_heads(stale_hub, everything()).await, Err(RequestError::Limited)));
@@ -387,7 +390,8 @@ async fn a_lost_session_is_made_anew() {
 async fn other_calls_do_not_wait_for_bulk() {
     let server = serve::Server::new(Arc::new(Echo::default()));
     let gate = Arc::new(tokio::sync::RwLock::new(()));
-    let (closed, bulk) = (gate.write().await, server.for_bulk());
+    let closed = gate.write().await;
+    let bulk = server.for_bulk();
     let blocked = (0..64).map(|_| {
         let gate = gate.clone();
         bulk.call(move |_| drop(gate.blocking_read()))

@@ -71,7 +71,9 @@ mod tests {
 
     #[test]
     fn limits_are_per_peer_and_per_resource() {
-        let (a, b, limits) = (HubId([1; 16]), HubId([2; 16]), RateLimits::default());
+        let a = HubId([1; 16]);
+        let b = HubId([2; 16]);
+        let limits = RateLimits::default();
         assert!(!limits.allow(a, Resource::RosterRequests, 61), "more than the burst");
         assert!(limits.allow(a, Resource::RosterRequests, 60));
         assert!(!limits.allow(a, Resource::RosterRequests, 60));

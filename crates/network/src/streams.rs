@@ -94,7 +94,8 @@ impl StreamServer {
             return;
         }
         *count += 1;
-        let (server, kind) = (self.server.clone(), self.kind);
+        let server = self.server.clone();
+        let kind = self.kind;
         running.spawn(async move {
             let serving = async {
                 match kind {
@@ -136,7 +137,8 @@ async fn serve_entries(server: &Server, peer: Peer, stream: &mut Stream) -> Resu
 }
 
 pub(crate) fn entries_request_is_valid(request: &EntriesRequest) -> bool {
-    let (from, to) = (request.from.0, request.to.0);
+    let from = request.from.0;
+    let to = request.to.0;
     from < to && to - from <= ENTRIES_REQUEST_LEAVES_MAX && to <= request.head.0 && request.head.0 <= TREE_SIZE_MAX
 }
 
@@ -176,7 +178,8 @@ fn answer_some(
     peer: &Peer,
     mut ranges: Vec<EnvelopeRange>,
 ) -> (Vec<Result<EnvelopeBytes, Refusal>>, Vec<EnvelopeRange>) {
-    let (mut answers, mut read) = (Vec::new(), 0u64);
+    let mut answers = Vec::new();
+    let mut read = 0u64;
     for range in &ranges {
         let answer = serve.envelope(peer, range).and_then(|found| {
             read = read.saturating_add(found.total);

@@ -100,11 +100,13 @@ fn decisions(c: &mut Criterion) {
 
 fn plans(c: &mut Criterion) {
     let engine = Engine::baseline().expect("the shipped baseline loads");
-    let (object, recipients) = (object(), recipients());
+    let object = object();
+    let recipients = recipients();
     let origin = plan::Origin { hub: HubId([99; 16]), country: country("AT"), now: NOW, lane: Lane::Normal };
     let planned = || plan_release(&engine, &object, &recipients, &Addressing::default(), &origin).expect("plannable");
     c.bench_function("policy/plan_100_classes_30_hubs", |b| b.iter(planned));
-    let (audit, bundles) = (planned().audit, BundleSet::with_baseline());
+    let audit = planned().audit;
+    let bundles = BundleSet::with_baseline();
     c.bench_function("policy/replay_3000_decisions", |b| b.iter(|| replay(black_box(&audit), &bundles)));
 }
 

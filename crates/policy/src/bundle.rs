@@ -75,7 +75,8 @@ impl PolicyBundle {
 
     /// A bundle of ours for the baseline's schema.
     pub fn overlay(name: &str, version: u64, layer: Layer, policies: &str) -> Self {
-        let (name, policies) = (name.to_owned(), policies.to_owned());
+        let name = name.to_owned();
+        let policies = policies.to_owned();
         Self { name, version, layer, schema: BASELINE_SCHEMA.to_owned(), policies }
     }
 

@@ -63,8 +63,9 @@ impl Case {
                 })?
             }
         };
-        let (resource, principal, context) =
-            (fields.table("resource")?, fields.table("principal")?, fields.table("context")?);
+        let resource = fields.table("resource")?;
+        let principal = fields.table("principal")?;
+        let context = fields.table("context")?;
         let expected = expected(&mut fields)?;
         fields.end()?;
         let mut situation = situation(context)?;

@@ -47,7 +47,8 @@ struct Asked {
 
 impl Asked {
     fn of(input: &DecisionInput, identifier: Identifier) -> Self {
-        let (class, situation) = (&input.marking, &input.situation);
+        let class = &input.marking;
+        let situation = &input.situation;
         Self {
             class: class.clone(),
             object: situation.object.clone(),
@@ -61,7 +62,8 @@ impl Asked {
     /// Whether it was made of this.
     fn is(&self, input: &DecisionInput, with: Identifier) -> bool {
         let Self { class, object, own_country, embargoed: early, expired: late, identifier } = self;
-        let (marking, situation) = (&input.marking, &input.situation);
+        let marking = &input.marking;
+        let situation = &input.situation;
         (identifier, own_country) == (&with, &situation.own_country)
             && (*early, *late) == (embargoed(marking, situation), expired(marking, situation))
             && (class, object) == (marking, &situation.object)
@@ -89,7 +91,8 @@ pub(crate) enum Identifier {
 impl Case {
     /// The request for `action`; a schema makes Cedar check our own context (tests).
     pub(crate) fn request(&self, action: &EntityUid, schema: Option<&Schema>) -> Result<Request, EngineError> {
-        let (principal, resource) = (self.principal.clone(), self.resource.clone());
+        let principal = self.principal.clone();
+        let resource = self.resource.clone();
         Request::new(principal, action.clone(), resource, self.context.clone(), schema).map_err(EngineError::cedar)
     }
 }

@@ -164,7 +164,8 @@ struct Checking<'a> {
 impl<'a> Checking<'a> {
     fn statement(&mut self, statement: Statement<'a>) {
         if let Some(excess) = bounds::excess(statement.text) {
-            let (hint, range) = (SPLIT.to_owned(), statement.head());
+            let hint = SPLIT.to_owned();
+            let range = statement.head();
             return self.found.push(Fault { severity: Severity::Error, message: excess, hint, range });
         }
         let parsed: PolicySet = match statement.text.parse() {

@@ -172,7 +172,8 @@ impl Engine {
 
     /// `None` if any policy failed to evaluate.
     fn answer(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<Decision> {
-        let (question, Cases { exact, generalised }) = (input.question, self.cases(input, schema)?);
+        let question = input.question;
+        let Cases { exact, generalised } = self.cases(input, schema)?;
         let response = self.ask(generalised.as_ref().unwrap_or(&exact), question.action(), schema)?;
         let mut ids = reasons(&response);
         match response.decision() {

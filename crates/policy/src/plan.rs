@@ -264,7 +264,8 @@ fn view(
     hubs: Vec<HubId>,
 ) -> PlannedView {
     let members = (0u32..).zip(audit.unit_classes()).filter(|(_, class)| classes.contains_key(class));
-    let (mut indices, mut obligations) = (Vec::new(), BTreeMap::<u32, BTreeSet<Obligation>>::new());
+    let mut indices = Vec::new();
+    let mut obligations = BTreeMap::<u32, BTreeSet<Obligation>>::new();
     // Every distinct marking counts: units of one class may still differ in what decides nothing, such as a stated role.
     let mut markings = BTreeSet::new();
     for ((index, class), unit) in members.map(|m| (m, units.get(m.0 as usize))) {

@@ -139,7 +139,8 @@ fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> Replayed {
             };
             let found = Answer::from(engine.decide(&input).as_ref());
             if found != *logged {
-                let (logged, found) = (logged.to_string(), found.to_string());
+                let logged = logged.to_string();
+                let found = found.to_string();
                 return Replayed::Differs { class, hub: Some(recipient.hub), logged, found };
             }
             decisions += 1;

@@ -148,7 +148,8 @@ fn combinations(items: &[Change], size: usize) -> Vec<Vec<Change>> {
 /// Changes that could make a difference to this input.
 fn candidates(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> Vec<Change> {
     let Principal::Hub(hub) = &input.principal else { return Vec::new() };
-    let (marking, situation) = (&input.marking, &input.situation);
+    let marking = &input.marking;
+    let situation = &input.situation;
     let countries = &marking.releasable_to;
     let elsewhere = countries.as_ref().is_some_and(|list| !list.contains(&hub.country));
     let single = [
@@ -182,7 +183,8 @@ fn changed(input: &DecisionInput, way: &[Change]) -> DecisionInput {
 impl Change {
     fn apply(&self, input: &mut DecisionInput) {
         let Principal::Hub(hub) = &mut input.principal else { return };
-        let (marking, situation) = (&mut input.marking, &mut input.situation);
+        let marking = &mut input.marking;
+        let situation = &mut input.situation;
         match self {
             Self::NameHub => hub.named = true,
             Self::AddressGroup(group) => {

@@ -62,7 +62,8 @@ fn catch_up(c: &mut Criterion) {
     }
     let origin = Origin::parse("hub.example/prov/1").expect("well-formed");
     let checkpoint = Checkpoint { origin, size, root: tree.root() };
-    let (consortium, log) = (ConsortiumId([3; 32]), LogId([4; 32]));
+    let consortium = ConsortiumId([3; 32]);
+    let log = LogId([4; 32]);
     let mut group = c.benchmark_group("log");
     group.throughput(Throughput::Elements(LEAVES));
     group.bench_function("catch_up", |b| {

@@ -90,7 +90,8 @@ pub fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8], bytes_max: u
 /// The value that these bytes begin with and its length, if they are exactly what [`encode`] makes of it: then they are canonical, and need
 /// not be looked through for that. Whatever else they are, [`decode`] says.
 pub(crate) fn decode_front<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<(T, usize)> {
-    let (value, mut expected) = (minicbor::decode(bytes).ok()?, Expected(bytes));
+    let value = minicbor::decode(bytes).ok()?;
+    let mut expected = Expected(bytes);
     minicbor::encode(&value, &mut expected).ok()?;
     Some((value, bytes.len() - expected.0.len()))
 }
@@ -340,7 +341,8 @@ impl<'a> Walker<'a> {
     /// Reads one head and returns (major type, argument). Simple values come back with their value as argument.
     fn head(&mut self) -> Result<(u8, u64), CodecError> {
         let first = *self.input.get(self.at).ok_or_else(|| self.fault(CanonicalFault::Truncated))?;
-        let (major, info) = (first >> 5, first & 0x1f);
+        let major = first >> 5;
+        let info = first & 0x1f;
         if major == 7 {
             if SIMPLE_FALSE_TRUE_NULL.contains(&info) {
                 self.at += 1;

@@ -12,7 +12,8 @@ pub fn sha256(parts: &[&[u8]]) -> [u8; 32] {
     if let [whole] = parts {
         return to_array(digest(&SHA256, whole));
     }
-    let (mut joined, mut len) = ([0u8; JOINED_BYTES_MAX], 0usize);
+    let mut joined = [0u8; JOINED_BYTES_MAX];
+    let mut len = 0usize;
     for part in parts {
         let Some(room) = joined.get_mut(len..len + part.len()) else { return Hasher::new(parts).finish() };
         room.copy_from_slice(part);

@@ -152,7 +152,8 @@ fn with_softtoken(c: &mut Criterion) {
         return assert!(status.success());
     }
     let pin = |text: &str| Pin::new(text.to_owned().into()).unwrap();
-    let (so_pin, user_pin) = (pin("12345678"), pin("87654321"));
+    let so_pin = pin("12345678");
+    let user_pin = pin("87654321");
     init_token(&InitToken { module: &module, slot: None, label: "hub", so_pin: &so_pin, user_pin: &user_pin }).unwrap();
     let config = Pkcs11Config {
         module,

@@ -57,8 +57,8 @@ fn append(store: &Arc<Store>, dir: &Path, events: u64) {
     for round in (0..events).step_by((CALL * CALLS) as usize) {
         let (sender, answers) = channel();
         for first in (round..events.min(round + CALL * CALLS)).step_by(CALL as usize) {
-            let (leaves, sender) =
-                ((first..events.min(first + CALL)).map(|n| event(store, n)).collect(), sender.clone());
+            let leaves = (first..events.min(first + CALL)).map(|n| event(store, n)).collect();
+            let sender = sender.clone();
             writer.append(leaves, Lane::Normal, Box::new(move |answer| drop(sender.send(answer))));
         }
         drop(sender);

@@ -81,7 +81,8 @@ impl Db {
     }
 
     fn new(backend: Backend, path: &Path) -> Self {
-        let (path, troubles) = (path.to_owned(), Troubles::default());
+        let path = path.to_owned();
+        let troubles = Troubles::default();
         Self {
             backend,
             path,

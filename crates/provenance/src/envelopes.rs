@@ -178,7 +178,9 @@ impl Envelopes {
     /// [`Envelopes::erase_envelope`] for many, in one write. Those that are erased already cost nothing.
     pub fn erase_envelopes(&self, headers: &[HeaderDigest]) -> Result<()> {
         let commit = self.db.lock_commit();
-        let (mut batch, mut held, mut is_changed) = (self.db.batch(), Vec::<&HeaderDigest>::new(), false);
+        let mut batch = self.db.batch();
+        let mut held = Vec::<&HeaderDigest>::new();
+        let mut is_changed = false;
         for header in headers {
             if !self.is_erased(header)? {
                 is_changed = true;
@@ -238,7 +240,8 @@ impl Envelopes {
             Held::Whole(bytes) if bytes.len() > MEMORY_BYTES_MAX => bytes,
             held => return Ok(held),
         };
-        let (mut spool, mut rest) = (self.spool()?, bytes.as_slice());
+        let mut spool = self.spool()?;
+        let mut rest = bytes.as_slice();
         while !rest.is_empty() {
             let taken = spool.take(rest)?;
             rest = rest.get(taken..).unwrap_or_default();

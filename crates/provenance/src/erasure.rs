@@ -85,7 +85,8 @@ impl DataKeys {
     }
 
     fn with_kek(kek: &[u8], dir: &Path, rows: Option<KeySlots>, next: u64) -> Result<Self> {
-        let (derived, kek) = (attached::DerivedKeys::new(kek), gcm(kek).ok_or_else(|| damaged(dir))?);
+        let derived = attached::DerivedKeys::new(kek);
+        let kek = gcm(kek).ok_or_else(|| damaged(dir))?;
         Ok(Self { dir: dir.to_owned(), rows, kek, derived, next: Mutex::new(next) })
     }
 

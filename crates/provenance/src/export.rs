@@ -133,7 +133,8 @@ impl Store {
         for (digest, bundle) in self.policies.policies()? {
             writer.add(&policy_path(&digest), &bundle)?;
         }
-        let (consortium, created) = (scope.consortium, scope.created);
+        let consortium = scope.consortium;
+        let created = scope.created;
         writer.list_in(BundleManifest { layout: LAYOUT_VERSION, consortium, created, logs, files: Vec::new() })
     }
 

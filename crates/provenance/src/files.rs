@@ -85,7 +85,8 @@ pub(crate) fn digest(path: &Path) -> Result<[u8; DIGEST_BYTES]> {
 pub(crate) fn files_in(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
     let mut files = Vec::new();
     for entry in entries(folder)? {
-        let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let path = entry.path();
         if path.is_file() && ![".new", ".partial", ".lock"].iter().any(|suffix| name.ends_with(suffix)) {
             files.push((name, path));
         }

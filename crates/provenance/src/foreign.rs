@@ -119,7 +119,8 @@ impl Store {
             }
         }
         self.keys.data_keys()?.destroy(&keys)?;
-        let (mut batch, mut destroyed) = (self.db.batch(), 0);
+        let mut batch = self.db.batch();
+        let mut destroyed = 0;
         let mut stated = Vec::new();
         for (_, fate, record) in fates {
             let statement = match fate {

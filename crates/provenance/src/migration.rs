@@ -113,7 +113,8 @@ impl Store {
         prefix: &[u8],
         change: impl Fn(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>,
     ) -> Result<()> {
-        let (mut batch, mut progress) = (self.db.batch(), Progress::new("encrypting titles and values"));
+        let mut batch = self.db.batch();
+        let mut progress = Progress::new("encrypting titles and values");
         for row in self.db.scan(cf, prefix, None) {
             let (key, value) = row?;
             change(&mut batch, &key, &value)?;

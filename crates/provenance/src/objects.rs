@@ -144,7 +144,8 @@ impl Objects {
     }
 
     pub(crate) fn encrypt_objects(&self, objects: Vec<NewObject>) -> Result<Vec<EncryptedObject>> {
-        let (mut keys, mut encrypted) = (Vec::with_capacity(objects.len()), Vec::with_capacity(objects.len()));
+        let mut keys = Vec::with_capacity(objects.len());
+        let mut encrypted = Vec::with_capacity(objects.len());
         for NewObject { mut record, mut payload, observables } in objects {
             let entry = payload.take_entry();
             let (key, ciphertext) = self.encrypted(&payload_context(&record.object), payload)?;
@@ -215,9 +216,11 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LocalLog, LeafIndex
     let key = |(log, index, object): &(LocalLog, LeafIndex, &EncryptedObject)| {
         Key::object(&object.record.object.uuid, object.record.object.version, *log, *index)
     };
-    let (keys, unindexed) = (Vec::from_iter(objects.iter().map(key)), StoredEntry::unindexed(Vec::new()));
+    let keys = Vec::from_iter(objects.iter().map(key));
+    let unindexed = StoredEntry::unindexed(Vec::new());
     batch.prepare_to_hold(Cf::Payload, keys.iter())?;
-    let (mut entries, mut changes) = (Vec::with_capacity(objects.len()), Vec::with_capacity(objects.len()));
+    let mut entries = Vec::with_capacity(objects.len());
+    let mut changes = Vec::with_capacity(objects.len());
     for (key, (_, index, object)) in keys.iter().zip(objects) {
         let record =
             ObjectRecord { object: ObjectRef { index: *index, ..object.record.object }, ..object.record.clone() };

@@ -143,7 +143,8 @@ impl Store {
             // The same envelope may have come through another leaf.
             let envelope = reception.envelope.take().filter(|envelope| seen.insert(envelope.digest));
             let Some(ForeignEnvelope { digest, bytes, expires }) = envelope else { continue };
-            let (log, index) = (self.logs.number(&reception.log)?.0, reception.index);
+            let log = self.logs.number(&reception.log)?.0;
+            let index = reception.index;
             let is_derivable =
                 is_bound && reception.opening.is_some() && index.0 < self.logs.log_size(&reception.log)?.0;
             // A held object may be dropped, and this hub's decision must not affect what it relays.

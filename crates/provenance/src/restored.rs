@@ -145,7 +145,8 @@ impl Store {
     pub fn set_aside_unsigned(&self, log: &LogId) -> Result<u64> {
         let number = self.logs.number(log)?;
         let Some(pending) = self.pending_row(number)? else { return Ok(0) };
-        let (first, end) = (pending.first, self.logs.log_size(log)?);
+        let first = pending.first;
+        let end = self.logs.log_size(log)?;
         let entries = self.logs.entries(log, first.0..end.0)?;
         let since = self.intakes()?;
         let _commit = self.db.lock_commit();
@@ -193,9 +194,11 @@ impl Store {
             let Some(first) = intake.leaves.first() else { continue };
             let opens_log = is_open && first.entry.leaf.kind == LeafKind::Genesis;
             let _commit = self.db.lock_commit();
-            let (mut batch, all) = (self.db.batch(), intake.leaves.len());
+            let mut batch = self.db.batch();
+            let all = intake.leaves.len();
             // What was set aside comes of several callers: another node may have written some of it and not the rest.
-            let (mut waiting, mut stated) = (Vec::new(), BTreeSet::new());
+            let mut waiting = Vec::new();
+            let mut stated = BTreeSet::new();
             for leaf in intake.leaves {
                 match self.logs.index_of(log, &leaf.entry.leaf.hash())? {
                     Some(index) => {
@@ -300,7 +303,9 @@ impl Store {
             Some(object) => self.objects.take_object(batch, &object)?,
             None => None,
         };
-        let (envelope, deliveries, statements) = (None, Vec::new(), Vec::new());
+        let envelope = None;
+        let deliveries = Vec::new();
+        let statements = Vec::new();
         Ok(PreparedLeaf { entry, opening, audit, envelope, object, deliveries, publish_key, statements })
     }
 

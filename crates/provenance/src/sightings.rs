@@ -83,9 +83,11 @@ impl Sightings {
     pub fn add_sightings(&self, new: &[NewSighting]) -> Result<BTreeSet<SightingName>> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let (mut added, mut kept) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<Place>>::new());
+        let mut added = BTreeMap::new();
+        let mut kept = BTreeMap::<_, BTreeSet<Place>>::new();
         for sighting in new {
-            let (name, place) = (&sighting.name, sighting.place());
+            let name = &sighting.name;
+            let place = sighting.place();
             if added.contains_key(&name.uuid) || self.db.contains(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()))? {
                 continue;
             }
@@ -173,8 +175,10 @@ impl Sightings {
 
     /// Forgets the sightings of an event, and returns whether it had any. [`Keys::purge_deleted_rows`](crate::keys::Keys::purge_deleted_rows) takes them off the disk.
     pub fn remove_event_sightings(&self, event: &ObjectUuid) -> Result<bool> {
-        let (commit, prefix) = (self.db.lock_commit(), Row::Sighting.key(event.as_bytes()));
-        let (mut batch, mut found) = (self.db.batch(), false);
+        let commit = self.db.lock_commit();
+        let prefix = Row::Sighting.key(event.as_bytes());
+        let mut batch = self.db.batch();
+        let mut found = false;
         for row in self.db.scan(Cf::Sighting, prefix.as_ref(), None) {
             forget(&mut batch, row?.0.get(1..).unwrap_or_default());
             found = true;
@@ -198,7 +202,8 @@ impl Sightings {
 
     /// The events that have sightings, in order.
     pub fn sighted_events(&self) -> Result<Vec<ObjectUuid>> {
-        let (mut events, mut from) = (Vec::new(), Some(0_u128));
+        let mut events = Vec::new();
+        let mut from = Some(0_u128);
         while let Some(start) = from.map(|from| Row::Sighting.key(&from.to_be_bytes()))
             && let Some(row) = self.db.scan(Cf::Sighting, &[Row::Sighting as u8], Some(start.as_ref())).next()
         {
@@ -234,7 +239,8 @@ fn forget(batch: &mut Batch<'_>, place: &[u8]) {
 
 /// The name in a key: it begins with the event and ends with the sighting.
 fn name_of(key: &[u8]) -> Option<SightingName> {
-    let (event, uuid) = (key.first_chunk::<16>()?, key.last_chunk::<16>()?);
+    let event = key.first_chunk::<16>()?;
+    let uuid = key.last_chunk::<16>()?;
     Some(SightingName { event: ObjectUuid(*event), uuid: ObjectUuid(*uuid) })
 }
 
@@ -251,7 +257,9 @@ mod tests {
     fn a_sighting_is_kept_once_found_by_event_and_uuid_and_forgotten_whole() {
         let dir = tempfile::tempdir().unwrap();
         let store = crate::test_backend::open(dir.path());
-        let (one, other, third) = (new(1, 7), new(1, 3), new(2, 5));
+        let one = new(1, 7);
+        let other = new(1, 3);
+        let third = new(2, 5);
         let added = store.sightings.add_sightings(&[one.clone(), other.clone(), third.clone(), one.clone()]).unwrap();
         assert_eq!(added.len(), 3);
         // Its UUID is taken, whatever it is about now.

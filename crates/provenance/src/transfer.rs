@@ -115,7 +115,8 @@ pub fn to_embedded(
     target: &Embedded<'_>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Totals, MigrateError> {
-    let (lease, source) = (source, Side::postgres(source, target.database));
+    let lease = source;
+    let source = Side::postgres(source, target.database);
     if source.is_empty()? {
         return Err(MigrateError::NoSource);
     }
@@ -194,7 +195,8 @@ fn copy(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)
     for part in Part::all() {
         let mut rows = source.rows(part)?.peekable();
         while rows.peek().is_some() {
-            let (mut step, end) = (Vec::new(), done.bytes + STEP_BYTES as u64);
+            let mut step = Vec::new();
+            let end = done.bytes + STEP_BYTES as u64;
             while done.bytes < end
                 && let Some(row) = rows.next().transpose()?
             {
@@ -209,9 +211,11 @@ fn copy(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)
 }
 
 fn verify(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)) -> Result<Totals, MigrateError> {
-    let (mut done, mut reported) = (Totals::default(), 0);
+    let mut done = Totals::default();
+    let mut reported = 0;
     for part in Part::all() {
-        let (mut originals, mut copies) = (source.rows(part)?, target.rows(part)?);
+        let mut originals = source.rows(part)?;
+        let mut copies = target.rows(part)?;
         loop {
             let original = originals.next().transpose()?;
             if original != copies.next().transpose()? {

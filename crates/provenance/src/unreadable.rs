@@ -75,7 +75,8 @@ impl Store {
         // Objects come in the order of their UUIDs, so each would open another segment.
         let mut intact = HashMap::new();
         let mut is_intact = |DataKeyId(id)| {
-            let (segment, slot) = (id / SLOTS_PER_SEGMENT, (id % SLOTS_PER_SEGMENT) as usize);
+            let segment = id / SLOTS_PER_SEGMENT;
+            let slot = (id % SLOTS_PER_SEGMENT) as usize;
             intact.entry(segment).or_insert_with(|| keys.intact_slots(segment)).get(slot) == Some(&true)
         };
         for keyed in self.keyed_objects().chain(self.keyed_documents()) {
@@ -119,7 +120,8 @@ impl Store {
     /// # Errors
     /// The database's; the call can be repeated.
     pub fn discard_unreadable(&self) -> Result<Unreadable> {
-        let (found, items) = (self.unreadable(), self.keys.unreadable_items().clone());
+        let found = self.unreadable();
+        let items = self.keys.unreadable_items().clone();
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for item in &items {
@@ -172,7 +174,8 @@ impl Store {
     fn check_payloads(&self, go_on: impl Fn() -> bool) -> Result<()> {
         let mut keyed = self.keyed_objects().peekable();
         while keyed.peek().is_some() && go_on() {
-            let (mut items, mut keys) = (Vec::new(), Vec::new());
+            let mut items = Vec::new();
+            let mut keys = Vec::new();
             for keyed in keyed.by_ref().take(BATCH) {
                 let (item @ Item::Object(object), _) = keyed? else { continue };
                 items.push(item);

@@ -58,7 +58,8 @@ impl Store {
 
     /// Returns the row keys of the objects that had content.
     fn erase_in(&self, batch: &mut Batch<'_>, objects: &[ObjectRef]) -> Result<Vec<Key>> {
-        let (mut rows, mut data_keys) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut data_keys = Vec::new();
         for object in objects {
             let key = self.logs.object_key(object)?;
             let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;

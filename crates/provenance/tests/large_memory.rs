@@ -33,8 +33,8 @@ mod slow {
         let store = store(dir.path());
         let object = ObjectRef { uuid: ObjectUuid([9; 16]), version: ObjectVersion(1), log: LOG, index: LeafIndex(0) };
         let before = peak();
-        let (mut envelope, mut payload) =
-            (store.envelopes.spool().unwrap(), store.objects.payload_writer(&object).unwrap());
+        let mut envelope = store.envelopes.spool().unwrap();
+        let mut payload = store.objects.payload_writer(&object).unwrap();
         let portion: Vec<u8> = (0..1_000_000u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         for _ in 0..MEGABYTES {
             envelope.write_all(&portion).unwrap();
@@ -58,17 +58,17 @@ mod slow {
         let digest = HeaderDigest([1; 32]);
         let envelope = ForeignEnvelope { digest, bytes: envelope.finish().unwrap(), expires: UnixSeconds(9) };
         let object_in = NewObject { record, payload: payload.finish().unwrap(), observables: Vec::new() };
-        let (envelope, object_in) = (Some(envelope), Some(object_in));
+        let envelope = Some(envelope);
+        let object_in = Some(object_in);
         store
             .receive(vec![Reception { envelope, object: object_in, ..Reception::nothing(LOG, LeafIndex(0)) }])
             .unwrap();
         let stored = peak() - before;
 
-        let (mut envelope, mut payload) = (
-            store.envelopes.envelope_reader(&digest).unwrap().unwrap(),
-            store.objects.read_payload(&object).unwrap().unwrap(),
-        );
-        let (mut from_envelope, mut from_payload) = (vec![0; portion.len()], vec![0; portion.len()]);
+        let mut envelope = store.envelopes.envelope_reader(&digest).unwrap().unwrap();
+        let mut payload = store.objects.read_payload(&object).unwrap().unwrap();
+        let mut from_envelope = vec![0; portion.len()];
+        let mut from_payload = vec![0; portion.len()];
         for _ in 0..MEGABYTES {
             envelope.read_exact(&mut from_envelope).unwrap();
             payload.read_exact(&mut from_payload).unwrap();

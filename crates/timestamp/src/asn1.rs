@@ -13,7 +13,8 @@ pub(crate) fn members(value: AnyRef<'_>, tag: Tag) -> Result<Vec<AnyRef<'_>>, Ti
     if value.tag() != tag {
         return Err(TimestampError::Malformed);
     }
-    let (mut reader, mut members) = (SliceReader::new(value.value())?, Vec::new());
+    let mut reader = SliceReader::new(value.value())?;
+    let mut members = Vec::new();
     while !reader.is_finished() {
         members.push(AnyRef::decode(&mut reader)?);
     }

@@ -35,7 +35,8 @@ pub fn path(log: &LogId, size: TreeSize) -> String {
 /// The inverse of [`path`].
 pub fn parse_path(text: &str) -> Option<(LogId, TreeSize)> {
     let (log, size) = text.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".tsr")?.split_once('/')?;
-    let (log, size) = (LogId::from_hex(log).ok()?, TreeSize(size.parse().ok()?));
+    let log = LogId::from_hex(log).ok()?;
+    let size = TreeSize(size.parse().ok()?);
     (path(&log, size) == text).then_some((log, size))
 }
 

@@ -58,7 +58,8 @@ impl Signer {
             return Ok(());
         }
         let anchors: Vec<_> = authorities.0.iter().flat_map(anchor_from_trusted_cert).collect();
-        let (time, usage) = (UnixTime::since_unix_epoch(Duration::from_secs(at.0)), SignerUsage::default());
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(at.0));
+        let usage = SignerUsage::default();
         EndEntityCert::try_from(&self.certificate)
             .and_then(|signer| {
                 signer

@@ -51,7 +51,8 @@ fn the_key_usage_of_an_intermediate_does_not_matter_as_in_openssl() {
 fn no_changed_byte_changes_what_a_token_proves() {
     let directory = tempfile::tempdir().unwrap();
     let Some(authority) = OpensslAuthority::create(directory.path(), RSA) else { return };
-    let (response, root) = (authority.respond(&request(&checkpoint(9), 7).unwrap()), trusted(&authority.root()));
+    let response = authority.respond(&request(&checkpoint(9), 7).unwrap());
+    let root = trusted(&authority.root());
     let honest = Token::from_response(&response).unwrap();
     let mut refused = 0;
     for at in 0..response.len() {
@@ -78,7 +79,8 @@ fn a_refusal_is_quoted_and_a_web_page_is_not_a_response() {
 
 #[test]
 fn a_checkpoint_has_one_path() {
-    let (log, size) = (LogId([2; 32]), TreeSize(300));
+    let log = LogId([2; 32]);
+    let size = TreeSize(300);
     assert_eq!(parse_path(&path(&log, size)), Some((log, size)));
     assert_eq!(parse_path(&format!("timestamps/{log}/300.tsr")), None);
 }

@@ -125,7 +125,8 @@ mod tests {
     fn stores() -> (tempfile::TempDir, Arc<dyn KeyStore>, Arc<dyn KeyStore>, HandoverKeyStore) {
         let directory = tempfile::tempdir().unwrap();
         let open = |name| -> Arc<dyn KeyStore> { Arc::new(FileKeyStore::open(directory.path().join(name)).unwrap()) };
-        let (next, former) = (open("next"), open("former"));
+        let next = open("next");
+        let former = open("former");
         former.generate_p384(&name("tls")).unwrap();
         former.generate_wrapping(&name("wrap")).unwrap();
         let both = HandoverKeyStore::new(next.clone(), former.clone());

@@ -119,7 +119,8 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     let restored = staged.commit()?;
     warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
     if let Err(error) = cresset_attachments::backup::restore(&directory, &config.attachments_dir()) {
-        let (cause, target) = (error.with_causes(), config.attachments_dir());
+        let cause = error.with_causes();
+        let target = config.attachments_dir();
         warnings.push(format!(
             "not all attachments are restored: {cause}; copy the rest of attachments/ to {}",
             target.display()
@@ -142,7 +143,9 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
 
 /// The lease of an empty PostgreSQL, if the hub is configured for that.
 fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
-    let (database, data_keys, fences) = (hub.database_dir(), hub.erase_dir(), hub.fence_dir());
+    let database = hub.database_dir();
+    let data_keys = hub.erase_dir();
+    let fences = hub.fence_dir();
     let directories = Embedded { database: &database, data_keys: &data_keys, fences: &fences };
     if database.exists() {
         return Err(RestoreError::Occupied { path: database }.into());

@@ -51,9 +51,12 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
 
 /// Moves the store, and then the hub's files.
 pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: Target) -> Result<Migrated, NodeError> {
-    let (database, disk) = (Backend::Writer(lease.clone()), Backend::Embedded);
+    let database = Backend::Writer(lease.clone());
+    let disk = Backend::Embedded;
     files::require_same_hub(hub, &database)?;
-    let (path, data_keys, fences) = (hub.database_dir(), hub.erase_dir(), hub.fence_dir());
+    let path = hub.database_dir();
+    let data_keys = hub.erase_dir();
+    let fences = hub.fence_dir();
     let embedded = Embedded { database: &path, data_keys: &data_keys, fences: &fences };
     let (source, target) = if to == Target::Postgres { (&disk, &database) } else { (&database, &disk) };
     files::check(hub, source, target)?;

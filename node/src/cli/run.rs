@@ -244,7 +244,8 @@ async fn live(
     }
     servers.spawn(node.attachments.clone().run(stop.clone()).map(Ok));
     if let Some(authority) = authority {
-        let (log, status) = (node.services.log.clone(), node.control.status.timestamps.clone());
+        let log = node.services.log.clone();
+        let status = node.control.status.timestamps.clone();
         let timestamper: Arc<dyn Gateway> =
             Arc::new(Timestamper::new(authority, log, node.services.store.clone(), status));
         node.control.status.targets.register(&timestamper);

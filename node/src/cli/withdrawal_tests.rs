@@ -18,7 +18,8 @@ const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
 #[tokio::test(flavor = "multi_thread")]
 async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
     let hub = TestNode::start(|_| ()).await;
-    let (control, log) = (&hub.node.control, &hub.node.services.log);
+    let control = &hub.node.control;
+    let log = &hub.node.services.log;
     let event =
         json!({ "Event": { "uuid": EVENT, "info": "Beacon", "timestamp": "1", "Tag": [{ "name": "tlp:green" }] }});
     control.publishing.publish(OPERATOR, event.to_string().into_bytes(), PublishQuery::default()).await.unwrap();

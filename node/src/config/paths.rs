@@ -44,7 +44,8 @@ pub(super) fn resolve(config: &mut Config, directory: &Path, working_directory: 
 }
 
 fn all(config: &mut Config) -> Vec<&mut PathBuf> {
-    let (hub, national) = (&mut config.hub, &mut config.national);
+    let hub = &mut config.hub;
+    let national = &mut config.national;
     let mut paths = vec![&mut hub.data_dir, &mut config.api.socket];
     for keys in std::iter::once(&mut hub.keys).chain(&mut hub.former_keys) {
         match keys {

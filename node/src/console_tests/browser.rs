@@ -49,10 +49,13 @@ impl Bench {
 
     pub(super) async fn with_console(console: &ConsoleConfig, configure: impl FnOnce(&mut HubConfig)) -> Self {
         let hub = TestNode::start(configure).await;
-        let (node, directory) = (&hub.node, hub.config.data_dir.join("national"));
-        let (accounts, config) = (Arc::new(Accounts::open(&directory).unwrap()), GatewayConfig::default());
+        let node = &hub.node;
+        let directory = hub.config.data_dir.join("national");
+        let accounts = Arc::new(Accounts::open(&directory).unwrap());
+        let config = GatewayConfig::default();
         let gateways = Gateways::open(node, accounts, &directory, &config, Vec::new()).unwrap();
-        let (alerts, operations) = (gateways.alerts.clone(), gateways.operations(node));
+        let alerts = gateways.alerts.clone();
+        let operations = gateways.operations(node);
         let console = Console::new(&gateways.context, console, alerts).unwrap().with_operations(operations);
         let console = console.with_attachments(node.attachments.clone());
         Self { context: gateways.context.clone(), console, hub }

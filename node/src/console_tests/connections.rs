@@ -26,7 +26,8 @@ fn provider(is_up: Arc<AtomicBool>) -> TestServer {
 
 /// The page of connections, once it shows this state.
 async fn page_with(browser: &Browser, state: &str) -> String {
-    let (label, mut page) = (format!(">{state}</span>"), String::new());
+    let label = format!(">{state}</span>");
+    let mut page = String::new();
     for _ in 0..1_200 {
         page = browser.get("/connections").await.text();
         if page.contains(&label) {
@@ -39,8 +40,10 @@ async fn page_with(browser: &Browser, state: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_connector_shows_with_cause_and_remedy_until_it_works() {
-    let (bench, is_up) = (Bench::start().await, Arc::new(AtomicBool::new(false)));
-    let (server, person) = (provider(is_up.clone()), bench.person(&[]).await);
+    let bench = Bench::start().await;
+    let is_up = Arc::new(AtomicBool::new(false));
+    let server = provider(is_up.clone());
+    let person = bench.person(&[]).await;
     let settings = json!({
         "name": "vendor", "url": server.url(), "networks": ["127.0.0.0/8"], "ca": server.egress().ca, "allow_unsigned": true,
     });
@@ -72,7 +75,8 @@ async fn a_failing_connector_shows_with_cause_and_remedy_until_it_works() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transfer_without_its_partner_shows_with_the_cause() {
     let bench = Bench::start().await;
-    let (person, node) = (bench.person(&[]).await, &bench.hub.node);
+    let person = bench.person(&[]).await;
+    let node = &bench.hub.node;
     let section = serde_json::from_value(json!({ "partner": "north", "directory": "/nowhere" })).unwrap();
     let transfers = Arc::new(Transfers::new(&bench.context, &node.services, &[], &[section]));
     node.control.status.transfers.register(&transfers);

@@ -9,10 +9,12 @@ use super::{event, uuid};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_withdrawal_names_its_object_until_an_operator_destroys_the_copy() {
     let bench = Bench::start().await;
-    let (operator, analyst) = (bench.person(&[Publishes]).await, bench.person(&[]).await);
+    let operator = bench.person(&[Publishes]).await;
+    let analyst = bench.person(&[]).await;
     bench.publish(event(1, "green", &[""]), 0).await;
     bench.publish(event(2, "red", &[""]), 0).await;
-    let (title, confirmed) = ("Campaign &#60;1&#62;", [("confirm", "yes")]);
+    let title = "Campaign &#60;1&#62;";
+    let confirmed = [("confirm", "yes")];
     let asked = async |number| operator.get(&format!("/withdrawals?object={}", uuid(number))).await.text();
     assert!(asked(1).await.contains(title) && bench.record(1).is_some());
     assert_eq!(asked(2).await.replace(&uuid(2), ""), asked(3).await.replace(&uuid(3), ""));
@@ -34,7 +36,8 @@ async fn a_withdrawal_names_its_object_until_an_operator_destroys_the_copy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_author_of_a_list_with_a_red_row_sees_its_plan_at_once() {
     let bench = Bench::start().await;
-    let (author, colleague) = (bench.person(&[Publishes]).await, bench.person(&[Publishes, Cleared]).await);
+    let author = bench.person(&[Publishes]).await;
+    let colleague = bench.person(&[Publishes, Cleared]).await;
     let list = "indicator,tlp\nopen.bad.example,green\nsecret.bad.example,red\n";
     let plan = author.submit("/release", &[("text", list)]).await;
     let page = author.get(&plan).await.text();

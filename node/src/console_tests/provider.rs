@@ -12,8 +12,10 @@ use serde_json::json;
 
 /// Starts one, and gives the settings of a console that trusts it.
 pub(super) fn start() -> (TestServer, ConsoleConfig) {
-    let (url, key) = (Arc::new(OnceLock::<String>::new()), Arc::new(SigningKey::generate()));
-    let (issuer, keys) = (url.clone(), key.key_set().to_string());
+    let url = Arc::new(OnceLock::<String>::new());
+    let key = Arc::new(SigningKey::generate());
+    let issuer = url.clone();
+    let keys = key.key_set().to_string();
     let discovery = move || {
         let issuer = issuer.get().unwrap();
         let [authorize, token, keys] = ["authorize", "token", "keys"].map(|path| format!("{issuer}/{path}"));
@@ -33,7 +35,8 @@ pub(super) fn start() -> (TestServer, ConsoleConfig) {
         .route("/keys", get(move || ready(keys.clone())))
         .route("/token", post(token));
     let server = TestServer::start(routes);
-    let (issuer, ca) = (url.get_or_init(|| server.url()), server.egress().ca);
+    let issuer = url.get_or_init(|| server.url());
+    let ca = server.egress().ca;
     let oidc = json!({ "issuer": issuer, "client_id": "console", "ca": ca, "networks": ["127.0.0.0/8"] });
     (server, serde_json::from_value(json!({ "oidc": oidc })).unwrap())
 }

@@ -14,9 +14,11 @@ const UNCOUNTED: &str = "only people who signed in by OIDC or certificate";
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_grants_and_revokes_the_alert_role() {
     let bench = Bench::start().await;
-    let (operator, analyst) = (bench.person(&[Publishes]).await, bench.person(&[]).await);
+    let operator = bench.person(&[Publishes]).await;
+    let analyst = bench.person(&[]).await;
     let sensor = bench.account(AccountKind::Organisation, &[Publishes]).id;
-    let (id, path) = (sensor.to_string(), "/connections/alert-role");
+    let id = sensor.to_string();
+    let path = "/connections/alert-role";
     let saved = format!("/accounts/{id}?saved=yes");
     let has_role = || bench.context.accounts.snapshot().get(&sensor).unwrap().handles_alerts();
     let [grant, revoke] = ["grant", "revoke"].map(|action| [("account", id.as_str()), ("action", action)]);
@@ -33,7 +35,9 @@ async fn an_operator_grants_and_revokes_the_alert_role() {
 async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
     let bench = Bench::configured(|config| config.policy.second_person = SecondPerson::OidcOrCertificate).await;
     bench.require_second_person().await;
-    let (linked, first, second) = (bench.person(&[Publishes]).await, bench.certified().await, bench.certified().await);
+    let linked = bench.person(&[Publishes]).await;
+    let first = bench.certified().await;
+    let second = bench.certified().await;
     let plan = linked.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
     let digest = linked.digest(&plan).await;
     let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
@@ -51,7 +55,8 @@ async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
     assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));
 
     // Unix users neither approve a plan nor lift the rule.
-    let (control, document) = (&bench.hub.node.control, event(2, "green", &[""]).into_bytes());
+    let control = &bench.hub.node.control;
+    let document = event(2, "green", &[""]).into_bytes();
     let query = PublishQuery { dry_run: true, plan_out: true, ..PublishQuery::default() };
     let PlanOut { file, .. } =
         control.publishing.publish(OPERATOR, document.clone(), query).await.unwrap().plan.unwrap();
@@ -69,7 +74,8 @@ async fn two_people_who_signed_in_by_oidc_count_as_two() {
     let bench =
         Bench::with_console(&console, |config| config.policy.second_person = SecondPerson::OidcOrCertificate).await;
     bench.require_second_person().await;
-    let (first, second) = (bench.by_oidc("analyst-1").await, bench.by_oidc("analyst-2").await);
+    let first = bench.by_oidc("analyst-1").await;
+    let second = bench.by_oidc("analyst-2").await;
     let plan = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
     let digest = first.digest(&plan).await;
     let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
@@ -95,8 +101,10 @@ async fn an_approver_sees_what_a_submission_would_replace() {
         json!({ "type": "bundle", "id": format!("bundle--{}", uuid(number)), "objects": [indicator] }).to_string()
     };
     let bench = Bench::start().await;
-    let (operator, node) = (bench.person(&[Publishes]).await, &bench.hub.node);
-    let (object, version) = (ObjectUuid::parse_hyphenated(&uuid(2)).unwrap(), ObjectVersion(1));
+    let operator = bench.person(&[Publishes]).await;
+    let node = &bench.hub.node;
+    let object = ObjectUuid::parse_hyphenated(&uuid(2)).unwrap();
+    let version = ObjectVersion(1);
     let new =
         NewSubmission { media_type: cresset_interop::stix::STIX_MEDIA_TYPE, object, version, title: "STIX".into() };
     let by = bench.account(AccountKind::Constituent, &[]);

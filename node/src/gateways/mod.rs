@@ -68,7 +68,8 @@ impl Gateways {
         config: &GatewayConfig,
         connectors: Vec<ConnectorConfig>,
     ) -> Result<Self, OpenError> {
-        let (services, submissions) = (&node.services, node.submissions.clone());
+        let services = &node.services;
+        let submissions = node.submissions.clone();
         let context =
             GatewayContext { submissions, ..GatewayContext::new(services, accounts, config.default_pap.clone()) };
         let taxonomies = config.taxonomies.as_deref();

@@ -61,7 +61,8 @@ mod tests {
         let missing = Missing { sender: "lu".into(), files: 3, gaps: vec![(4, 6)], resend: String::new() };
         let mut import = ImportStatus { last_imported: Some(17), missing: vec![missing], ..ImportStatus::default() };
         (import.target.name, import.totals.objects) = ("north".into(), 5);
-        let (mut registry, mut text) = (Registry::default(), String::new());
+        let mut registry = Registry::default();
+        let mut text = String::new();
         register(&mut registry, &TransferStatus { incoming: vec![import], ..TransferStatus::default() });
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
         for line in [

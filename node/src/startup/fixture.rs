@@ -28,7 +28,9 @@ impl TestNode {
     }
 
     async fn run(consortium: TestConsortium) -> Self {
-        let (api, metrics, national) = (Api::default(), Metrics::default(), GatewayConfig::default());
+        let api = Api::default();
+        let metrics = Metrics::default();
+        let national = GatewayConfig::default();
         let config = Config {
             hub: consortium.config.clone(),
             api,

@@ -53,7 +53,8 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let authority = || config(&url, "\"127.0.0.1/32\"").authority().unwrap();
 
     let hub = TestNode::start(|_| {}).await;
-    let (log, control) = (&hub.node.services.log, &hub.node.control);
+    let log = &hub.node.services.log;
+    let control = &hub.node.control;
     let stored = || paths(log.store(), &log.id, TreeSize(u64::MAX)).unwrap();
     let metrics = || crate::metrics::render(&control.status.figures()).unwrap();
     until("a checkpoint", || log.store().logs.head(&log.id).unwrap().is_some()).await;

@@ -44,7 +44,8 @@ impl Hub {
         let config = self.path("cresset.toml");
         let output = command.current_dir(self.0.path()).arg("--config").arg(config).args(arguments).output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+        let stdout = text(&output.stdout);
+        let stderr = text(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{arguments:?}\n{stdout}{stderr}");
         (stdout, stderr)
     }
@@ -178,7 +179,8 @@ fn a_request_proves_every_key_and_can_be_made_again() {
     let first = hub.request("first.request").check(&consortium, now(), &Verifier).unwrap();
     assert_eq!((first.body().domain.as_str(), first.body().endpoints[0].port), ("at.hub.example", 7443));
     let again = hub.request("again.request").check(&consortium, now(), &Verifier).unwrap();
-    let (first, again) = (first.body(), again.body());
+    let first = first.body();
+    let again = again.body();
     assert_eq!((first.hub, &first.log_manifest), (again.hub, &again.log_manifest));
     assert_eq!((&first.encryption_keys, &first.recovery_key), (&again.encryption_keys, &again.recovery_key));
     assert!(is_private(&hub.path("recovery.key")) && is_private(&hub.path("data/keys/manifest.cbor")));
@@ -266,7 +268,8 @@ fn relative_paths_follow_the_file_unless_the_hub_lives_in_the_working_directory(
     let resolves_to = |directory: &str| {
         let mut command = Command::cargo_bin("cresset").unwrap();
         let output = command.current_dir(hub.path("")).args(["--config", "etc/c.toml", "config", "check"]).unwrap();
-        let (stdout, base) = (String::from_utf8(output.stdout).unwrap(), hub.path(directory).canonicalize().unwrap());
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        let base = hub.path(directory).canonicalize().unwrap();
         ["data", "keys"].iter().all(|name| stdout.contains(base.join(name).to_str().unwrap()))
     };
     assert!(resolves_to("etc"));

@@ -13,7 +13,9 @@ use cresset_protocol::object::marking::IdentifierRole;
 fn detectors_hold_back_little_of_real_events() {
     let Some(corpus) = cresset_test_support::data("corpus/misp") else { return };
     let files = cresset_test_support::files_under(&corpus);
-    let (mut before, mut added, mut classes) = (0, BTreeMap::new(), BTreeMap::new());
+    let mut before = 0;
+    let mut added = BTreeMap::new();
+    let mut classes = BTreeMap::new();
     for file in &files {
         for parsed in MispFormat.parse_all(&std::fs::read(file).unwrap()).unwrap_or_default() {
             let mut object = parsed.object;

@@ -11,7 +11,8 @@ fn policy(arguments: &[&str], directory: &Path, code: i32) -> String {
     command.current_dir(directory).arg("--config").arg("none.toml").arg("policy").args(arguments);
     let output = command.output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+    let stdout = text(&output.stdout);
+    let stderr = text(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{arguments:?}\n{stdout}{stderr}");
     if stdout.is_empty() { stderr } else { stdout }
 }

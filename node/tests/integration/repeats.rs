@@ -77,7 +77,8 @@ impl Planned {
     /// Paths and values of all that the hub gets, in lower case.
     fn sent(&self) -> String {
         let Some(view) = self.plan.views.first() else { return String::new() };
-        let (is_sent, mut sent) = (view.payload_filter(&self.object), String::new());
+        let is_sent = view.payload_filter(&self.object);
+        let mut sent = String::new();
         for (number, unit) in self.object.units.iter().enumerate() {
             for field in unit.attributes.iter().filter(|field| is_sent(number, &unit, Some(field))) {
                 sent.push_str(&format!("{:?} {}\n", field.path, field.value));

@@ -93,7 +93,8 @@ impl Bundle {
         let bytes = files::read(&directory.join(MANIFEST_PATH), BUNDLE_MANIFEST_BYTES_MAX)?;
         let manifest = BundleManifest::decode(&bytes)?;
         if manifest.consortium != *consortium {
-            let (expected, found) = (consortium.to_string(), manifest.consortium.to_string());
+            let expected = consortium.to_string();
+            let found = manifest.consortium.to_string();
             return Err(PkiError::OtherConsortium { expected, found });
         }
         Ok(Self { directory: directory.to_owned(), manifest })
@@ -201,7 +202,8 @@ impl Bundle {
                 let item = known.get(position);
                 let public = item.and_then(|item| item.opening.clone()).filter(|_| leaf.kind.opening_is_public());
                 let private = opened.get(&(n * TILE_WIDTH + u64::from(position))).map(|leaf| leaf.opening.clone());
-                let (header, opening) = (item.and_then(|item| item.header.clone()), public.or(private));
+                let header = item.and_then(|item| item.header.clone());
+                let opening = public.or(private);
                 if header.is_some() || opening.is_some() {
                     items.push(SidecarItem { position, header, opening });
                 }

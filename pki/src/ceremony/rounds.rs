@@ -96,7 +96,8 @@ impl Drafted {
         let Act::Draft { root, issuing, body: bytes } = said.act else {
             return Err(CeremonyError::Act(ROOT.to_owned()));
         };
-        let (root_certificate, issuing_certificate) = (parse(&root.0)?, parse(&issuing.0)?);
+        let root_certificate = parse(&root.0)?;
+        let issuing_certificate = parse(&issuing.0)?;
         step.check_signature(ROOT, &Signer::Authority(public_key(&root_certificate)?))?;
         check_issued(&root_certificate, &root_certificate, said.at)?;
         check_issued(&issuing_certificate, &root_certificate, said.at)?;

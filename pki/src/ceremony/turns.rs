@@ -145,7 +145,9 @@ mod tests {
         let folder = Folder::create(&directory.path().join("folder"), plan).unwrap();
         officer_keys(&folder, &holder("officer-1", "role = \"officer-1\"\n")).unwrap();
         issuing_key(&folder, &holder("issuing", "")).unwrap();
-        let (seated, root, now) = (folder.seated().unwrap(), holder("root", ""), clock::now());
+        let seated = folder.seated().unwrap();
+        let root = holder("root", "");
+        let now = clock::now();
         let key = authority_key(&root, ROOT_KEY).unwrap();
         let certificate = root_certificate(&key, "Test", now).unwrap();
 

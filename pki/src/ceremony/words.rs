@@ -22,7 +22,8 @@ const SHOWN_BYTES: usize = 8;
 
 /// Version 0 and the authorities, as everybody reads them to each other before signing.
 pub(super) fn draft(draft: &Drafted) -> Vec<String> {
-    let (body, consortium) = (&draft.body, draft.consortium());
+    let body = &draft.body;
+    let consortium = draft.consortium();
     let mut lines = vec![
         format!("`{}`", body.name),
         format!("  consortium id  {consortium}"),
@@ -85,7 +86,8 @@ pub(super) fn step(step: &StepBody) -> String {
 
 /// The page that is printed, signed by hand by everybody present, and kept with the root's token.
 pub(super) fn page(founded: &Founded) -> String {
-    let (roster, id) = (&founded.draft.body, founded.draft.consortium());
+    let roster = &founded.draft.body;
+    let id = founded.draft.consortium();
     let mut page = String::new();
     let mut line = |text: &str| {
         // Writing to a string cannot fail.

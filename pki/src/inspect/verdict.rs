@@ -22,7 +22,8 @@ use crate::error::PkiError;
 
 /// The verdict in words; an error if the file does not hold before this roster. `None` for files that no roster judges.
 pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>, PkiError> {
-    let (roster, now) = (chain.current(), clock::now());
+    let roster = chain.current();
+    let now = clock::now();
     let version = roster.version();
     if bytes.starts_with(super::PEM_MARK) {
         let key = p384_spki_digest(&public_key(&parse_pem(bytes)?)?);

@@ -41,11 +41,12 @@ pub(crate) fn changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -
 
 /// The [`changes`] of a version that would follow a chain, with the warnings that only the whole chain shows.
 pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
-    let (before, partners) = (chain.effective(), Partners::of(bytes).unwrap_or_default());
+    let before = chain.effective();
+    let partners = Partners::of(bytes).unwrap_or_default();
     let mut lines = changes(&before, new, bytes);
     lines.extend(recall::warnings_about_replaced_hubs(chain, &partners, new));
-    let (listed, agreed) =
-        (Partners::of_roster(&before).unwrap_or_default(), Partners::of_chain(chain).unwrap_or_default());
+    let listed = Partners::of_roster(&before).unwrap_or_default();
+    let agreed = Partners::of_chain(chain).unwrap_or_default();
     let restored = partners.all().iter().filter(|it| listed.all().contains(it) && !agreed.all().contains(it));
     lines
         .extend(restored.map(|it| {
@@ -74,7 +75,8 @@ fn hub_lines(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
                 lines.extend(hub_fields(hub).into_iter().map(|(what, value)| format!("    {what}: {value}")));
             }
             Some(before) => {
-                let (was, is) = (hub_fields(before), hub_fields(hub));
+                let was = hub_fields(before);
+                let is = hub_fields(hub);
                 let changed: Vec<_> = differences(&was, &is).collect();
                 if !changed.is_empty() {
                     lines.push(format!("~ {name}"));
@@ -141,7 +143,8 @@ fn officer_lines(old: &[Officer], new: &[Officer]) -> Vec<String> {
             }
             Some(before) if before != officer => {
                 lines.push(format!("~ officer {}", officer.role));
-                let (was, is) = (officer_fields(before), officer_fields(officer));
+                let was = officer_fields(before);
+                let is = officer_fields(officer);
                 lines.extend(differences(&was, &is).map(|difference| format!("    {difference}")));
             }
             Some(_) => {}
@@ -153,12 +156,14 @@ fn officer_lines(old: &[Officer], new: &[Officer]) -> Vec<String> {
 }
 
 fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Vec<String> {
-    let (old, new) = (Partners::of_roster(before).unwrap_or_default(), Partners::of(bytes));
+    let old = Partners::of_roster(before).unwrap_or_default();
+    let new = Partners::of(bytes);
     let mut lines: Vec<String> =
         new.as_ref().err().map(|error| format!("! no partners: {error}")).into_iter().collect();
     let new = new.unwrap_or_default();
     for partner in new.all() {
-        let (known, is) = (old.named(&partner.name), partner_fields(partner, body));
+        let known = old.named(&partner.name);
+        let is = partner_fields(partner, body);
         match known {
             None => {
                 lines.push(format!("+ partner {}", partner.name));
@@ -300,7 +305,8 @@ fn log_words(log: &LogEntry) -> String {
     let mut words = format!("{origin} ({})", shown(id.as_bytes()));
     for LogKeyPeriod { from, until, keys } in keys {
         let until = until.map_or_else(|| "open".to_owned(), clock::words);
-        let (classical, post_quantum) = (p384(&keys.p384), key(keys.ml_dsa_65.as_bytes()));
+        let classical = p384(&keys.p384);
+        let post_quantum = key(keys.ml_dsa_65.as_bytes());
         // Writing to a string cannot fail.
         let _ = write!(words, " [{} to {until}: {classical}, {post_quantum}]", clock::words(*from));
     }

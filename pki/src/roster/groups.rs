@@ -160,7 +160,8 @@ fn set_members(
         return Ok(());
     }
     let id = adopted.remove(name).map_or_else(random_id, Ok)?;
-    let (name, history_from) = (name.to_owned(), body.issued);
+    let name = name.to_owned();
+    let history_from = body.issued;
     documents.insert(id, GroupDocument { id, version: 0, name, members, history_from, salt: [0; 32], demand: None });
     Ok(())
 }

@@ -32,7 +32,8 @@ pub(super) fn diff(arguments: &DiffArguments) -> Result<Report, PkiError> {
 /// What somebody is asked to sign, or to agree to.
 fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<Report, PkiError> {
     let body = chain.check_unsigned(bytes, clock::now())?;
-    let (before, digest) = (chain.effective(), roster_digest(bytes));
+    let before = chain.effective();
+    let digest = roster_digest(bytes);
     let changes = proposed(chain, &body, bytes);
     let mut lines = vec![format!("Version {} to {}, which nobody has signed yet", before.version(), body.version)];
     lines.push(format!("  digest {digest}"));

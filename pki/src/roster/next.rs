@@ -117,7 +117,8 @@ pub(super) fn find(body: &RosterBody, text: &str) -> Result<HubId, PkiError> {
 }
 
 fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<(), PkiError> {
-    let (mut approvals, mut packed) = (Vec::new(), Vec::new());
+    let mut approvals = Vec::new();
+    let mut packed = Vec::new();
     for path in &arguments.approval {
         match Packet::read(path) {
             Some(packet) => packed.extend(packet.decisions),
@@ -249,7 +250,8 @@ fn set_vetting(body: &mut RosterBody, vetted: &[String]) -> Result<(), PkiError>
     for text in vetted {
         let bad = || PkiError::BadValue { what: "vetting (HUB=YYYY-MM-DD)", value: text.clone() };
         let (hub, date) = text.split_once('=').ok_or_else(bad)?;
-        let (id, due) = (find(body, hub)?, clock::parse_date(date).map_err(|_| bad())?);
+        let id = find(body, hub)?;
+        let due = clock::parse_date(date).map_err(|_| bad())?;
         body.hubs.iter_mut().filter(|entry| entry.id == id).for_each(|entry| entry.vet_again = Some(due));
     }
     Ok(())

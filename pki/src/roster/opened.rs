@@ -76,7 +76,8 @@ pub(super) fn open_changed(
 impl OpenedGroup {
     /// In words.
     pub(super) fn lines(&self) -> Vec<String> {
-        let (id, version) = (&self.entry.id, self.entry.version);
+        let id = &self.entry.id;
+        let version = self.entry.version;
         match &self.content {
             Content::Closed => {
                 vec![format!(
@@ -116,7 +117,8 @@ impl OpenedGroup {
 
     /// For programs.
     pub(super) fn to_json(&self) -> Value {
-        let (id, version) = (self.entry.id.to_string(), self.entry.version);
+        let id = self.entry.id.to_string();
+        let version = self.entry.version;
         let words = |words: &Words| {
             json!({
                 "name": words.name, "members": words.members, "history_from": words.history_from,

@@ -29,7 +29,8 @@ pub(super) fn warning(known: &Partner, new: &Partners, body: &RosterBody) -> Opt
 
 /// The same for hubs that an earlier version has replaced.
 pub(super) fn warnings_about_replaced_hubs(chain: &RosterChain, new: &Partners, body: &RosterBody) -> BTreeSet<String> {
-    let (before, mut lines) = (chain.effective(), BTreeSet::new());
+    let before = chain.effective();
+    let mut lines = BTreeSet::new();
     let current = Partners::of_roster(&before).unwrap_or_default();
     for earlier in chain.iter().filter_map(|roster| Partners::of_roster(roster).ok()) {
         for Partner { consortium, hub, .. } in earlier.all() {

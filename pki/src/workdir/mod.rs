@@ -88,8 +88,11 @@ impl Workdir {
             (known, None) => Ok(known),
             (Some(known), Some(offered)) if contains(&known, &offered) => Ok(Some(known)),
             (Some(known), Some(offered)) if !contains(&offered, &known) => {
-                let (known, offered) = (known.current(), offered.current());
-                let (version, known, offered) = (known.version(), known.digest(), offered.digest());
+                let known = known.current();
+                let offered = offered.current();
+                let version = known.version();
+                let known = known.digest();
+                let offered = offered.digest();
                 Err(PkiError::OtherHistory { version, known, offered, note: ROSTER_FILE.into() })
             }
             (_, Some(offered)) => remember(&offered).map(|()| Some(offered)),

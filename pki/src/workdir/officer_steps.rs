@@ -50,7 +50,8 @@ impl OfficerSteps<'_> {
 
     /// Offers the proposals of the folder for signing. If there is none, offers one that admits the approved requests.
     pub(super) fn sign(&mut self, pending: &mut Pending) -> Result<(), PkiError> {
-        let (role, roster) = (self.holder.role()?, self.chain.effective());
+        let role = self.holder.role()?;
+        let roster = self.chain.effective();
         if pending
             .proposals
             .iter()
@@ -86,7 +87,8 @@ impl OfficerSteps<'_> {
                 );
             }
             if consent::agrees("Sign this version?") {
-                let (version, digest) = (proposal.body.version, proposal.digest);
+                let version = proposal.body.version;
+                let digest = proposal.digest;
                 proposal
                     .add_signature(&officer::sign_roster(self.holder, &roster.consortium(), version, digest)?, &roster);
                 self.done.push(format!("Signed version {version} ({digest})."));
@@ -102,7 +104,8 @@ impl OfficerSteps<'_> {
     fn propose(&mut self, requests: &[Request]) -> Result<Option<Proposal>, PkiError> {
         let Ok(roster) = self.chain.settled() else { return Ok(None) };
         let approved: Vec<_> = requests.iter().filter(|request| request.is_approved(&roster)).collect();
-        let (mut body, mut is_changed) = (roster::draft(self.chain, roster::LIFE_DAYS), false);
+        let mut body = roster::draft(self.chain, roster::LIFE_DAYS);
+        let mut is_changed = false;
         // One by one, so that a request which needs an exception does not hold up the others.
         for request in approved {
             let mut with = body.clone();

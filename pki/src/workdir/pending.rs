@@ -74,7 +74,8 @@ impl Pending {
     pub(super) fn read(folder: &Path, chain: &RosterChain) -> Result<Self, PkiError> {
         let roster = chain.effective();
         let mut pending = Self::default();
-        let (mut decisions, mut signatures) = (Vec::new(), Vec::new());
+        let mut decisions = Vec::new();
+        let mut signatures = Vec::new();
         for path in files::list(folder, PACKET_BYTES_MAX)? {
             let mut sort = || -> Result<(), PkiError> {
                 let bytes = files::read(&path, PACKET_BYTES_MAX)?;

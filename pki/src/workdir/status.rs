@@ -26,10 +26,12 @@ const DATES_SHOWN: usize = 8;
 
 pub(crate) fn run() -> Result<Report, PkiError> {
     let workdir = Workdir::require()?;
-    let (chain, now) = (workdir.chain()?, clock::now());
+    let chain = workdir.chain()?;
+    let now = clock::now();
     let outlook = Outlook::of(&workdir, chain.as_ref())?;
     let mut lines = vec![format!("You are `{}`.", workdir.role)];
-    let (mut members, mut dates) = (None, Vec::new());
+    let mut members = None;
+    let mut dates = Vec::new();
     if let Some(chain) = &chain {
         let suspended = Suspended::find(chain, &[], &[&workdir.exchange, Path::new(".")])?;
         lines.extend(roster::describe(chain, &suspended, now));
@@ -97,7 +99,8 @@ impl Outlook {
     }
 
     fn add_founding(&mut self, workdir: &Workdir) -> Result<(), PkiError> {
-        let (me, folder) = (vec![workdir.role.clone()], files::shown(&workdir.exchange));
+        let me = vec![workdir.role.clone()];
+        let folder = files::shown(&workdir.exchange);
         let is_confirmed = super::consortium()?.is_some();
         match ceremony::progress(&workdir.exchange)? {
             Some(Progress { name, waiting: Some((what, who)), is_first_step })
@@ -123,7 +126,8 @@ impl Outlook {
     }
 
     fn add_pending(&mut self, workdir: &Workdir, chain: &RosterChain) -> Result<(), PkiError> {
-        let (roster, pending) = (chain.effective(), Pending::read(&workdir.exchange, chain)?);
+        let roster = chain.effective();
+        let pending = Pending::read(&workdir.exchange, chain)?;
         let officers = others(&roster, &BTreeSet::new());
         if chain.is_disputed() {
             let what = "two conflicting rosters were signed; the next version must resolve them".to_owned();
@@ -145,7 +149,8 @@ impl Outlook {
             }
         }
         for renewal in &pending.renewals {
-            let (path, domain) = (files::shown(&renewal.path), &renewal.domain);
+            let path = files::shown(&renewal.path);
+            let domain = &renewal.domain;
             if renewal.has_new_keys {
                 let command = format!("cresset-pki roster next --renewal {path}");
                 self.wait(format!("{domain}: asks for new keys"), officers.clone(), Some(&command));
@@ -162,9 +167,11 @@ impl Outlook {
     }
 
     fn add_request(&mut self, request: &Request, roster: &VerifiedRoster, can_propose: bool) {
-        let (name, approved) = (request.applicant.name(), request.approved_by());
+        let name = request.applicant.name();
+        let approved = request.approved_by();
         if let Some(rejection) = request.rejection() {
-            let (reason, path) = (rejection.reason.as_deref().unwrap_or_default(), files::shown(&request.path));
+            let reason = rejection.reason.as_deref().unwrap_or_default();
+            let path = files::shown(&request.path);
             self.wait(format!("{name}: rejected by {}: {reason} ({path})", rejection.role), Vec::new(), None);
             return;
         }

@@ -60,7 +60,8 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<Report, PkiError> {
         officer.sign(&mut pending)?;
     }
     if assemble(&mut chain, &pending)? {
-        let (version, shared) = (chain.current().version(), files::shown(&workdir.shared_roster()));
+        let version = chain.current().version();
+        let shared = files::shown(&workdir.shared_roster());
         done.push(format!(
             "Version {version} is valid. Hand on {shared}; at any running hub: `cresset roster import`."
         ));
@@ -112,7 +113,8 @@ fn assemble(chain: &mut RosterChain, pending: &Pending) -> Result<bool, PkiError
 /// Puts the remembered chain into the exchange folder if that has none, or an older one.
 fn share(workdir: &Workdir) -> Result<(), PkiError> {
     let Some(chain) = workdir.chain()? else { return Ok(()) };
-    let (path, bytes) = (workdir.exchange.join(ROSTER_FILE), chain.to_file().to_bytes());
+    let path = workdir.exchange.join(ROSTER_FILE);
+    let bytes = chain.to_file().to_bytes();
     if files::read(&path, bytes.len()).is_ok_and(|shared| shared == bytes) {
         Ok(())
     } else {

@@ -140,7 +140,8 @@ fn an_officer_sees_every_change_before_signing() {
     let mut body: RosterBody =
         codec::decode(&fs::read(consortium.path("next.body")).unwrap(), ROSTER_BYTES_MAX).unwrap();
     let other = EncryptionKeyPair::generate().unwrap().public().clone();
-    let (hub, officer) = (&mut body.hubs[0], &mut body.officers[2]);
+    let hub = &mut body.hubs[0];
+    let officer = &mut body.officers[2];
     hub.status = HubStatus::Suspended;
     hub.endpoints[0].port = 1;
     let was = [&hub.recovery_key, &officer.encryption].map(|key| short_digest(key.as_bytes()));
@@ -163,7 +164,8 @@ fn an_officer_sees_every_change_before_signing() {
         assert!(text.contains(&expected), "`{expected}` not in {text}");
     }
     let line = |start: &str| text.lines().find(|line| line.trim_start().starts_with(start)).unwrap().to_owned();
-    let (now, before) = (line("members: "), line("members before: "));
+    let now = line("members: ");
+    let before = line("members before: ");
     assert!(now.contains("EE ee.hub.example") && !now.contains("LU"), "{now}");
     assert!(before.contains("LU lu.hub.example") && !before.contains("EE"), "{before}");
     let json = consortium.on_chain("--json roster sign next.body --officer officer-2/config.toml --yes -o sig-2", 0);

@@ -200,7 +200,8 @@ impl World {
                 Applicant { store: hub.store, body: hub.body, country, keys_of: number, is_sound: true }
             }
         };
-        let (body, flaw) = (&mut applicant.body, self.below(18));
+        let body = &mut applicant.body;
+        let flaw = self.below(18);
         match flaw {
             0 => body.consortium = ConsortiumId([1; 32]),
             1 => body.created.0 -= 14 * DAY,
@@ -223,7 +224,8 @@ impl World {
     /// An officer decides with the program, or without it: then about anything, and perhaps in another one's name.
     fn decide(&mut self) {
         let about = self.recent();
-        let (officer, approves) = (self.below(OFFICERS.len()), !self.one_in(10));
+        let officer = self.below(OFFICERS.len());
+        let approves = !self.one_in(10);
         let file = format!("decision-{}", self.decisions.len());
         if self.one_in(5) {
             let signer = if self.one_in(2) { officer } else { self.below(OFFICERS.len()) };
@@ -267,7 +269,9 @@ impl World {
         let stray = if self.one_in(6) { self.below(self.decisions.len().max(1)) } else { usize::MAX };
         for number in 0..self.decisions.len() {
             let decision = &self.decisions[number];
-            let (about, officer, good) = (decision.about, decision.officer, decision.approves && decision.is_genuine);
+            let about = decision.about;
+            let officer = decision.officer;
+            let good = decision.approves && decision.is_genuine;
             let belongs = admitted.contains(&about);
             // Mostly what belongs to the requests, sometimes a stray one. People sort out what was rejected or forged.
             let hands_in = belongs && if good { !self.one_in(12) } else { self.one_in(8) };
@@ -310,7 +314,8 @@ impl World {
         let begun = self.journals.iter().find_map(|journal| journal.get(&(self.chain.len() + 1))).copied();
         let other = self.drafts.len() - 1 - self.below(self.drafts.len().min(2));
         let number = begun.filter(|_| !self.one_in(6)).unwrap_or(other);
-        let (officer, file) = (self.below(OFFICERS.len()), format!("signature-{}", self.signatures.len()));
+        let officer = self.below(OFFICERS.len());
+        let file = format!("signature-{}", self.signatures.len());
         if self.one_in(8) {
             let bytes = fs::read(self.consortium.path(&format!("draft-{number}"))).unwrap();
             let body: RosterBody = codec::decode(&bytes, ROSTER_BYTES_MAX).unwrap();
@@ -338,7 +343,8 @@ impl World {
         let Some(Signature { draft: number, .. }) = self.signatures.last() else { return };
         let number = *number;
         let mut arguments = String::new();
-        let (mut officers, mut agrees) = (BTreeSet::new(), true);
+        let mut officers = BTreeSet::new();
+        let mut agrees = true;
         let stray = if self.one_in(6) { self.below(self.signatures.len()) } else { usize::MAX };
         for signature in 0..self.signatures.len() {
             let Signature { draft, officer, is_genuine } = self.signatures[signature];

@@ -36,7 +36,8 @@ fn record(consortium: &ConsortiumId, log: &LogId, seed: u8) -> Record {
 }
 
 fn leaf(consortium: &ConsortiumId, log: &LogId, opening: &Opening, binding: Binding) -> Leaf {
-    let (kind, flags) = (LeafKind::Private, LeafFlags::default());
+    let kind = LeafKind::Private;
+    let flags = LeafFlags::default();
     Leaf { kind, flags, time: now(), commitment: opening.commitment(consortium, log, kind, flags), binding }
 }
 
@@ -130,7 +131,8 @@ fn an_auditor_opens_a_hub_out_of_anothers_bundle() {
     let read = |path: &str| fs::read(consortium.path("opened").join(path));
     let manifest = BundleManifest::decode(&read(MANIFEST_PATH).unwrap()).unwrap();
     let log_of = |hub: &Hub| LogManifest::log_id(&LogManifest::decode(&hub.body.log_manifest).unwrap());
-    let (at, lu) = (log_of(&at), log_of(&lu));
+    let at = log_of(&at);
+    let lu = log_of(&lu);
     assert!(manifest.logs.iter().all(|log| log.own == (log.log == at)));
     let beside = Sidecar::decode(&read(&LogPaths(at).sidecar(0, 2)).unwrap()).unwrap();
     let shares: Vec<_> = beside.items.iter().map(|item| item.opening.as_ref().unwrap().share.clone()).collect();

@@ -162,7 +162,8 @@ mod slow {
             );
             consortium.on_chain(&sign, 0);
         }
-        let (before, body) = (chain(&consortium).current(), fs::read(consortium.path("next.body")).unwrap());
+        let before = chain(&consortium).current();
+        let body = fs::read(consortium.path("next.body")).unwrap();
         for (hub, name) in hubs.iter().zip(["at", "ee"]) {
             fs::write(consortium.path(&format!("{name}.consent")), codec::encode(&hub.consent(&before, &body)))
                 .unwrap();

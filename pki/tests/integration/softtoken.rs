@@ -65,7 +65,8 @@ fn a_ceremony_on_tokens() {
         write_config(&at(name), name, &module, "user.pin");
     }
     let config = |name: &str| format!("{name}/config.toml");
-    let (root, issuing) = (config("root"), config("issuing"));
+    let root = config("root");
+    let issuing = config("issuing");
     let officers = ["officer-1", "officer-2", "officer-3"].map(config);
     let mut found =
         vec!["ceremony", "found", "--name", "Test", "--root", &root, "--issuing", &issuing, "--out", "public"];

@@ -157,7 +157,8 @@ fn an_officer_signs_one_proposal_of_a_version() {
 
 #[test]
 fn the_folder_cannot_replace_consortium_or_roster() {
-    let (consortium, other) = (founded(), founded());
+    let consortium = founded();
+    let other = founded();
     let shared = consortium.path("public/roster.cbor");
     let founding = fs::read(&shared).unwrap();
     consortium.run_as("officer-1", "roster next --renew", "", 0);

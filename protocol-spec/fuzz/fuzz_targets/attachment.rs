@@ -33,7 +33,8 @@ fuzz_target!(init: seeds::write("attachment", &[SEED.into()]), |data: &[u8]| {
 
 /// Any JSON as a manifest: another hub need not have validated it.
 fn unchecked(data: &[u8]) -> Option<CtiObject> {
-    let (uuid, marking) = (ObjectUuid([5; 16]), Marking::new(Tlp::Green));
+    let uuid = ObjectUuid([5; 16]);
+    let marking = Marking::new(Tlp::Green);
     let container = Part::new(UnitKind::Container, "attachment", marking.clone()).with_uuid(uuid);
     Some(CtiObject {
         uuid,

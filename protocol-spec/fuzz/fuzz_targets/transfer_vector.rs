@@ -34,7 +34,9 @@ pub fn bytes(pointer: &str) -> Vec<u8> {
 
 pub fn plaintext() -> Vec<u8> {
     let pair = EncryptionKeyPair::from_secret_bytes(&bytes("/receiver/seed")).expect("a seed");
-    let (key, file, mut plaintext) = (ReceiverKeyPair { receiver: *RECEIVER, pair }, bytes("/file"), Vec::new());
+    let key = ReceiverKeyPair { receiver: *RECEIVER, pair };
+    let file = bytes("/file");
+    let mut plaintext = Vec::new();
     Decrypted::open(file.as_slice(), &key).expect("a header").read_to_end(&mut plaintext).expect("segments");
     plaintext
 }

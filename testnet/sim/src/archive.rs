@@ -181,8 +181,10 @@ mod tests {
     use super::*;
 
     fn entry(number: u8) -> Arc<Entry> {
-        let (commitment, binding) = (Commitment([number; 32]), Binding([0; 32]));
-        let (kind, flags) = (LeafKind::Private, LeafFlags::default());
+        let commitment = Commitment([number; 32]);
+        let binding = Binding([0; 32]);
+        let kind = LeafKind::Private;
+        let flags = LeafFlags::default();
         Arc::new(Entry::bare(Leaf { kind, flags, time: UnixSeconds(1), commitment, binding }))
     }
 

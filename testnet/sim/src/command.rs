@@ -210,7 +210,8 @@ impl Total {
 }
 
 fn explain(failed: &Failed) -> anyhow::Error {
-    let (plan, failure) = (&failed.plan, &failed.failure);
+    let plan = &failed.plan;
+    let failure = &failed.failure;
     eprint!("{}", failure.trace);
     anyhow::anyhow!(
         "seed {}: {}\nhint: cresset-testnet simulate --hubs {} --seed {} runs it again",

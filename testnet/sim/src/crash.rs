@@ -45,7 +45,8 @@ impl CrashPoint {
         use Boundary::{After, Before, Torn};
         use Command::{Fence, Persist, PersistNote, Queue, Sign};
         let mut all = [Self { command: Queue, boundary: Before }; 15];
-        let (commands, boundaries) = ([Queue, Persist, Fence, Sign, PersistNote], [Before, Torn, After]);
+        let commands = [Queue, Persist, Fence, Sign, PersistNote];
+        let boundaries = [Before, Torn, After];
         let mut at = 0;
         while at < all.len() {
             all[at] = Self { command: commands[at / 3], boundary: boundaries[at % 3] };

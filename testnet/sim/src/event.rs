@@ -135,7 +135,8 @@ impl Gossip {
             let log = Announcement::peek_log(&self.bytes)?;
             Some(Examined { log, result: Announcement::verify(&self.bytes, directory, &KeyedHash) })
         };
-        let (from, id) = (from.id(), self.id);
+        let from = from.id();
+        let id = self.id;
         match self.examined.get_or_init(examine) {
             Some(examined) => Input::Examined { from, id, examined: Box::new(examined.clone()) },
             // It names no log: the engine says what follows.

@@ -35,7 +35,8 @@ impl World {
             self.control(0, Control::Start(hub));
         }
         for _ in 0..self.plan.publishes {
-            let (at, hub) = (self.random.below(active), self.any_hub());
+            let at = self.random.below(active);
+            let hub = self.any_hub();
             // Now and then more than one package's worth, so that catching up crosses package boundaries.
             let most = if self.random.chance(20) { self.plan.leaves_max } else { self.plan.leaves_max.min(8) };
             let leaves = 1 + self.random.below(most);
@@ -63,8 +64,10 @@ impl World {
             Control::Heal => self.heal(),
             Control::Copy(hub) => {
                 let disk = &self.hubs[hub.index()].disk;
-                let (own, fence) = (disk.own.read().clone(), *disk.fence.read());
-                let (mirrors, evidence) = (disk.mirrors.clone(), disk.evidence.clone());
+                let own = disk.own.read().clone();
+                let fence = *disk.fence.read();
+                let mirrors = disk.mirrors.clone();
+                let evidence = disk.evidence.clone();
                 let copy = Disk { own: Journaled::new(own), mirrors, evidence, fence: Journaled::new(fence) };
                 self.copies.insert(hub, copy);
             }
@@ -105,19 +108,24 @@ impl World {
             }
         }
         for hub in self.judge.liars.clone() {
-            let (at, vice) = (self.random.below(active), *self.random.pick(&Vice::ALL));
+            let at = self.random.below(active);
+            let vice = *self.random.pick(&Vice::ALL);
             self.control(at, Control::Lie(hub, vice));
         }
     }
 
     fn schedule_faults(&mut self) {
-        let (active, faults) = (self.plan.active_ms, self.plan.faults);
+        let active = self.plan.active_ms;
+        let faults = self.plan.faults;
         for _ in 0..faults.crashes {
-            let (at, hub, point) = (self.random.below(active), self.any_hub(), *self.random.pick(&CrashPoint::ALL));
+            let at = self.random.below(active);
+            let hub = self.any_hub();
+            let point = *self.random.pick(&CrashPoint::ALL);
             self.hubs[hub.index()].schedule(at, Event::Arm(Some(point)));
         }
         for _ in 0..faults.absences {
-            let (at, hub) = (self.random.below(active), self.any_hub());
+            let at = self.random.below(active);
+            let hub = self.any_hub();
             self.control(at, Control::Leave(hub));
         }
         for _ in 0..faults.partitions {
@@ -127,18 +135,21 @@ impl World {
             self.control_within(at, 5_000..60_000, Control::Heal);
         }
         for _ in 0..faults.clock_jumps {
-            let (at, hub) = (self.random.below(active), self.any_hub());
+            let at = self.random.below(active);
+            let hub = self.any_hub();
             let by_seconds = self.random.below(7_200) as i64 - 3_600;
             self.hubs[hub.index()].schedule(at, Event::SetClock { by_seconds });
         }
         for _ in 0..faults.restores {
-            let (hub, with_fence) = (self.any_honest_hub(), self.random.chance(500));
+            let hub = self.any_honest_hub();
+            let with_fence = self.random.chance(500);
             let copied = self.random.below(active / 2);
             self.control(copied, Control::Copy(hub));
             self.control_within(copied, 5_000..active / 2, Control::Restore { hub, with_fence });
         }
         for _ in 0..faults.twins {
-            let (at, hub) = (self.random.below(active), self.any_honest_hub());
+            let at = self.random.below(active);
+            let hub = self.any_honest_hub();
             self.control(at, Control::AddTwin(hub));
             self.control_within(at, 10_000..60_000, Control::EndTwin(hub));
         }

@@ -165,7 +165,8 @@ impl Hub {
 
     /// Adds an event of the world's making.
     pub(super) fn schedule(&mut self, at: Millis, event: Event) {
-        let (from, count) = (self.no, self.card.next_count());
+        let from = self.no;
+        let count = self.card.next_count();
         self.agenda.push(Scheduled { at, from, count, event });
     }
 

@@ -11,7 +11,8 @@ pub(crate) fn plans() -> impl Iterator<Item = (Plan, &'static str)> {
     lines.map(|line| {
         let mut words = line.splitn(3, ' ');
         let mut number = || words.next().and_then(|word| word.parse().ok()).expect("a line is `hubs seed reason`");
-        let (hubs, seed): (u64, u64) = (number(), number());
+        let hubs: u64 = number();
+        let seed: u64 = number();
         (Plan::chaos(seed, hubs as usize), words.next().unwrap_or_default())
     })
 }

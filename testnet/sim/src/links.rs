@@ -56,7 +56,8 @@ impl Links {
 
     /// One way, without disturbances.
     pub(super) fn latency_ms(&self, from: HubNo, to: HubNo) -> Millis {
-        let (a, b) = (self.places[from.index()], self.places[to.index()]);
+        let a = self.places[from.index()];
+        let b = self.places[to.index()];
         LATENCY_MIN_MS + a[0].abs_diff(b[0]) + a[1].abs_diff(b[1])
     }
 

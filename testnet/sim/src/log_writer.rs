@@ -390,7 +390,8 @@ impl LogWriter {
 
 fn release(desk: &Desk<'_>, flushed: &Flushed, head: &Arc<ReleasedHead>, acts: &mut Vec<Act>) {
     let forks = desk.surroundings.release(desk.hub, flushed.first(), &flushed.entries, head.as_ref().clone());
-    let (size, leaves) = (flushed.head.size.0, flushed.entries.len());
+    let size = flushed.head.size.0;
+    let leaves = flushed.entries.len();
     acts.push(Act::Report(Fact::Released { size, leaves, forks }));
 }
 

@@ -134,7 +134,8 @@ pub(super) fn public_entry(
     random: &mut SeededRandom,
 ) -> Entry {
     let opening = Opening { r: Blinding::new(random.bytes32()), share: share.to_bytes(), inner_mac: random.bytes32() };
-    let (kind, flags) = (share.leaf_kind(), LeafFlags::default());
+    let kind = share.leaf_kind();
+    let flags = LeafFlags::default();
     let commitment = opening.commitment(&CONSORTIUM, &hub.log(), kind, flags);
     Entry { leaf: Leaf { kind, flags, time, commitment, binding }, header: None, opening: Some(opening) }
 }

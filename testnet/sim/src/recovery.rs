@@ -37,7 +37,8 @@ impl Recovery {
 
     /// What to ask for next; `None` if everything is there.
     pub(super) fn request(&mut self, log: HubNo, now: Millis) -> Option<EntriesRequest> {
-        let (from, head) = (self.frontier.size().0, self.head.checkpoint.size);
+        let from = self.frontier.size().0;
+        let head = self.head.checkpoint.size;
         (self.heard, self.before) = (now, self.frontier.size());
         let to = LeafIndex(head.0.min(from + ENTRIES_REQUEST_LEAVES_MAX));
         (from < head.0).then_some(EntriesRequest { log, from: LeafIndex(from), to, head })

@@ -7,7 +7,8 @@ pub(super) const JUDGED_FROM_MINUTES: u64 = 30;
 
 /// The highest such ratio among the hubs. Each sample has the resident memory of every hub.
 pub(super) fn growth(samples: &[Vec<u64>]) -> Option<f64> {
-    let (early, late) = (&samples[..samples.len() / 2], &samples[samples.len() * 3 / 4..]);
+    let early = &samples[..samples.len() / 2];
+    let late = &samples[samples.len() * 3 / 4..];
     let peak = |part: &[Vec<u64>], hub: usize| part.iter().map(|sample| sample[hub]).max().map(|mib| mib as f64);
     (0..samples.first()?.len()).filter_map(|hub| Some(peak(late, hub)? / peak(early, hub)?)).reduce(f64::max)
 }

@@ -57,7 +57,9 @@ pub(crate) struct Options {
 
 /// Runs in a new directory, prints the figures, and fails if one misses its bound.
 pub(crate) fn run(directory: &Path, options: &Options) -> Result<()> {
-    let (story, programs, hubs) = (Story::new(), Programs::with_keys_in_files()?, usize::from(options.hubs));
+    let story = Story::new();
+    let programs = Programs::with_keys_in_files()?;
+    let hubs = usize::from(options.hubs);
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
     let wan = story
         .step("Make a network namespace for each hub", || Wan::create(directory, hubs, options.delay, options.loss))?;
@@ -101,8 +103,11 @@ impl Run<'_> {
     /// Publishes and partitions; returns the samples of memory.
     fn load(&self, story: &Story) -> Result<Vec<Vec<u64>>> {
         let Options { minutes, every, flood, delay, loss, .. } = *self.options;
-        let (began, length, period) = (Instant::now(), Duration::from_secs(minutes * 60), Duration::from_secs(every));
-        let (end, quarter) = (began + length, length.min(CYCLE_MAX) / 4);
+        let began = Instant::now();
+        let length = Duration::from_secs(minutes * 60);
+        let period = Duration::from_secs(every);
+        let end = began + length;
+        let quarter = length.min(CYCLE_MAX) / 4;
         story.say(&format!(
             "Each honest hub publishes an event every {every} s, the flooder {flood} a second. Packets take {delay} ms ({}), {loss} % \
              are lost, and a third of the hubs is cut off for {} s in every {}.",
@@ -124,14 +129,16 @@ impl Run<'_> {
             )));
         }
         println!("    minute  network  honest  flood  arrived/owed    ping ms  MiB median/max  cores");
-        let (mut samples, mut cpu_before) = (Vec::new(), self.cpu_seconds());
+        let mut samples = Vec::new();
+        let mut cpu_before = self.cpu_seconds();
         for step in 0..(length.as_secs() / quarter.as_secs()) as usize {
             let third = self.sites.len().div_ceil(3);
             let apart = (0..third).map(|n| (step / 4 * (third + 1) + n) % self.sites.len());
             let apart: Vec<usize> = apart.filter(|_| step % 4 == 1).collect();
             self.wan.partition(&apart)?;
             std::thread::sleep((began + quarter * (step as u32 + 1)).saturating_duration_since(Instant::now()));
-            let (sample, cpu) = (self.resident_mib()?, self.cpu_seconds());
+            let sample = self.resident_mib()?;
+            let cpu = self.cpu_seconds();
             self.print_progress(began, &apart, &sample, (cpu - cpu_before) / quarter.as_secs_f64());
             samples.push(sample);
             cpu_before = cpu;
@@ -144,14 +151,16 @@ impl Run<'_> {
     }
 
     fn print_progress(&self, began: Instant, apart: &[usize], sample: &[u64], cores: f64) {
-        let (minute, state) = (began.elapsed().as_secs_f64() / 60.0, if apart.is_empty() { "whole" } else { "split" });
+        let minute = began.elapsed().as_secs_f64() / 60.0;
+        let state = if apart.is_empty() { "whole" } else { "split" };
         let ping = apart
             .is_empty()
             .then(|| self.wan.round_trip_ms())
             .flatten()
             .map_or("-".to_owned(), |ms| format!("{ms:.0}"));
         let tally = self.traffic.tally();
-        let (honest, flooded) = (tally.honest, tally.flooded);
+        let honest = tally.honest;
+        let flooded = tally.flooded;
         let arrived = format!("{}/{}", tally.arrivals.len(), tally.owed(self.sites.len() - 1));
         println!(
             "    {minute:>6.1}  {state:<7}  {honest:>6}  {flooded:>5}  {arrived:<14}  {ping:>7}  {:<14}  {cores:>5.2}",
@@ -161,7 +170,8 @@ impl Run<'_> {
 
     /// Returns how long it took.
     fn converge(&self) -> Result<Duration> {
-        let (began, tally) = (Instant::now(), self.traffic.tally());
+        let began = Instant::now();
+        let tally = self.traffic.tally();
         let objects = tally.honest + tally.flooded;
         drop(tally);
         self.wait_for_objects(objects)?;
@@ -169,7 +179,8 @@ impl Run<'_> {
             let target = format!("/v1/log?origin={}&limit=1", owner.country);
             for site in self.sites {
                 eventually(&format!("{} to hold the log of {}", site.name, owner.name), CONVERGENCE_DEADLINE, || {
-                    let (own, held): (Log, Log) = (self.get(owner, &target)?, self.get(site, &target)?);
+                    let own: Log = self.get(owner, &target)?;
+                    let held: Log = self.get(site, &target)?;
                     ensure!(
                         (held.size, &held.root) == (own.size, &own.root),
                         "it holds {} of {} leaves",
@@ -185,8 +196,10 @@ impl Run<'_> {
 
     /// Events a second, from the publish until the last hub has stored the last one.
     fn burst(&self) -> Result<f64> {
-        let (site, document) = (&self.sites[0], traffic::feed("burst", self.options.burst.into()));
-        let (before, began) = (self.held(site), Instant::now());
+        let site = &self.sites[0];
+        let document = traffic::feed("burst", self.options.burst.into());
+        let before = self.held(site);
+        let began = Instant::now();
         let published = self.runtime.block_on(traffic::publish(site, &document))?;
         self.wait_for_objects(before + published)?;
         Ok(published as f64 / began.elapsed().as_secs_f64())
@@ -209,10 +222,13 @@ impl Run<'_> {
         converged: Option<Duration>,
         capacity_per_s: Option<f64>,
     ) -> Result<()> {
-        let ([stopped, lost, passed], growth) = (self.wan.packets()?, memory::growth(samples).unwrap_or(1.0));
+        let [stopped, lost, passed] = self.wan.packets()?;
+        let growth = memory::growth(samples).unwrap_or(1.0);
         let is_memory_judged = self.options.minutes >= memory::JUDGED_FROM_MINUTES;
-        let (mut tally, others) = (self.traffic.tally(), self.sites.len() - 1);
-        let (in_time, owed) = (tally.in_time(), tally.owed(others));
+        let mut tally = self.traffic.tally();
+        let others = self.sites.len() - 1;
+        let in_time = tally.in_time();
+        let owed = tally.owed(others);
         let percent = 100.0 * in_time as f64 / owed as f64;
         let [median, p99] = [50, 99].map(|rank| percentile(&mut tally.arrivals, rank).unwrap_or(f64::NAN) / 1_000.0);
         let [first, middle, last] = [0, samples.len() / 2, samples.len() - 1].map(|at| spread(&samples[at]));

@@ -87,7 +87,8 @@ impl Wan {
 
     fn link(&self) -> Result<()> {
         let pair = |(n, host): (usize, &Daemon)| {
-            let (pid, router) = (host.pid(), address(n, 1));
+            let pid = host.pid();
+            let router = address(n, 1);
             format!(
                 "link add hub{n} type veth peer name eth0 netns {pid}\naddress add {router}/24 dev hub{n}\nlink set hub{n} up\n"
             )
@@ -95,7 +96,8 @@ impl Wan {
         self.batch(&self.router, "ip", &self.hosts.iter().enumerate().map(pair).collect::<String>())?;
         self.hosts.iter().enumerate().try_for_each(|(n, host)| {
             // Without segmentation offload, loss hits single packets.
-            let (router, own) = (address(n, 1), address(n, 2));
+            let router = address(n, 1);
+            let own = address(n, 2);
             let commands =
                 format!("link set lo up\naddress add {own}/24 dev eth0\nlink set eth0 gso_max_segs 1 up\nroute add default via {router}\n");
             self.batch(host, "ip", &commands)

@@ -68,7 +68,8 @@ pub(super) fn measure(
     count: usize,
     imported: usize,
 ) -> Result<Alerts> {
-    let (sender, others): (_, Vec<_>) = (network.hub(0), network.hubs().skip(1).collect());
+    let sender = network.hub(0);
+    let others: Vec<_> = network.hubs().skip(1).collect();
     let consoles = others.iter().map(|hub| Console::sign_in(runtime, *hub)).collect::<Result<_>>()?;
     let mut bench = Bench { runtime, sender, others: others.clone(), webhooks, consoles, sent: 0 };
     bench.phase(|n| n < WARM_UP)?;
@@ -104,7 +105,9 @@ struct Bench<'a> {
 
 impl Bench<'_> {
     fn phase(&mut self, goes_on: impl Fn(usize) -> bool) -> Result<Phase> {
-        let (mut webhook, mut console, mut stored) = (Vec::new(), Vec::new(), Vec::new());
+        let mut webhook = Vec::new();
+        let mut console = Vec::new();
+        let mut stored = Vec::new();
         while goes_on(stored.len()) {
             self.sent += 1;
             stored.push(self.runtime.block_on(self.urgent_event())?);
@@ -126,11 +129,13 @@ impl Bench<'_> {
     fn alert(&mut self) -> Result<(Duration, Duration)> {
         let pages = self.runtime.block_on(try_join_all(self.consoles.iter().map(Console::open)))?;
         let pages: Vec<_> = pages.into_iter().map(|page| self.runtime.spawn(page.until_news())).collect();
-        let (title, began) = (format!("Benchmark {}", self.sent), Instant::now());
+        let title = format!("Benchmark {}", self.sent);
+        let began = Instant::now();
         let send = ["--json", "alert", "send", "--severity", "medium", "--label", "green", "--title", &title];
         let sent: Value = serde_json::from_slice(&self.sender.run(&send, &[0])?.stdout)?;
         let id = sent["id"].as_str().context("the alert has no id")?;
-        let (mut called, mut shown) = (began, began);
+        let mut called = began;
+        let mut shown = began;
         for (webhook, page) in self.webhooks.iter_mut().zip(pages) {
             called = called.max(self.runtime.block_on(webhook.next_about(id))?.0);
             shown = shown.max(self.runtime.block_on(page)??);
@@ -142,7 +147,8 @@ impl Bench<'_> {
         let mut others = try_join_all(self.others.iter().map(|hub| Control::connect(hub.site))).await?;
         let mut sender = Control::connect(self.sender.site).await?;
         let (uuid, event) = fixture::small(&format!("beside alert {}", self.sent));
-        let (target, began) = (format!("/v1/objects/{uuid}?wait_s={}", DEADLINE.as_secs()), Instant::now());
+        let target = format!("/v1/objects/{uuid}?wait_s={}", DEADLINE.as_secs());
+        let began = Instant::now();
         let publish = sender.post::<Value>("/v1/publish?lane=urgent", serde_json::to_vec(&event)?);
         tokio::try_join!(publish, try_join_all(others.iter_mut().map(|hub| hub.get::<Value>(&target))))?;
         Ok(began.elapsed())

@@ -49,7 +49,8 @@ pub(super) fn measure(
     directory: &Path,
     (mib, alerts): (u64, usize),
 ) -> Result<Attachments> {
-    let (origin, receiver) = (network.hub(ORIGIN), network.hub(RECEIVER));
+    let origin = network.hub(ORIGIN);
+    let receiver = network.hub(RECEIVER);
     let mut send = |count| send_alerts(runtime, origin, &mut webhook, count);
     send(WARM_UP)?;
     let idle_ms = send(alerts)?;
@@ -108,7 +109,8 @@ fn send_alerts(runtime: &Runtime, sender: Hub<'_>, webhook: &mut Webhook, count:
     let mut samples = Vec::new();
     for number in 0..count {
         std::thread::sleep(PAUSE);
-        let (title, began) = (format!("Benchmark {number}"), Instant::now());
+        let title = format!("Benchmark {number}");
+        let began = Instant::now();
         let send = ["--json", "alert", "send", "--severity", "medium", "--label", "green", "--title", &title];
         let sent: Value = serde_json::from_slice(&sender.run(&send, &[0])?.stdout)?;
         let id = sent["id"].as_str().context("the alert has no id")?;

@@ -166,8 +166,10 @@ async fn download(client: &Client, target: &str, etag: Option<&str>) -> Result<D
     let began = Instant::now();
     let mut response = request.send().await?.error_for_status()?;
     let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
-    let (etag, entries) = (header("etag").unwrap_or_default(), header("x-result-count").and_then(|n| n.parse().ok()));
-    let (mut bytes, mut first_byte_ms) = (0, 0.0);
+    let etag = header("etag").unwrap_or_default();
+    let entries = header("x-result-count").and_then(|n| n.parse().ok());
+    let mut bytes = 0;
+    let mut first_byte_ms = 0.0;
     while let Some(chunk) = response.chunk().await? {
         if bytes == 0 {
             first_byte_ms = ms_since(began);
@@ -186,7 +188,8 @@ fn limits(list: &str) -> (f64, f64) {
     lines.sort_unstable();
     black_box(lines.join("\n"));
     let sort_ms = ms_since(began);
-    let (guard, values) = (Guard::default(), Vec::from_iter(lines.into_iter().map(Observable::read)));
+    let guard = Guard::default();
+    let values = Vec::from_iter(lines.into_iter().map(Observable::read));
     let began = Instant::now();
     black_box(values.iter().filter(|value| guard.check(value).is_some()).count());
     (sort_ms, ms_since(began))

@@ -73,7 +73,8 @@ pub(super) fn measure(
         Ok(began.elapsed())
     })?;
     let peak = |side: &Consortium<'_>| side.network.pid(BRIDGE).and_then(figures::peak_mib).context("no memory figure");
-    let (peak_mib, samples) = ([peak(&west)?, peak(&north)?], samples.min(SAMPLES_MAX));
+    let peak_mib = [peak(&west)?, peak(&north)?];
+    let samples = samples.min(SAMPLES_MAX);
     let [publication_ms, withdrawal_ms] = story.step("Publish and withdraw objects one by one", || {
         runtime.block_on(one_by_one(west.hub(MEMBER), north.hub(MEMBER), samples))
     })?;
@@ -84,8 +85,10 @@ pub(super) fn measure(
 }
 
 async fn one_by_one(owner: Hub<'_>, far: Hub<'_>, samples: usize) -> Result<[[f64; 2]; 2]> {
-    let (mut owner, mut far) = (Control::connect(owner.site).await?, Control::connect(far.site).await?);
-    let (mut served, mut hidden) = (Vec::new(), Vec::new());
+    let mut owner = Control::connect(owner.site).await?;
+    let mut far = Control::connect(far.site).await?;
+    let mut served = Vec::new();
+    let mut hidden = Vec::new();
     for n in 0..samples {
         let (uuid, event) = fixture::small(&format!("bridged {n}"));
         let order = json!({ "object": uuid, "class": "error", "reason": "a benchmark" });

@@ -135,7 +135,8 @@ pub(super) fn measure(
 }
 
 async fn sign_in(hub: Hub<'_>) -> Result<Browser> {
-    let (browser, began) = (Browser::sign_in(hub).await?, Instant::now());
+    let browser = Browser::sign_in(hub).await?;
+    let began = Instant::now();
     for number in 0..WITHDRAWN {
         let form = vec![("object", events::uuid(number)), ("class", "error".into()), ("reason", "benchmark".into())];
         browser.open(("/withdrawals".to_owned(), form)).await?;

@@ -38,10 +38,11 @@ pub(super) fn measure(network: &mut Network<'_>, (at, other): (usize, usize), ac
     hub.run(&["account", "import", &file("constituents.csv"), "--keys-out", &file("keys.csv")], &[0])?;
     let import_s = began.elapsed().as_secs_f64();
 
-    let (events, mut batches) = (accounts * EVENTS_PER_CONSTITUENT, Vec::new());
+    let events = accounts * EVENTS_PER_CONSTITUENT;
+    let mut batches = Vec::new();
     for first in (0..events).step_by(EVENTS_PER_BATCH) {
-        let (numbers, uuid) =
-            (first..events.min(first + EVENTS_PER_BATCH), format!("c0c0c0c0-0000-4000-8000-{first:012}"));
+        let numbers = first..events.min(first + EVENTS_PER_BATCH);
+        let uuid = format!("c0c0c0c0-0000-4000-8000-{first:012}");
         let concerned = numbers.len().min(accounts);
         let events: Vec<Value> = numbers.map(|number| event(number, accounts)).collect();
         let batch = json!({ "__type": "Batch", "uuid": uuid, "timestamp": 1_790_000_000, "events": events });
@@ -59,14 +60,16 @@ pub(super) fn measure(network: &mut Network<'_>, (at, other): (usize, usize), ac
         Ok(serde_json::from_slice(&hub.run(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
     };
     let match_all = || -> Result<(f64, Value)> {
-        let (began, mut last) = (Instant::now(), Value::Null);
+        let began = Instant::now();
+        let mut last = Value::Null;
         for (uuid, concerned) in &batches {
             last = ask(&[uuid, "--limit", "1"])?;
             ensure!(last["total"] == *concerned && last["excluded"] == 0, "{concerned} should be concerned: {last}");
         }
         Ok((began.elapsed().as_secs_f64(), last))
     };
-    let ((match_s, _), (again_s, last)) = (match_all()?, match_all()?);
+    let (match_s, _) = match_all()?;
+    let (again_s, last) = match_all()?;
     let began = Instant::now();
     let one = ask(&["--account", last["constituents"][0]["account"].as_str().context("no account")?])?;
     let one_ms = began.elapsed().as_secs_f64() * 1e3;
@@ -80,7 +83,8 @@ fn address(constituent: usize, host: usize) -> Ipv4Addr {
 }
 
 fn row(number: usize) -> String {
-    let (sector, network) = (["energy", "health", "transport"][number % 3], address(number, 0));
+    let sector = ["energy", "health", "transport"][number % 3];
+    let network = address(number, 0);
     let domain = format!("org{number}.example");
     format!(
         "Organisation {number},{sector},yes,soc@{domain},{network}/26,{domain},Fortinet FortiOS 7.{}.1\n",

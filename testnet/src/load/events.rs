@@ -67,7 +67,8 @@ fn name(number: usize, kind: u8) -> String {
 
 /// [`event`] with given texts, which are escaped for JSON.
 pub(super) fn described(number: usize, attributes: usize, title: &str, comment: &str, tags: &[&str]) -> String {
-    let (time, uuid) = (FIRST_TIMESTAMP + number as u64, uuid(number));
+    let time = FIRST_TIMESTAMP + number as u64;
+    let uuid = uuid(number);
     let tag = tags.iter().map(|tag| format!(r#",{{"name":"{tag}"}}"#)).collect::<Vec<_>>().concat();
     let mut text = format!(
         r#"{{"Event":{{"uuid":"{uuid}","info":"{title}","date":"2023-11-14","timestamp":"{time}","publish_timestamp":"{time}","analysis":"2","threat_level_id":"3","distribution":"3","published":true,"Tag":[{{"name":"tlp:green"}}{tag}],"Attribute":["#
@@ -104,7 +105,8 @@ fn identity(event: usize, element: usize) -> (String, String) {
 
 /// Publishes `make(n)` for each number, several documents at a time, and waits until all are signed.
 pub(super) async fn publish(site: &HubSite, numbers: Range<usize>, make: impl Fn(usize) -> String) -> Result<()> {
-    let (numbers, make) = (&numbers, &make);
+    let numbers = &numbers;
+    let make = &make;
     let connection = |lane: usize| async move {
         let mut client = Control::connect(site).await?;
         for first in numbers.clone().step_by(EVENTS_PER_DOCUMENT).skip(lane).step_by(DOCUMENTS_IN_FLIGHT) {

@@ -52,7 +52,8 @@ pub(crate) struct IntelMq {
 /// `events` is rounded up to whole batches of 10,000, so that none waits for more.
 pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMq> {
     let client = Client::with(hub, "intelmq.example", "--kind organisation --publishes")?;
-    let (events, before) = (events.next_multiple_of(10_000), hub.status()?.objects);
+    let events = events.next_multiple_of(10_000);
+    let before = hub.status()?.objects;
     let lines = |first: usize| (first..first + EVENTS_PER_REQUEST).map(|n| event(n).to_string() + "\n").collect();
     let bodies: Vec<String> = (0..events).step_by(EVENTS_PER_REQUEST).map(lines).collect();
     let began = Instant::now();
@@ -73,14 +74,16 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMq> {
     }
     let published_per_s = per_second(events, began);
 
-    let (began, mut collected) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut collected = 0;
     while collected < events {
         ensure!(began.elapsed() < DEADLINE, "{collected} of {events} events were collected");
         let page = client.get(&format!("{EVENTS}?consumer=bench")).await?;
         collected += String::from_utf8(page)?.matches(FEED).count();
     }
     ensure!(collected == events, "{collected} of {events} events were collected");
-    let (collected_per_s, objects) = (per_second(events, began), hub.status()?.objects - before);
+    let collected_per_s = per_second(events, began);
+    let objects = hub.status()?.objects - before;
 
     let began = Instant::now();
     for n in 0..SINGLE_EVENTS {

@@ -46,13 +46,16 @@ pub(super) fn measure(
     observables: usize,
 ) -> Result<Vec<Lake>> {
     let client = Client::with(&network.hub(hub), ACCOUNT, "--kind organisation")?;
-    let (mut published, mut measured, small) = (0, Vec::new(), observables.div_ceil(ATTRIBUTES).max(1));
+    let mut published = 0;
+    let mut measured = Vec::new();
+    let small = observables.div_ceil(ATTRIBUTES).max(1);
     for size in [small, 10 * small] {
         // One more, for the one that is withdrawn.
         let end = size + measured.len();
         network.stop(peer)?;
         story.step(&format!("Publish events until the hub holds {} observables", size * ATTRIBUTES), || {
-            let (site, event) = (network.hub(hub).site, |n| events::event(n, ATTRIBUTES, None));
+            let site = network.hub(hub).site;
+            let event = |n| events::event(n, ATTRIBUTES, None);
             let publish =
                 |first| runtime.block_on(events::publish(site, first..end.min(first + EVENTS_AT_A_TIME), event));
             (published..end).step_by(EVENTS_AT_A_TIME).try_for_each(publish)
@@ -88,7 +91,8 @@ fn export(
     let peak_mib = network.pid(hub).and_then(peak_mib).context("the hub's memory is unknown")?;
     let files = std::fs::read_dir(tables.join("observables"))?.map(|file| Ok(file?.metadata()?.len()));
     let sizes = files.collect::<Result<Vec<u64>>>()?;
-    let (limit, began) = (observables.min(SEARCHED_MAX), Instant::now());
+    let limit = observables.min(SEARCHED_MAX);
+    let began = Instant::now();
     let found = runtime.block_on(client.post("attributes/restSearch", json!({ "limit": limit }).to_string()))?;
     let searched_per_s = limit as f64 / began.elapsed().as_secs_f64();
     ensure!(String::from_utf8(found)?.matches(".example.org").count() == limit, "the search is incomplete");
@@ -106,7 +110,8 @@ fn export(
 
 /// Seconds of the whole command.
 fn timed_export(network: &Network<'_>, hub: usize, tables: &Path, observables: usize) -> Result<f64> {
-    let (tables, began) = (tables.to_string_lossy(), Instant::now());
+    let tables = tables.to_string_lossy();
+    let began = Instant::now();
     let output = network.hub(hub).run(&["--json", "lake", "export", &tables, "--account", ACCOUNT], &[0])?;
     let seconds = began.elapsed().as_secs_f64();
     let summary: Value = serde_json::from_slice(&output.stdout)?;

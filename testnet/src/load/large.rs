@@ -23,7 +23,8 @@ pub(crate) struct Large {
 }
 
 pub(super) async fn measure(client: &Client, attributes: usize) -> Result<Large> {
-    let (mut published, mut json) = (Vec::<Duration>::new(), Vec::new());
+    let mut published = Vec::<Duration>::new();
+    let mut json = Vec::new();
     for round in 0..ROUNDS {
         let event = events::event(FIRST_EVENT + round, attributes, None);
         let began = Instant::now();

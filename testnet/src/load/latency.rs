@@ -42,7 +42,9 @@ pub(crate) fn measure(runtime: &Runtime, network: &Network<'_>, publisher: usize
         }
         let site = network.hub(publisher).site;
         let mut client = Control::connect(site).await?;
-        let (mut acknowledged, mut stored, mut signed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut acknowledged = Vec::new();
+        let mut stored = Vec::new();
+        let mut signed = Vec::new();
         let mut ticks = tokio::time::interval(INTERVAL);
         for n in 0..WARM_UP + count {
             ticks.tick().await;

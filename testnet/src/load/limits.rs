@@ -24,9 +24,12 @@ pub(crate) struct Limits {
 /// Measures both with keys in a folder of their own.
 pub(crate) fn measure(directory: &Path) -> Result<Limits> {
     let keys = FileKeyStore::open(directory.join("limit-keys"))?;
-    let (p384, ml_dsa) = (KeyName::new("p384")?, KeyName::new("ml-dsa")?);
-    let (p384_key, ml_dsa_key) = (keys.generate_p384(&p384)?, keys.generate_ml_dsa_65(&ml_dsa)?);
-    let (first, second) = (keys.sign_p384(&p384, &MESSAGE)?, keys.sign_ml_dsa_65(&ml_dsa, &MESSAGE)?);
+    let p384 = KeyName::new("p384")?;
+    let ml_dsa = KeyName::new("ml-dsa")?;
+    let p384_key = keys.generate_p384(&p384)?;
+    let ml_dsa_key = keys.generate_ml_dsa_65(&ml_dsa)?;
+    let first = keys.sign_p384(&p384, &MESSAGE)?;
+    let second = keys.sign_ml_dsa_65(&ml_dsa, &MESSAGE)?;
     let signatures_per_s = rate(|| {
         keys.sign_p384(&p384, &MESSAGE)?;
         keys.sign_ml_dsa_65(&ml_dsa, &MESSAGE)?;

@@ -42,7 +42,8 @@ pub(crate) struct Matching {
 pub(super) fn measure(story: &Story, programs: &Programs, directory: &Path, offered: usize) -> Result<Matching> {
     let countries = Vec::from_iter(COUNTRIES.iter().take(HOLDERS + 1).map(|(country, _)| *country));
     let topology = consortium::lay_out(directory, "matching", &countries)?;
-    let (file, offered) = (topology.root.join("values.txt"), offered.max(1).next_multiple_of(PER_OBJECT));
+    let file = topology.root.join("values.txt");
+    let offered = offered.max(1).next_multiple_of(PER_OBJECT);
     let mut hubs =
         story.step(&format!("Start {HOLDERS} holders and an asker, and publish {offered} values"), || {
             let mut hubs = Consortium::start("matching", programs, &topology)?;

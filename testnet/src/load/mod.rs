@@ -209,7 +209,8 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
                 continue;
             }
             let own = (number > 0).then(|| Topology::create(&directory.join(format!("writes-{number}")), 3, OFFICERS));
-            let (own, mut programs) = (own.transpose()?, programs.clone());
+            let own = own.transpose()?;
+            let mut programs = programs.clone();
             programs.reports_allocations = true;
             let mut network = start(&story, &programs, own.as_ref().unwrap_or(&topology))?;
             writes(&story, &runtime, &mut network, directory, &Options { only, ..options.clone() }, &mut figures)?;

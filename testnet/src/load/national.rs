@@ -64,7 +64,8 @@ pub(super) fn measure(
     (writer, reader): (usize, usize),
     amount: &Options,
 ) -> Result<National> {
-    let (here, there) = (Client::of(&network.hub(writer))?, Client::of(&network.hub(reader))?);
+    let here = Client::of(&network.hub(writer))?;
+    let there = Client::of(&network.hub(reader))?;
     let before = network.hub(reader).status()?.objects as usize;
     runtime.block_on(async {
         here.push(event("national warm-up", 1).to_string()).await?;
@@ -72,7 +73,8 @@ pub(super) fn measure(
         let others: Vec<usize> = network.running().into_iter().filter(|hub| *hub != writer).collect();
         others.iter().try_for_each(|hub| network.stop(*hub))?;
         let large = event("large", amount.large).to_string();
-        let (length, began) = (large.len(), Instant::now());
+        let length = large.len();
+        let began = Instant::now();
         here.push(large).await?;
         let large_ms_per_mib = ms_per_mib(began.elapsed().as_secs_f64(), length);
 
@@ -149,7 +151,8 @@ async fn pull_all(client: &Client) -> Result<usize> {
 async fn slowest_refusal(client: &Client) -> Result<f64> {
     let mut slowest = 0.0_f64;
     for document in hostile::documents() {
-        let (length, began) = (document.len(), Instant::now());
+        let length = document.len();
+        let began = Instant::now();
         let answer = client.request(Method::POST, "events/add").body(document).send().await?;
         ensure!(answer.status() == StatusCode::BAD_REQUEST, "a hostile document: {}", answer.status());
         slowest = slowest.max(ms_per_mib(began.elapsed().as_secs_f64(), length));

@@ -107,7 +107,8 @@ pub(super) fn measure(
 ) -> Result<Vec<Reads>> {
     ensure!(VALUES <= sizes[0] && sizes[0] < sizes[1], "the sizes must ascend, from {VALUES} events or more");
     let client = Client::of(&network.hub(hub))?;
-    let (mut held, mut measured) = (0, Vec::new());
+    let mut held = 0;
+    let mut measured = Vec::new();
     for size in sizes {
         if held > 0 {
             // After a start the log opens once a peer has confirmed its head.
@@ -140,7 +141,8 @@ fn restart_and_search(
 ) -> Result<Reads> {
     let signalled = Instant::now();
     network.stop(hub)?;
-    let (stop_s, began) = (signalled.elapsed().as_secs_f64(), Instant::now());
+    let stop_s = signalled.elapsed().as_secs_f64();
+    let began = Instant::now();
     network.restart(hub)?;
     runtime.block_on(client.post(EVENTS, newer(0, held).to_string()))?;
     let start_s = began.elapsed().as_secs_f64();

@@ -107,7 +107,8 @@ fn slowest(what: &str, [median, most]: [f64; 2], limit: f64) -> Row {
 }
 
 fn bridge(measured: &Bridge) -> [Row; 5] {
-    let (what, samples) = (format!("{} objects across a bridge", measured.objects), measured.samples);
+    let what = format!("{} objects across a bridge", measured.objects);
+    let samples = measured.samples;
     let memory = |what, mib: u64| beside(what, mib as f64, " MiB", BRIDGE_MIB_MAX, "at most");
     [
         beside(&what, measured.crossed_per_s, "/s", measured.published_per_s, "bulk publish; half is wanted"),

@@ -120,7 +120,8 @@ fn cpu_seconds(network: &Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
 /// Sizes of data directories, and of the envelopes in them, after a restart, which moves the write-ahead log into tables. That log
 /// has a fixed maximum, so it is no part of the cost of an event.
 fn sizes(network: &mut Network<'_>, hubs: [usize; 2]) -> Result<([f64; 2], [f64; 2])> {
-    let (mut sizes, mut envelopes) = ([0.0; 2], [0.0; 2]);
+    let mut sizes = [0.0; 2];
+    let mut envelopes = [0.0; 2];
     for (side, n) in hubs.into_iter().enumerate() {
         network.stop(n)?;
         network.restart(n)?;

@@ -31,7 +31,8 @@ pub(crate) struct Withdrawal {
 pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withdrawal> {
     let mut others = try_join_all(network.hubs().skip(1).map(|hub| Control::connect(hub.site))).await?;
     let mut owner = Control::connect(network.hub(0).site).await?;
-    let (mut stored, mut hidden) = (Vec::new(), Vec::new());
+    let mut stored = Vec::new();
+    let mut hidden = Vec::new();
     for n in 0..count {
         let (uuid, event) = fixture::small(&format!("withdrawn {n}"));
         let target = format!("/v1/objects/{uuid}");

@@ -20,11 +20,13 @@ pub(crate) struct WordIndex {
 
 /// Publishes `count` events of each kind.
 pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndex> {
-    let (each, mut times) = (count.div_ceil(TURNS), [Duration::ZERO; 2]);
+    let each = count.div_ceil(TURNS);
+    let mut times = [Duration::ZERO; 2];
     for turn in 0..2 * TURNS {
         // With, without, without, with: neither kind is always the later one.
         let has_words = matches!(turn % 4, 0 | 3);
-        let (first, began) = (turn * each, Instant::now());
+        let first = turn * each;
+        let began = Instant::now();
         events::publish(site, first..first + each, |n| event(n, has_words)).await?;
         times[usize::from(has_words)] += began.elapsed();
     }
@@ -34,6 +36,7 @@ pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndex> {
 
 fn event(number: usize, has_words: bool) -> String {
     let written = |text: &str| if has_words { text.to_owned() } else { "-".repeat(text.len()) };
-    let (title, comment) = (written(&events::title(number)), written("landing page"));
+    let title = written(&events::title(number));
+    let comment = written("landing page");
     events::described(number, KILOBYTE_ATTRIBUTES, &title, &comment, &[])
 }

@@ -67,7 +67,8 @@ impl Client {
 
     /// Fetches an event, as soon as it is there.
     pub(crate) async fn pull(&self, uuid: &str) -> Result<Vec<u8>> {
-        let (target, began) = (format!("events/view/{uuid}/{PULLED}"), Instant::now());
+        let target = format!("events/view/{uuid}/{PULLED}");
+        let began = Instant::now();
         loop {
             // The hub itself takes a moment to say that there is none.
             let answer = self.request(Method::GET, &target).send().await?;
@@ -81,7 +82,8 @@ impl Client {
 
 async fn granted(target: &str, request: RequestBuilder) -> Result<Vec<u8>> {
     let answer = request.send().await?;
-    let (status, body) = (answer.status(), answer.bytes().await?);
+    let status = answer.status();
+    let body = answer.bytes().await?;
     ensure!(status.is_success(), "{target}: {status} {}", String::from_utf8_lossy(&body));
     Ok(body.into())
 }

@@ -86,7 +86,8 @@ impl Misp {
     fn start(runtime: &Runtime, directory: &Path, name: &str) -> Result<Arc<Self>> {
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         let file = |end: &str| directory.join(format!("misp-{name}.{end}"));
-        let (certificate_file, key_file) = (file("pem"), file("key"));
+        let certificate_file = file("pem");
+        let key_file = file("key");
         std::fs::write(&certificate_file, cert.pem())?;
         let key_of = |caller: &str| uuid_of(&format!("{caller} at {name}")).replace('-', "");
         std::fs::write(&key_file, key_of(HUB))?;

@@ -52,7 +52,8 @@ impl Remote {
 
 /// Synchronises until the runtime ends.
 pub(super) async fn keep_up(own: Arc<Misp>, remote: Remote) {
-    let (mut rounds, mut etag) = (tokio::time::interval(ROUND), String::new());
+    let mut rounds = tokio::time::interval(ROUND);
+    let mut etag = String::new();
     loop {
         rounds.tick().await;
         // A server that is not there yet is asked again in the next round.

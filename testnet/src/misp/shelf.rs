@@ -121,7 +121,9 @@ mod tests {
     fn what_a_version_does_not_name_stays() {
         let element =
             |name: &str, time: u64, value: &str| json!({ "uuid": uuid_of(name), "timestamp": time, "value": value });
-        let (mut shelf, mut first, mut next) = (Shelf::new("AT"), event("5"), event("6"));
+        let mut shelf = Shelf::new("AT");
+        let mut first = event("5");
+        let mut next = event("6");
         first["Tag"] = json!([{ "name": "x" }]);
         first["Attribute"] = json!([element("1", 5, "a"), element("2", 5, "b"), element("3", 5, "c")]);
         next["Tag"] = json!([{ "name": "x", "deleted": true }, { "name": "y" }]);

@@ -136,7 +136,8 @@ impl Author<'_> {
     }
 
     fn stix(&mut self, campaign: &Campaign) -> Value {
-        let (now, pattern) = (time(self.now), format!("[domain-name:value = '{}']", self.domain(campaign)));
+        let now = time(self.now);
+        let pattern = format!("[domain-name:value = '{}']", self.domain(campaign));
         let mut object = |kind: &str, mut fields: Value| {
             let common = json!({ "type": kind, "spec_version": "2.1", "id": format!("{kind}--{}", self.uuid()),
                 "created": now, "modified": now, "object_marking_refs": [STIX_GREEN] });
@@ -167,12 +168,15 @@ impl Author<'_> {
     }
 
     fn advisory(&mut self) -> String {
-        let (product, number) = (*self.random.pick(&PRODUCTS), self.random.within(1_000..10_000));
+        let product = *self.random.pick(&PRODUCTS);
+        let number = self.random.within(1_000..10_000);
         advisory(product, self.random.pick::<&str>(&FLAWS), number, self.now)
     }
 
     fn yara(&mut self, campaign: &Campaign) -> String {
-        let (name, day, domain) = (campaign.name, self.day, self.domain(campaign));
+        let name = campaign.name;
+        let day = self.day;
+        let domain = self.domain(campaign);
         format!(
             "// TLP:GREEN\nrule {name}_Loader_{day}\n{{\n    meta:\n        description = \"Loader of {name}\"\n    \
              strings:\n        $server = \"{domain}\" ascii wide\n    condition:\n        $server\n}}\n"
@@ -180,7 +184,9 @@ impl Author<'_> {
     }
 
     fn sigma(&mut self, campaign: &Campaign) -> String {
-        let (name, id, domain) = (campaign.name, self.uuid(), self.domain(campaign));
+        let name = campaign.name;
+        let id = self.uuid();
+        let domain = self.domain(campaign);
         format!(
             "title: DNS queries of {name}\nid: {id}\nstatus: experimental\ntags:\n    - tlp.green\nlogsource:\n    category: dns\n\
              detection:\n    selection:\n        query|endswith: {domain}\n    condition: selection\nlevel: high\n"

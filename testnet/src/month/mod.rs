@@ -37,7 +37,8 @@ pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str)
     let hubs: Vec<Hub<'_>> = network.hubs().collect();
     let sensors = hubs.iter().map(|hub| Client::with(hub, "sensors", "--kind organisation --publishes"));
     let sensors: Vec<Client> = sensors.collect::<Result<_>>()?;
-    let (mut random, mut history) = (SeededRandom::new(SEED), alerts::History::default());
+    let mut random = SeededRandom::new(SEED);
+    let mut history = alerts::History::default();
     for day in 1..=DAYS {
         clock.set_ahead(day.cast_signed() - DAYS.cast_signed())?;
         let now = clock.now()?;

@@ -159,7 +159,8 @@ fn dump(programs: &Programs, release: &Path, directory: &Path, file: &Path) -> R
 
 /// Leaves Austria with own and received objects up to TLP:RED, and with something in each of its queues.
 fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> {
-    let (austria, luxembourg) = (network.hub(AUSTRIA), network.hub(LUXEMBOURG));
+    let austria = network.hub(AUSTRIA);
+    let luxembourg = network.hub(LUXEMBOURG);
     let input = |name: &str| inputs.join(name).to_string_lossy().into_owned();
     austria.run(&["policy", "adopt", &input("national"), "--reason", "frozen"], &[0])?;
     for hub in [austria, luxembourg] {

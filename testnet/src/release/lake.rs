@@ -86,7 +86,8 @@ impl Thrift {
     }
 
     fn read_struct(input: &mut &[u8]) -> Option<Self> {
-        let (mut fields, mut id) = (BTreeMap::new(), 0);
+        let mut fields = BTreeMap::new();
+        let mut id = 0;
         loop {
             let header = *input.split_off_first()?;
             if header == 0 {

@@ -168,7 +168,9 @@ impl Workspace {
     /// Starts and kills the hub, each time a little later, until it has also been killed while it serves and indexes. Returns how often.
     pub(super) fn interrupt_migration(&self) -> Result<usize> {
         let hub = Hub::new(&self.programs, &self.site);
-        let (mut lifetime, mut kills, mut while_serving) = (FIRST_KILL, 0, 0);
+        let mut lifetime = FIRST_KILL;
+        let mut kills = 0;
+        let mut while_serving = 0;
         while while_serving < KILLS_WHILE_SERVING {
             let mut command = hub.prepare(self.programs.daemon_command("cresset", Lifetime::Story), &["run"]);
             let mut daemon = Daemon::start(&mut command, &self.site.log())?;

@@ -79,7 +79,8 @@ impl Run<'_> {
     /// The hub that lives on counts the bytes.
     fn survive_kill(&mut self, victim: usize) -> Result<()> {
         let (witness, metric) = if victim == ORIGIN { (RECEIVER, FETCHED) } else { (ORIGIN, SERVED) };
-        let (site, size) = (self.network.hub(witness).site, self.recording.bytes);
+        let site = self.network.hub(witness).site;
+        let size = self.recording.bytes;
         let before = figures::metric(site, metric)?;
         let moved = || anyhow::Ok((figures::metric(site, metric)? - before) as u64);
         self.network.hub(RECEIVER).run(&["attachment", "get", &self.id, "--wait", "0"], &[BUSY])?;
@@ -104,7 +105,8 @@ impl Run<'_> {
     }
 
     fn save_and_drop(&self) -> Result<()> {
-        let (hub, out) = (self.network.hub(RECEIVER), self.out());
+        let hub = self.network.hub(RECEIVER);
+        let out = self.out();
         let mut part = File::create(self.directory.join(format!("{}.part", self.id)))?;
         std::io::copy(&mut File::open(&self.recording.path)?.take(MIB + 7), &mut part)?;
         let mut get = hub.command(&["attachment", "get", &self.id, "--out"]);
@@ -121,7 +123,8 @@ impl Run<'_> {
         if Command::new("curl").arg("--version").output().is_err() {
             return skip("resuming a download", "curl", "curl");
         }
-        let (hub, out) = (self.network.hub(RECEIVER), self.out());
+        let hub = self.network.hub(RECEIVER);
+        let out = self.out();
         let client = Client::with(&hub, "analyst", "--kind person")?;
         let curl = |options: &[&str]| {
             let mut command = Command::new("curl");
@@ -181,10 +184,12 @@ impl Run<'_> {
         let Some(python) = std::env::var_os(TUSPY).map(PathBuf::from).filter(|python| python.is_file()) else {
             return skip("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
         };
-        let (origin, receiver) = (self.network.hub(ORIGIN), self.network.hub(RECEIVER));
+        let origin = self.network.hub(ORIGIN);
+        let receiver = self.network.hub(RECEIVER);
         // Of another length, because the hub refuses the content that it has withdrawn.
         let recording = Recording::write(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
-        let (client, path) = (Client::of(&origin)?, &recording.path);
+        let client = Client::of(&origin)?;
+        let path = &recording.path;
         let upload = |earlier: &[&str]| {
             let mut command = Command::new(&python);
             command.args(["-c", TUS_CLIENT, &format!("{}/attachments/uploads", client.url)]).arg(path);

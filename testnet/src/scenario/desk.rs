@@ -59,7 +59,8 @@ fn holds_nothing_of(hub: Hub<'_>, name: &str) -> Result<()> {
 }
 
 fn left(network: &Network<'_>, directory: &Path) -> Result<()> {
-    let (hub, departure) = (network.hub(LUXEMBOURG), directory.join("departure"));
+    let hub = network.hub(LUXEMBOURG);
+    let departure = directory.join("departure");
     hub.run(&["leave", "--confirm", &hub.site.domain, "--reason", "a test", "-o", path(&departure)?], &[0])?;
     ensure!(hub.show(&fixture::small("released").0)?.is_none(), "it still serves another hub's event");
     ["released", "unlabelled"].into_iter().try_for_each(|name| holds_nothing_of(hub, name))

@@ -31,7 +31,8 @@ const DAYS_UNTIL_EXPIRY: i64 = 9;
 
 /// Runs the scenario in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
-    let (story, programs) = (Story::new(), Programs::locate()?);
+    let story = Story::new();
+    let programs = Programs::locate()?;
     println!("Disk loss, with ML-DSA keys on the token.");
     on_token(&story, programs.clone(), &directory.join("native"))?;
     let softhsm = std::env::var_os("CRESSET_SOFTHSM").map_or_else(|| PathBuf::from(SOFTHSM), PathBuf::from);
@@ -67,7 +68,8 @@ fn on_token(story: &Story, mut programs: Programs, directory: &Path) -> Result<(
 
 /// Where the packaged configuration has them.
 fn move_software_keys_into_data_dir(site: &HubSite) -> Result<()> {
-    let (from, to) = (site.directory.join("software-keys"), site.data().join("keys/software"));
+    let from = site.directory.join("software-keys");
+    let to = site.data().join("keys/software");
     if from.exists() {
         std::fs::rename(&from, &to)?;
     }
@@ -96,7 +98,9 @@ impl<'a> Drill<'a> {
     }
 
     fn restore_after_renewal(&mut self) -> Result<()> {
-        let (site, programs, topology) = (self.austria().site, self.programs, self.topology);
+        let site = self.austria().site;
+        let programs = self.programs;
+        let topology = self.topology;
         let request = site.directory.join("renewal.cbor");
         self.austria().renew("log,encryption,authentication", &request)?;
         let chain = founding::list_renewal(programs, topology, &self.consortium, 2, &request, "5s")?;
@@ -204,7 +208,9 @@ impl<'a> Drill<'a> {
 
     fn recover(&self) -> Result<()> {
         let file = |name: &str| self.austria().site.directory.join(name);
-        let (key, supplement, welcome) = (file("recovery.key"), file("recovery.supplement"), file("welcome.cbor"));
+        let key = file("recovery.key");
+        let supplement = file("recovery.supplement");
+        let welcome = file("welcome.cbor");
         let files = ["--recovery-key", text(&key)?, "--supplement", text(&supplement)?, "--welcome", text(&welcome)?];
         // Pending: the private openings of the last minutes are in no backup.
         self.austria().run(&[&["recover"], files.as_slice()].concat(), &[0, PENDING]).map(drop)

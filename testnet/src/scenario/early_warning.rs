@@ -38,12 +38,15 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let Some(mail) = SmtpServer::start(&directory.join("mail"), "starttls") else {
         return skip::skip("the scenario early-warning", smtp::NEEDS, "smtp");
     };
-    let (story, runtime) = (Story::new(), Runtime::new()?);
+    let story = Story::new();
+    let runtime = Runtime::new()?;
     println!("An alert from Estonia rings in Austria, is acknowledged there, and goes on to the CSIRTs network.");
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
     let start = || runtime.block_on(Webhook::start(directory));
-    let (chat, sender_chat) = (start()?, start()?);
-    let (server, austria) = (mail.settings(), &topology.hubs[AUSTRIA]);
+    let chat = start()?;
+    let sender_chat = start()?;
+    let server = mail.settings();
+    let austria = &topology.hubs[AUSTRIA];
     austria.add_channel("duty", &format!("{server}to = [{DUTY:?}]\nceiling = \"amber\""))?;
     austria.add_channel("chat", &chat.settings())?;
     austria.add_channel("csirts-network", &format!("{server}to = [{CSIRTS:?}]\nsubscribe = [\"early-warning\"]"))?;

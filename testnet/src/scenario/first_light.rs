@@ -188,7 +188,8 @@ impl Tale<'_, '_> {
             let hub = self.by_country(&release.country)?;
             let shown = self.network.hub(hub).show(&object.uuid)?.context("the object is gone")?;
             if shown.units.len() != release.released.len() || !shown.included {
-                let (has, promised) = (shown.units.len(), release.released.len());
+                let has = shown.units.len();
+                let promised = release.released.len();
                 bail!(
                     "{} holds {has} units, {promised} were released to it; proof: {}",
                     release.country,
@@ -281,7 +282,8 @@ impl Tale<'_, '_> {
 
     fn export(&mut self, figures: &mut Figures) -> Result<Vec<PathBuf>> {
         self.wait_until_confirmed()?;
-        let (mut bundles, mut rows) = (Vec::new(), Vec::new());
+        let mut bundles = Vec::new();
+        let mut rows = Vec::new();
         for n in 0..HUBS {
             let hub = self.network.hub(n);
             let bundle = self.directory.join(format!("bundle-{}", hub.site.country.to_lowercase()));
@@ -340,7 +342,8 @@ impl Tale<'_, '_> {
             vec![what.to_owned(), replay.verdict.clone(), format!("exit {}", replay.code)]
         };
         self.story.table(&[row("as exported", &untouched), row("one bit flipped", &flipped)]);
-        let (place, name) = (flip.position, short(&flip.name));
+        let place = flip.position;
+        let name = short(&flip.name);
         self.story.say(&format!("The bit is in byte {place} of {} of {name} in Austria's bundle.", flip.len));
         if flipped.verdict == untouched.verdict {
             bail!("a flipped bit did not change the verdict: {} at {}", flip.name, flip.position);

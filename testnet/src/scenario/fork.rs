@@ -115,7 +115,8 @@ fn publish_twice(story: &Story, network: &mut Network<'_>, directory: &Path) -> 
         }
     }
     let [north, south] = [LUXEMBOURG, LUXEMBOURG + 2].map(|n| network.hub(n).log_state("AT"));
-    let (north, south) = (north?, south?);
+    let north = north?;
+    let south = south?;
     ensure!(north.1 != south.1, "both halves hold the same log");
     story.say(&format!("The north holds {} leaves of Austria's log, the south {}: two histories.", north.0, south.0));
     Ok(())

@@ -158,7 +158,8 @@ fn share(story: &Story, network: &mut Network<'_>, directory: &Path, samples: &[
 }
 
 fn signed_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    let (file, copy) = (directory.join("tool.zip"), directory.join("copy.zip"));
+    let file = directory.join("tool.zip");
+    let copy = directory.join("copy.zip");
     let noise = (0..200_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8);
     let bytes: Vec<u8> = b"PK\x03\x04".iter().copied().chain(noise).collect();
     std::fs::write(&file, &bytes)?;

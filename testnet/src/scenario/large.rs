@@ -96,11 +96,14 @@ fn fetch_and_give(story: &Story, network: &mut Network<'_>, servers: &Servers, e
 }
 
 async fn push_and_pull(story: &Story, (first, last): &(Client, Client), event: Event) -> Result<Vec<u8>> {
-    let (document, uuid) = (event.document(), event.uuid());
-    let (megabytes, began) = (document.len() / 1_000_000, Instant::now());
+    let document = event.document();
+    let uuid = event.uuid();
+    let megabytes = document.len() / 1_000_000;
+    let began = Instant::now();
     let pushed = async { first.push(document).await.map(|_| began.elapsed()) };
     let (answered, pulled) = tokio::try_join!(pushed, last.pull(&uuid))?;
-    let (answered, out) = (answered.as_secs_f64(), began.elapsed().as_secs_f64());
+    let answered = answered.as_secs_f64();
+    let out = began.elapsed().as_secs_f64();
     story.say(&format!(
         "{megabytes} MB pushed and answered after {answered:.1} s, pulled at the far end after {out:.1} s."
     ));

@@ -203,7 +203,8 @@ impl Tale<'_, '_> {
         std::fs::create_dir(&directory)?;
         let config = format!("role = \"{name}\"\n\n[keystore]\nkind = \"file\"\ndirectory = \"keys\"\n");
         std::fs::write(keyholder(&directory), config)?;
-        let (mandate, request) = (directory.join("mandate.txt"), directory.join("request.cbor"));
+        let mandate = directory.join("mandate.txt");
+        let request = directory.join("request.cbor");
         std::fs::write(&mandate, format!("{name} takes part as {role}.\n"))?;
         let mut ask = self.office.programs.command("cresset-pki");
         ask.args(["associate", "request", "--role", role, "--jurisdiction", "EU", "--consortium", self.consortium]);
@@ -252,7 +253,8 @@ impl Tale<'_, '_> {
         // The hub that was removed hears of no leaf any more.
         self.network.stop(3)?;
         self.network.wait_until_equal()?;
-        let (kept, opened) = (self.topology.root.join("kept"), self.topology.root.join("opened"));
+        let kept = self.topology.root.join("kept");
+        let opened = self.topology.root.join("opened");
         self.network.hub(1).export(&kept)?;
         let mut open = self.office.programs.command("cresset-pki");
         open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&kept);

@@ -161,7 +161,8 @@ impl Client<'_> {
     /// Runs a program with a plan; where the hub is and its certificate are added.
     fn run<T: DeserializeOwned>(&self, (name, program): (&str, &str), mut plan: Value) -> Result<T> {
         (plan["url"], plan["ca"]) = national_side(&self.hub);
-        let (file, plan_file) = (self.directory.join(name), self.directory.join(format!("{name}.json")));
+        let file = self.directory.join(name);
+        let plan_file = self.directory.join(format!("{name}.json"));
         std::fs::write(&file, program)?;
         std::fs::write(&plan_file, serde_json::to_vec_pretty(&plan)?)?;
         let output = run_program(Command::new(&self.python).arg(&file).arg(&plan_file), &[0])?;
@@ -171,7 +172,8 @@ impl Client<'_> {
 
 /// Where the national side of a hub is, and the certificate to pin.
 fn national_side(hub: &Hub<'_>) -> (Value, Value) {
-    let (port, certificate) = (hub.site.national_port, hub.site.data().join("national/certificate.pem"));
+    let port = hub.site.national_port;
+    let certificate = hub.site.data().join("national/certificate.pem");
     (json!(format!("https://127.0.0.1:{port}")), json!(certificate))
 }
 

@@ -86,7 +86,8 @@ struct Tale<'t, 'a> {
 impl Tale<'_, '_> {
     fn agree(&mut self, story: &Story, consortium: &str) -> Result<()> {
         ensure!(self.recipients()? == ["EE", "FR", "LU"], "before any agreement a GREEN event goes to everybody");
-        let (policies, bundle) = (self.write("agreement.cedar", AGREED)?, self.topology.root.join("agreement.cbor"));
+        let policies = self.write("agreement.cedar", AGREED)?;
+        let bundle = self.topology.root.join("agreement.cbor");
         let mut make = self.programs.command("cresset-pki");
         make.args(["policy", "bundle", "--version", "1"]).arg(&policies).arg("--out").arg(&bundle);
         run_program(&mut make, &[0])?;
@@ -111,7 +112,8 @@ impl Tale<'_, '_> {
     }
 
     fn adopt(&mut self, story: &Story) -> Result<()> {
-        let (national, widening) = (self.write("national.cedar", NATIONAL)?, self.write("widening.cedar", WIDENING)?);
+        let national = self.write("national.cedar", NATIONAL)?;
+        let widening = self.write("widening.cedar", WIDENING)?;
         self.order("adopt", Some(&national), &[0])?;
         ensure!(self.recipients()? == ["FR"], "the national policy is not in force at once");
         self.order("adopt", Some(&widening), &[1])?;
@@ -129,8 +131,8 @@ impl Tale<'_, '_> {
     }
 
     fn restore(&mut self, story: &Story) -> Result<()> {
-        let (database, yesterday) =
-            (self.topology.hubs[AUSTRIA].data().join("db"), self.topology.root.join("yesterday"));
+        let database = self.topology.hubs[AUSTRIA].data().join("db");
+        let yesterday = self.topology.root.join("yesterday");
         self.network.stop(AUSTRIA)?;
         disk::copy(&database, &yesterday)?;
         self.network.restart(AUSTRIA)?;

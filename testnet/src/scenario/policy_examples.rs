@@ -73,7 +73,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
     let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
     network.wait_until_connected()?;
-    let (hub, peer) = (network.hub(AUSTRIA), network.hub(LUXEMBOURG));
+    let hub = network.hub(AUSTRIA);
+    let peer = network.hub(LUXEMBOURG);
     story.step("Luxembourg contributes nothing, and Estonia's hub is a bridge under Swiss law", || {
         let office = Office { programs: &programs, topology: &topology };
         let body = directory.join("roster-2.body.cbor");
@@ -231,7 +232,8 @@ fn four_eyes(at: &Examples<'_>) -> Result<()> {
 }
 
 fn health_victims(at: &Examples<'_>) -> Result<()> {
-    let (health, banking) = (r#"nis2:impact-sectors-impacted="health""#, r#"nis2:impact-sectors-impacted="banking""#);
+    let health = r#"nis2:impact-sectors-impacted="health""#;
+    let banking = r#"nis2:impact-sectors-impacted="banking""#;
     ensure!(at.needs_second_person(at.peer, &[GREEN, health], &[])?, "it left without a second person");
     ensure!(!at.needs_second_person(at.peer, &[GREEN, banking], &[])?, "another sector needs a second person");
     Ok(())

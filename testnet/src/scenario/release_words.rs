@@ -16,7 +16,8 @@ pub(crate) fn tell(story: &Story, object: &PublishedObject, name: &dyn Fn(&str) 
             "audience" => "in an envelope that only its audience opens",
             _ => "nothing is sent",
         };
-        let (released, name) = (hub.released.len(), name(&hub.country));
+        let released = hub.released.len();
+        let name = name(&hub.country);
         story.say(&format!("{name} gets {released} of {} units ({way}):", object.units));
         story.table(&[vec!["released".to_owned(), tally(&hub.released)]]);
         story.table(&held_rows(hub));

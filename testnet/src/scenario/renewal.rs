@@ -146,7 +146,8 @@ impl<'a> Office<'a> {
 
     /// Austria is given a list with Luxembourg's certificates, and refuses them until the officers sign any next version.
     fn revoke(&mut self, network: &mut Network<'_>) -> Result<()> {
-        let (programs, topology) = (self.programs, self.topology);
+        let programs = self.programs;
+        let topology = self.topology;
         let luxembourg = &topology.hubs[LUXEMBOURG].domain;
         let list = founding::revoke(programs, topology, self.consortium, self.version, luxembourg)?;
         network.hub(AUSTRIA).import_revocations(&list)?;
@@ -162,7 +163,8 @@ impl<'a> Office<'a> {
 
     fn list(&mut self, network: &mut Network<'_>, request: &Path) -> Result<()> {
         self.version += 1;
-        let (programs, topology) = (self.programs, self.topology);
+        let programs = self.programs;
+        let topology = self.topology;
         let chain = founding::list_renewal(programs, topology, self.consortium, self.version, request, CHANGEOVER)?;
         founding::show_desk(topology, &chain)?;
         network.hub(LUXEMBOURG).import_roster(&chain)

@@ -248,7 +248,8 @@ fn quiet(network: &Network<'_>, servers: &Servers) -> Result<()> {
         servers.all.iter().map(of).collect::<Vec<_>>()
     };
     eventually("a time without changes", ARRIVAL_DEADLINE, || {
-        let (before, began) = (picture(network, servers)?, rounds());
+        let before = picture(network, servers)?;
+        let began = rounds();
         eventually("more rounds", ARRIVAL_DEADLINE, || {
             Ok(rounds().iter().zip(&began).all(|(now, then)| *now >= then + QUIET_ROUNDS).then_some(()))
         })?;

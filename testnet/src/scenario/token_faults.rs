@@ -117,14 +117,16 @@ impl FailingToken {
         let module = programs.softtoken.as_ref().context("the hub's keys are in files")?;
         let directory = site.directory.join("failing-token");
         std::fs::create_dir(&directory)?;
-        let (source, library) = (directory.join("failing_token.c"), directory.join("failing_token.so"));
+        let source = directory.join("failing_token.c");
+        let library = directory.join("failing_token.so");
         std::fs::write(&source, SHIM)?;
         let mut compiler = Command::new("cc");
         compiler.args(["-O2", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source);
         run_program(&mut compiler, &[0]).context("cannot build the failing token\nhint: a C compiler is needed")?;
         symlink(module, directory.join("module.so"))?;
         let config = std::fs::read_to_string(site.config())?;
-        let (real, failing) = (module.display().to_string(), library.display().to_string());
+        let real = module.display().to_string();
+        let failing = library.display().to_string();
         ensure!(config.contains(&real), "the configuration of test hubs has changed");
         std::fs::write(site.config(), config.replace(&real, &failing))?;
         Ok(Self { fault: directory.join("fault") })

@@ -70,7 +70,8 @@ fn falls_silent(story: &Story, sides: &[Consortium<'_>], uuids: &[String], withd
         let last_file = |(from, to): (&Consortium<'_>, &Consortium<'_>)| {
             let sent = consortium::outgoing(from.hub(BRIDGE), to.name)?;
             let arrived = consortium::incoming(to.hub(BRIDGE), from.name)?;
-            let (withdrawals, totals) = (u64::from(withdrew == Some(from.name)), &arrived["totals"]);
+            let withdrawals = u64::from(withdrew == Some(from.name));
+            let totals = &arrived["totals"];
             let counts =
                 json!([sent["sent"], sent["withdrawn"], totals["objects"], totals["withdrawals"], totals["skipped"]]);
             let is_done =

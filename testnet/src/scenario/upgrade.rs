@@ -135,7 +135,8 @@ fn upgrade_under_load<'a>(
     recording: &Recording,
 ) -> Result<(Vec<Load>, String)> {
     let mut attachment = String::new();
-    let (done, acknowledged) = (AtomicBool::new(false), [const { AtomicUsize::new(0) }; HUBS]);
+    let done = AtomicBool::new(false);
+    let acknowledged = [const { AtomicUsize::new(0) }; HUBS];
     let stage = || {
         let before = acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
         eventually("every hub to acknowledge publishes", DEADLINE, || {
@@ -146,7 +147,10 @@ fn upgrade_under_load<'a>(
     let loads = std::thread::scope(|scope| -> Result<Vec<Load>> {
         // The clients keep the old command line throughout, as scripts on other machines would.
         let clients = (0..HUBS).map(|n| {
-            let (hub, next, done, count) = (network.hub(n), network.hub((n + 1) % HUBS), &done, &acknowledged[n]);
+            let hub = network.hub(n);
+            let next = network.hub((n + 1) % HUBS);
+            let done = &done;
+            let count = &acknowledged[n];
             scope.spawn(move || publish(hub, &next.site.country, directory, done, count))
         });
         let clients: Vec<_> = clients.collect();
@@ -178,8 +182,10 @@ fn publish(hub: Hub<'_>, to: &str, directory: &Path, done: &AtomicBool, acknowle
     let file = directory.join(format!("load-{}.json", hub.site.country));
     for attempt in (0..ATTEMPTS_MAX).take_while(|_| !done.load(Ordering::SeqCst)) {
         let name = format!("upgrade {} {attempt}", hub.site.country);
-        let (mut event, other) = (fixture::small(&name).1, fixture::small(&format!("red {name}")).1);
-        let (green, mut red) = (event["Event"]["Attribute"][0].take(), other["Event"]["Attribute"][0].clone());
+        let mut event = fixture::small(&name).1;
+        let other = fixture::small(&format!("red {name}")).1;
+        let green = event["Event"]["Attribute"][0].take();
+        let mut red = other["Event"]["Attribute"][0].clone();
         red["Tag"] = json!([{ "name": "tlp:red" }]);
         event["Event"]["Attribute"] = json!([green, red]);
         std::fs::write(&file, event.to_string())?;
@@ -221,7 +227,8 @@ fn raise_wire_version(story: &Story, network: &mut Network<'_>, office: &Office<
 fn check(story: &Story, network: &mut Network<'_>, loads: &[Load]) -> Result<()> {
     for (n, load) in loads.iter().enumerate() {
         crash::check_promises(network, n, &load.promises)?;
-        let (recipient, other) = ((n + 1) % HUBS, network.hub((n + 2) % HUBS));
+        let recipient = (n + 1) % HUBS;
+        let other = network.hub((n + 2) % HUBS);
         for value in &load.red {
             network.wait(recipient, value, DEADLINE, |hub| Ok((hub.search(value)? > 0).then_some(())))?;
             ensure!(other.search(value)? == 0, "{} holds `{value}`, which is TLP:RED for another hub", other.site.name);

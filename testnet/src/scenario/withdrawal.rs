@@ -49,7 +49,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     network.wait_until_connected()?;
     let client = |hub| Client::with(&hub, "analyst", "--kind person --cleared");
     let clients = network.hubs().map(client).collect::<Result<_>>()?;
-    let (uuid, held) = (fixture::small(CANARY).0, fixture::small("evidence").0);
+    let uuid = fixture::small(CANARY).0;
+    let held = fixture::small("evidence").0;
     let mut run = Run { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held };
     story.step("Every hub serves the event, and makes a backup", || run.publish())?;
     story.step("Austria withdraws it while Luxembourg is away", || run.withdraw())?;
@@ -82,7 +83,8 @@ impl Run<'_> {
         event["Event"]["Attribute"] = json!([attribute(GREEN_VALUE, "tlp:green"), attribute(RED_VALUE, "tlp:red")]);
         let file = self.directory.join("event.json");
         std::fs::write(&file, event.to_string())?;
-        let (owner, named) = (self.network.hub(OWNER), &self.network.hub(RESTORED).site.country);
+        let owner = self.network.hub(OWNER);
+        let named = &self.network.hub(RESTORED).site.country;
         owner.publish(&fixture::write_small(self.directory, "evidence")?.1, &[])?;
         owner.publish(&file, &["--to", named])?;
         for (n, value) in [(AWAY, GREEN_VALUE), (RESTORED, RED_VALUE)] {
@@ -128,7 +130,8 @@ impl Run<'_> {
 
     /// The whole data directory is lost, so the backup brings the data keys back too.
     fn restore(&mut self, n: usize) -> Result<()> {
-        let (hub, backup) = (self.network.hub(n), self.backup(n));
+        let hub = self.network.hub(n);
+        let backup = self.backup(n);
         self.network.wait_until_equal()?;
         self.network.stop(n)?;
         disk::remove(&hub.site.data())?;
@@ -173,7 +176,8 @@ impl Run<'_> {
     }
 
     fn is_gone(&self, n: usize) -> Result<()> {
-        let (answers, mut files) = (self.answers_with_canary(n)?, 0);
+        let answers = self.answers_with_canary(n)?;
+        let mut files = 0;
         ensure!(answers.is_empty(), "hub {n} still has it in {answers:?}");
         search(&self.network.hub(n).site.data(), CANARY.as_bytes(), &mut files)?;
         ensure!(files > 0, "the data directory is empty");
@@ -182,7 +186,8 @@ impl Run<'_> {
 
     /// The commands, and the reading routes of the HTTPS API, that answer with the canary.
     fn answers_with_canary(&self, n: usize) -> Result<Vec<String>> {
-        let (hub, mut found) = (self.network.hub(n), Vec::new());
+        let hub = self.network.hub(n);
+        let mut found = Vec::new();
         let has_canary = |answer: &[u8]| String::from_utf8_lossy(answer).contains(CANARY);
         for command in [&["list"][..], &["show", &self.uuid], &["review", "list"], &["withdrawals"], &["orders"]] {
             found.extend(has_canary(&hub.run(command, &[0, NOT_FOUND])?.stdout).then(|| command.join(" ")));

@@ -98,7 +98,9 @@ impl Clients {
             Arc::new(Shared { heard: Mutex::default(), news: Condvar::new(), over: AtomicBool::new(false), clock });
         let tasks = (0..CLIENTS)
             .map(|client| {
-                let (site, shared, name) = (site.clone(), shared.clone(), format!("{name} client {client}"));
+                let site = site.clone();
+                let shared = shared.clone();
+                let name = format!("{name} client {client}");
                 // One of them waits for the flushes of the others.
                 let lane = if client == 0 { "normal" } else { "urgent" };
                 runtime.spawn(async move { shared.publish(&site, &name, lane).await })

@@ -120,7 +120,8 @@ fn one_round(
     faults: &Faults,
 ) -> Result<Round> {
     let log_before = subject.site().log().metadata().map_or(0, |log| log.len());
-    let (after, times) = (faults.after.to_string(), faults.times.to_string());
+    let after = faults.after.to_string();
+    let times = faults.times.to_string();
     subject.launch(&[
         ("LD_PRELOAD", shim.as_os_str()),
         ("FAILING_DISK_BELOW", home.as_os_str()),

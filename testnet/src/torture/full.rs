@@ -53,7 +53,8 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = Story::new();
     let mut subject = Subject::prepare(&story, plan.directory)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("full.jsonl"), plan.seed)?;
-    let (image, home) = (plan.directory.join("full.img"), plan.directory.join("full"));
+    let image = plan.directory.join("full.img");
+    let home = plan.directory.join("full");
     let is_new = journal.rounds().is_empty() || !image.exists();
     if is_new {
         device::make_file_system(&image, DISK_BYTES)?;

@@ -49,7 +49,8 @@ impl Subject {
         // Its disk is under test, not its token.
         let programs = Programs::with_keys_in_files()?;
         let runtime = Runtime::new().context("no threads for the clients")?;
-        let (root, newborn) = (directory.join("network"), directory.join("newborn"));
+        let root = directory.join("network");
+        let newborn = directory.join("newborn");
         let topology = match Topology::load(&root) {
             Ok(topology) if topology.consortium.is_some() => topology,
             _ => found(story, &programs, directory, &root, &newborn)?,

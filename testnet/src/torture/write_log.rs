@@ -66,7 +66,9 @@ impl WriteLog {
         let mut at = SECTOR;
         for _ in 0..count {
             let field = |n: usize| number(&bytes, at + 8 * n).context("it ends early");
-            let (sector, sectors, flags) = (field(0)?, field(1)?, field(2)?);
+            let sector = field(0)?;
+            let sectors = field(1)?;
+            let flags = field(2)?;
             let start = at + SECTOR;
             let len = if flags & DISCARD == 0 { usize::try_from(sectors)? * SECTOR } else { 0 };
             ensure!(start + len <= bytes.len(), "it ends early");

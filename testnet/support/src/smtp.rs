@@ -77,8 +77,10 @@ impl SmtpServer {
 
     /// The keys of a `[[notify]]` section that lead to it, without `to`.
     pub fn settings(&self) -> String {
-        let (security, port) = (self.security, self.port);
-        let (ca, password) = (self.directory.join("ca.pem"), self.password_file());
+        let security = self.security;
+        let port = self.port;
+        let ca = self.directory.join("ca.pem");
+        let password = self.password_file();
         format!(
             "smtp = \"127.0.0.1:{port}\"\ntls = \"{security}\"\nfrom = \"Cresset <hub@cert.example>\"\nuser = \"hub\"\n\
              key_file = {password:?}\nca = {ca:?}\nnetworks = [\"127.0.0.1\"]\n"

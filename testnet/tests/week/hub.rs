@@ -207,7 +207,8 @@ impl Hub {
     }
 
     fn grant(&self, audience: AudienceId, hubs: &[HubId], lane: Lane, roster: &VerifiedRoster) -> NewLeaf {
-        let (serial, roster_version) = (GrantSerial(self.now().0), roster.version());
+        let serial = GrantSerial(self.now().0);
+        let roster_version = roster.version();
         let share = KeyGrantShare {
             kind: KindTag,
             suite: SUITE.code(),
@@ -226,7 +227,9 @@ impl Hub {
 
     /// Nobody opens the envelopes of this week, so their headers have no bodies.
     fn header(&self, addressing: envelope::Addressing, relay: Relay) -> EnvelopeHeader {
-        let (consortium, log, salt) = (self.consortium, self.log, random_bytes().unwrap());
+        let consortium = self.consortium;
+        let log = self.log;
+        let salt = random_bytes().unwrap();
         let terms = HeaderTerms { consortium, log, suite: SUITE.code(), relay, addressing, salt, padded_bytes: 4_096 };
         terms.complete(KeyCommitment([4; 32]), SegmentRoot([5; 32])).unwrap()
     }
@@ -278,7 +281,8 @@ fn recipient(hub: &HubEntry) -> Recipient {
 }
 
 fn listing(n: usize, id: HubId, log: LogEntry) -> HubEntry {
-    let (country, byte) = (Country::parse(COUNTRIES[n]).unwrap(), n as u8 + 1);
+    let country = Country::parse(COUNTRIES[n]).unwrap();
+    let byte = n as u8 + 1;
     HubEntry {
         id,
         country,

@@ -69,14 +69,17 @@ pub(crate) struct Week {
 
 impl Week {
     pub(crate) fn live(seed: u64) -> Self {
-        let (directory, mut dice) = (tempfile::tempdir().unwrap(), Dice::new(seed));
+        let directory = tempfile::tempdir().unwrap();
+        let mut dice = Dice::new(seed);
         let time = Arc::new(AtomicU64::new(MONDAY));
         let mut consortium = Consortium::found(directory.path());
         let found = |n| Hub::found(n, directory.path(), consortium.id, time.clone());
         let mut hubs: Vec<Hub> = (0..COUNTRIES.len()).map(found).collect();
         consortium.change(UnixSeconds(MONDAY), |body| body.hubs = hubs.iter().map(|hub| hub.entry.clone()).collect());
         hubs.iter_mut().for_each(|hub| hub.decide_under(None));
-        let (mut agreed, mut releases, mut policy_leaves) = (None, 0, hubs.len());
+        let mut agreed = None;
+        let mut releases = 0;
+        let mut policy_leaves = hubs.len();
         for day in 0..7 {
             let morning = MONDAY + day * DAY_S;
             time.store(morning, Ordering::Relaxed);

@@ -12,7 +12,8 @@ use crate::support::{COUNTRIES, hub_id};
 
 #[test]
 fn the_report_shows_how_long_a_warning_took() {
-    let (mut months, aware) = (Months::pass(), time("2027-04-05T08:00:00Z"));
+    let mut months = Months::pass();
+    let aware = time("2027-04-05T08:00:00Z");
     let traffic = &mut months.traffic;
     traffic.set_clocks(aware + 600);
     let alert = traffic.share(EE, &[Marking::new(Tlp::Green)], &[]).object;

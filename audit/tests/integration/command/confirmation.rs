@@ -13,7 +13,8 @@ fn an_export_right_after_activity_names_the_period_that_is_confirmed() {
     months.traffic.story.logs[AT].checkpoint();
     months.write("fresh", &months.traffic.export(AT));
     let rule = "2 of the 3 other Member States";
-    let (extent, until) = ("for everything logged until 2027-04-04T11:59:59Z", "--until 2027-04-04T11:59:59Z");
+    let extent = "for everything logged until 2027-04-04T11:59:59Z";
+    let until = "--until 2027-04-04T11:59:59Z";
     for command in
         ["replay fresh.tar", "replay fresh.tar --json", "replay fresh.tar --html page.html", "releases fresh.tar"]
     {

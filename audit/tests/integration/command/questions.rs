@@ -45,7 +45,8 @@ fn did_red_go_to_a_hub_that_was_not_named() {
     let no = "No. AT, EE, FI and LU gave no TLP:RED to a hub that was not named. Deliveries to named hubs: 1.";
     months.run(question).expect(0, &[no]);
 
-    let (target, at) = (months.march.view_of(LU).unwrap(), UnixSeconds(months.traffic.now));
+    let target = months.march.view_of(LU).unwrap();
+    let at = UnixSeconds(months.traffic.now);
     months.traffic.waiting[EE].push(Statement::Receive { target, outcome: Outcome::Admitted, at, reason: None });
     months.traffic.heartbeat();
     ["at", "lu", "ee", "fi"].iter().enumerate().for_each(|(hub, name)| months.write(name, &months.traffic.export(hub)));

@@ -26,14 +26,16 @@ fn tokens_date_leaves_and_everything_else_is_a_gap_or_is_named() {
     OpensslAuthority::create(&directory.join("other"), P384).unwrap();
     // The authority has the real clock. The story's first leaves are far from it; the last three are dated now.
     let mut story = Story::told();
-    let (old, now) = (story.logs[0].size(), std::time::UNIX_EPOCH.elapsed().unwrap().as_secs());
+    let old = story.logs[0].size();
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let honest = story.export(0);
     story.logs[0].clock = Some(UnixSeconds(now));
     for _ in 0..3 {
         story.state(0, Vec::new());
     }
     story.logs[0].checkpoint();
-    let (log, size) = (&story.logs[0], old + 3);
+    let log = &story.logs[0];
+    let size = old + 3;
     let token = |size: u64| {
         let tree: MemoryTree = log.leaves[..size as usize].iter().map(|leaf| leaf.hash()).collect();
         let checkpoint = Checkpoint { origin: log.origin.clone(), size: TreeSize(size), root: tree.root() };
@@ -48,8 +50,10 @@ fn tokens_date_leaves_and_everything_else_is_a_gap_or_is_named() {
         super::write(&bundle, folder.path());
         run(directory, &format!("{} {options}", folder.path().display()))
     };
-    let (all, some) = (token(size), token(old));
-    let (trusted, patient) = ("--authority tsa/root.pem", "--authority tsa/root.pem --within 876000h");
+    let all = token(size);
+    let some = token(old);
+    let trusted = "--authority tsa/root.pem";
+    let patient = "--authority tsa/root.pem --within 876000h";
 
     with(&[(size, &all)], now, patient).expect(0, &["STAMPED", "1 valid time stamps"]);
     let late = with(&[(size, &all)], now, &format!("{trusted} --json")).expect(12, &[]).json();

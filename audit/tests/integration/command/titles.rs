@@ -21,7 +21,8 @@ fn line(object: &ObjectUuid, title: &str) -> String {
 #[test]
 fn titles_are_shown_as_unverified_text_and_change_no_result() {
     let months = Months::pass();
-    let (object, shown) = (months.february.object, "=Wiper <b>wave</b>");
+    let object = months.february.object;
+    let shown = "=Wiper <b>wave</b>";
     write_with(&months, "titled", AT, &line(&object, TITLE));
     assert_eq!(months.run("replay titled.tar --json").stdout, months.run("replay at.tar --json").stdout);
 

@@ -252,7 +252,8 @@ fn list(client: &Client, arguments: &AccountListArguments, output: Output) -> Ou
         }
         (0, Some(total), _) => format!("This page is empty: the list ends with account {total}.\n"),
         (count, Some(total), skipped) if skipped + count < total => {
-            let (first, last) = (skipped + 1, skipped + count);
+            let first = skipped + 1;
+            let last = skipped + count;
             format!("{}\nAccounts {first} to {last} of {total}. For more, use --offset {last}.\n", rows(answer))
         }
         _ => rows(answer),

@@ -96,7 +96,8 @@ fn import(client: &Client, paths: &[PathBuf], terms: &TermsArguments, output: Ou
         }
         lists.extend(found);
     }
-    let (mut answer, mut code) = (BenignAnswer::default(), ExitCode::Ok);
+    let mut answer = BenignAnswer::default();
+    let mut code = ExitCode::Ok;
     for path in &lists {
         match import_one(client, path, terms) {
             Ok(one) => {

@@ -114,7 +114,9 @@ impl Documents {
             }
         }
         inputs::leave_out_lists(&mut files);
-        let (mut total, mut has_misp, mut has_other) = (0, false, false);
+        let mut total = 0;
+        let mut has_misp = false;
+        let mut has_other = false;
         for path in files {
             let file = files::read(&path, DOCUMENT_BYTES_MAX)?;
             let checked = all.import(file, &path).and_then(|imported| {
@@ -186,7 +188,8 @@ impl Documents {
 
     /// The files of each request.
     pub(super) fn batches(&self) -> Vec<Range<usize>> {
-        let (mut batches, mut bytes) = (Vec::<Range<usize>>::new(), 0);
+        let mut batches = Vec::<Range<usize>>::new();
+        let mut bytes = 0;
         for (at, document) in self.files.iter().enumerate() {
             bytes += document.bytes;
             match batches.last_mut() {
@@ -265,7 +268,8 @@ fn about<'a>(options: &'a FileOptions, path: &'a Path) -> About<'a> {
 
 /// Passes a document through its format's intake, as the hub will.
 fn checked(path: &Path, (imported, layout): WithLayout<'_>) -> Result<Document, IntakeError> {
-    let (media_type, format) = (imported.stated_media_type(), imported.format);
+    let media_type = imported.stated_media_type();
+    let format = imported.format;
     let objects = match media_type {
         None => misp::intake::check(&imported.document)?,
         Some(_) => {

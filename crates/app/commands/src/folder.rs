@@ -37,7 +37,8 @@ pub(super) fn files_in(folder: &Path, format: Option<&str>) -> Result<Vec<PathBu
 }
 
 fn walk(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<PathBuf>, CommandError> {
-    let (mut folders, mut files) = (vec![root.to_owned()], Vec::new());
+    let mut folders = vec![root.to_owned()];
+    let mut files = Vec::new();
     while let Some(folder) = folders.pop() {
         let unreadable = |source| CommandError::file(&folder, source);
         for entry in fs::read_dir(&folder).map_err(unreadable)? {

@@ -32,7 +32,8 @@ pub fn ask(client: &Client, arguments: &ImpactArguments) -> Result<ImpactAnswer,
 }
 
 fn text(answer: &ImpactAnswer) -> String {
-    let (name, since) = (format!("{} {}", answer.country, answer.domain), time(answer.since));
+    let name = format!("{} {}", answer.country, answer.domain);
+    let since = time(answer.since);
     let mut text = if answer.releases.is_empty() {
         format!("No release to {name} since {since} is on record here.\n")
     } else {
@@ -42,7 +43,8 @@ fn text(answer: &ImpactAnswer) -> String {
         }
         let mut releases = Table::headed(0, &["when", "object", "version", "units", "strictest", "personal data of"]);
         for one in answer.releases.iter().rev().take(RELEASES_SHOWN) {
-            let (version, units) = (one.version.to_string(), one.units.to_string());
+            let version = one.version.to_string();
+            let units = one.units.to_string();
             releases.row([&time(one.at), &one.uuid, &version, &units, &one.tlp, &one.personal]);
         }
         format!(

@@ -82,6 +82,7 @@ fn text(profile: &Profile) -> String {
     let sections: String = tables.iter().map(|(title, table)| table.section(title)).collect();
     let score = profile.score.map(|score| format!(", score {score}")).unwrap_or_default();
     let explanation = format!("{} {}", clean(&profile.explanation), profile.coverage.note());
-    let (name, verdict) = (clean(&profile.name), profile.verdict.label());
+    let name = clean(&profile.name);
+    let verdict = profile.verdict.label();
     format!("{name} ({}): {verdict}{score}\n{}\n{sections}", profile.kind, explanation.trim_end())
 }

@@ -55,7 +55,8 @@ fn text(channel: &ChannelStatus) -> String {
         table.row(["watched values", &channel.watched.to_string()]);
     }
     if let Some(change) = &channel.changed {
-        let (at, account) = (time(change.at), &change.account);
+        let at = time(change.at);
+        let account = &change.account;
         table
             .row(["changed", &format!("in the console at {at} by account {account}; this replaces the configuration")]);
     }

@@ -150,7 +150,8 @@ fn publish(client: &Client, arguments: &PublishArguments, configured: Option<Unr
     }
     let answer = PublishAnswer { objects: Vec::new(), plan: None, hold: None };
     let files = documents.failed.iter().map(FileOutcome::failed).collect();
-    let (mut report, mut failure) = (Report { answer, further_holds: Vec::new(), files }, None);
+    let mut report = Report { answer, further_holds: Vec::new(), files };
+    let mut failure = None;
     batches.reverse();
     while let Some(batch) = batches.pop() {
         let send = if is_all_or_nothing { Sender::send_all } else { Sender::send };

@@ -38,7 +38,8 @@ fn text(answer: &RelatedObjects) -> String {
 }
 
 fn hit(hit: &RelatedObject) -> String {
-    let (object, mut facts) = (&hit.object, Table::new(2));
+    let object = &hit.object;
+    let mut facts = Table::new(2);
     facts.row(["title", &title(object)]);
     facts.row(["object", &format!("{}  {}", object.uuid, object.tlp.label())]);
     let from = reporter(object.country.as_deref(), object.imported_from.as_deref(), object.organisation.as_deref());

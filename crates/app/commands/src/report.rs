@@ -166,7 +166,8 @@ fn text(Printed { report, published }: &Printed, arguments: &ReportArguments) ->
 fn listing(listing: &Listing) -> String {
     let mut table = Table::headed(0, &["uuid", "time", "from", "label", "title"]);
     for object in &listing.objects {
-        let (country, title) = (object.country.as_deref().unwrap_or("-"), object.title.as_deref().unwrap_or("-"));
+        let country = object.country.as_deref().unwrap_or("-");
+        let title = object.title.as_deref().unwrap_or("-");
         let from = through(object.imported_from.as_deref(), country);
         table.row([&object.uuid, &time(object.time), &from, object.tlp.label(), title]);
     }

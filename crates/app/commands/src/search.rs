@@ -78,7 +78,8 @@ pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outc
         values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
     }
     let mut answer = SearchAnswer { values: Vec::new(), indexing: false };
-    let (mut unreadable_objects, mut explanations) = (0, Vec::new());
+    let mut unreadable_objects = 0;
+    let mut explanations = Vec::new();
     for values in values.chunks(VALUES_MAX) {
         let order = SearchOrder { values: values.to_vec(), limit: arguments.limit };
         let response: SearchResponse = client.post("/v1/search", &order)?;
@@ -87,7 +88,8 @@ pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outc
         answer.values.extend(part.values);
         answer.indexing |= part.indexing;
         if arguments.explain {
-            let (account, min_score) = (arguments.account.clone(), arguments.min_score.unwrap_or(0));
+            let account = arguments.account.clone();
+            let min_score = arguments.min_score.unwrap_or(0);
             let order = ListingOrder { values: order.values, limit: order.limit, account, min_score };
             let listing: ListingAnswer = client.post("/v1/search/explain", &order)?;
             explanations.extend(listing.explanations);

@@ -107,7 +107,8 @@ fn progress(what: &'static str) -> ProgressBar {
 }
 
 fn find(client: &Client, value: &str, rest: &Rest) -> Result<Findings, CommandError> {
-    let (mut all, bar) = (Findings::default(), progress("searching"));
+    let mut all = Findings::default();
+    let bar = progress("searching");
     loop {
         let request = FindRequest { value: value.to_owned(), rest: rest.clone(), from: all.next.take() };
         let step: Findings = client.post("/v1/subject/find", &request)?;
@@ -152,7 +153,8 @@ fn erase(client: &Client, change: &Change, rest: &Rest, output: Output) -> Outco
         }
     }
 
-    let (reason, bar) = (change.reason.clone(), progress("erasing"));
+    let reason = change.reason.clone();
+    let bar = progress("erasing");
     let empty = EraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
     let of_items =
         (!items.is_empty()).then(|| EraseRequest { items: items.iter().cloned().collect(), ..empty.clone() });

@@ -32,7 +32,8 @@ pub fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Outcome {
             })
         }
         TaxiiCommand::Poll { name, from_start } => {
-            let (path, query) = (format!("/v1/taxii/{}/poll", percent_encode(name)), Query::default());
+            let path = format!("/v1/taxii/{}/poll", percent_encode(name));
+            let query = Query::default();
             let source: SourceStatus = client.upload(&path, query.with("from_start", Some(from_start)), Vec::new())?;
             output.print(&source, text);
             Ok(if source.state.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })

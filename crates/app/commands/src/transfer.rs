@@ -107,7 +107,9 @@ fn partners(partners: &[PartnerStatus]) -> String {
 }
 
 fn incoming(import: &ImportStatus) -> String {
-    let (mut table, totals, mut commands) = (Table::new(2), import.totals, String::new());
+    let mut table = Table::new(2);
+    let totals = import.totals;
+    let mut commands = String::new();
     table.row(["state", &views::target(&import.target)]);
     for (name, text) in views::problem_rows(import.target.error.as_ref()) {
         table.row([name, &text]);

@@ -111,7 +111,8 @@ async fn read<T: Send + 'static>(
     viewer: &Viewer,
     work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, PageError> {
-    let (started, Extension(attachments)) = (Instant::now(), service.ok_or_else(PageError::not_found)?);
+    let started = Instant::now();
+    let Extension(attachments) = service.ok_or_else(PageError::not_found)?;
     match viewer.read(move |reader| Ok(work(&attachments, &reader.without_red()))).await? {
         Err(error) if error.kind == ErrorKind::NotFound => {
             pad_latency(started).await;

@@ -81,7 +81,8 @@ async fn of_object(
     query: Fields,
 ) -> PageResult {
     let audience = audience(concerns, &viewer, &id, Output::INTERACTIVE).await?;
-    let (total, excluded) = (audience.count(), audience.excluded());
+    let total = audience.count();
+    let excluded = audience.excluded();
     let pages = total.div_ceil(ACCOUNTS_PER_PAGE).max(1);
     let number = query.text("page").parse().unwrap_or(1_usize).clamp(1, pages);
     let row = |mut one: Constituent| {

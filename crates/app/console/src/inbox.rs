@@ -54,11 +54,12 @@ struct Sources {
 }
 
 async fn show(State(Sources { alerts, matching, queue }): State<Sources>, viewer: Viewer) -> PageResult {
-    let (page, context) = (viewer.page(Nav::Inbox, "Inbox"), viewer.context().clone());
+    let page = viewer.page(Nav::Inbox, "Inbox");
+    let context = viewer.context().clone();
     let reading = viewer.read(move |reader| {
         let open = |limit| Filter { open: true, since: None, limit };
-        let (mut escalations, mut warnings) =
-            (alerts.escalations(reader)?, alerts.list(reader, &open(OPEN_ALERTS_MAX))?);
+        let mut escalations = alerts.escalations(reader)?;
+        let mut warnings = alerts.list(reader, &open(OPEN_ALERTS_MAX))?;
         escalations.retain(|escalation| escalation.entry.own);
         warnings.retain(ShowAlert::awaits_acknowledgement);
         warnings.sort_by_key(|entry| (entry.acknowledge_by.unwrap_or(u64::MAX), std::cmp::Reverse(entry.severity())));

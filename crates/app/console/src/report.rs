@@ -58,8 +58,10 @@ async fn show(State((reports, operations)): Services, viewer: Viewer, query: Fie
 }
 
 async fn act(State((reports, operations)): Services, viewer: Viewer, submitted: Form) -> PageResult {
-    let (mut form, can_release) = (submitted.fields, operations.is_some());
-    let (mut request, is_shared) = (request(&mut form), form.has("action", "share"));
+    let mut form = submitted.fields;
+    let can_release = operations.is_some();
+    let mut request = request(&mut form);
+    let is_shared = form.has("action", "share");
     if is_shared {
         viewer.require_operator()?;
         request.shared = true;
@@ -120,7 +122,8 @@ async fn draw(reports: &Arc<Reports>, can_release: bool, viewer: &Viewer, mut fo
 }
 
 fn request(form: &mut Fields) -> ReportRequest {
-    let (default, audience) = (ReportRequest::default(), form.optional("audience"));
+    let default = ReportRequest::default();
+    let audience = form.optional("audience");
     ReportRequest {
         days: form.parse("days", |days| days.parse().map_err(|_| "Choose one of the list.")).unwrap_or(default.days),
         until: form.optional("until"),

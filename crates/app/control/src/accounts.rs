@@ -59,7 +59,8 @@ pub async fn import(
     query: Asked<ImportOptions>,
     body: Body,
 ) -> Answer<ImportReport> {
-    let (uid, options) = (caller.person()?, asked(query)?);
+    let uid = caller.person()?;
+    let options = asked(query)?;
     let file = read(body, IMPORT_BYTES_MAX).await?;
     Ok(Json(blocking(move || Ok(admin.import(uid, file, &options)?)).await?))
 }

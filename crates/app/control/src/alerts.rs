@@ -49,12 +49,14 @@ pub async fn send(State(alerts): Service, body: Body) -> Reply<Sent> {
 }
 
 pub async fn update(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
-    let (id, form) = (uuid(&id)?, form(body).await);
+    let id = uuid(&id)?;
+    let form = form(body).await;
     Ok(Json(alerts.update(&Author::operator(), id, form?).await?))
 }
 
 pub async fn clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
-    let (id, form) = (uuid(&id)?, form::<ClearForm>(body).await);
+    let id = uuid(&id)?;
+    let form = form::<ClearForm>(body).await;
     Ok(Json(alerts.clear(&Author::operator(), id, form?.note).await?))
 }
 
@@ -64,12 +66,14 @@ pub async fn acknowledge(State(alerts): Service, Path(id): Path<String>) -> Repl
 }
 
 pub async fn early_warning(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
-    let (id, form) = (uuid(&id)?, form(body).await);
+    let id = uuid(&id)?;
+    let form = form(body).await;
     Ok(Json(alerts.send_early_warning(&Author::operator(), id, form?).await?))
 }
 
 pub async fn draft(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<EarlyWarningDraft> {
-    let (id, form) = (uuid(&id)?, form(body).await);
+    let id = uuid(&id)?;
+    let form = form(body).await;
     Ok(Json(alerts.prepare_early_warning(&Author::operator(), id, form?).await?))
 }
 

@@ -57,7 +57,8 @@ pub fn routes(attachments: Arc<Attachments>, access: Arc<Access>, plans: Plans) 
 
 async fn list(State(service): State<Service>, query: Asked<AttachmentQuery>) -> Answer<AttachmentList> {
     let query = asked(query)?;
-    let (skip, limit) = (query.offset.unwrap_or(0), query.limit.unwrap_or(LISTED));
+    let skip = query.offset.unwrap_or(0);
+    let limit = query.limit.unwrap_or(LISTED);
     let selection =
         Selection { about: query.about.as_deref().map(uuid).transpose()?, skip, limit: limit.saturating_add(1) };
     let listed = service.read(move |attachments, reader| {
@@ -115,7 +116,9 @@ async fn append(
     query: Asked<AppendQuery>,
     body: Body,
 ) -> Answer<UploadAnswer> {
-    let (by, id, offset) = (Uploader::Operator(caller.uid), uuid(&id)?, asked(query)?.offset);
+    let by = Uploader::Operator(caller.uid);
+    let id = uuid(&id)?;
+    let offset = asked(query)?.offset;
     Ok(Json(service.attachments.uploads().append(by, &id, offset, body.into_data_stream()).await?.into()))
 }
 

@@ -42,7 +42,8 @@ pub async fn order(
     body: Body,
 ) -> Answer<GrowthAnswer> {
     let request: GrowthRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let (uid, reason) = (caller.person()?, reason_of(request.reason)?);
+    let uid = caller.person()?;
+    let reason = reason_of(request.reason)?;
     let (source, values) = block_in_place(|| lists.order(&request.source, request.order))?;
     let order = match request.order {
         GrowthOrder::Accept | GrowthOrder::AcceptRejected => format!("block lists: accept {values} values of {source}"),

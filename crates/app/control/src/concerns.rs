@@ -38,7 +38,8 @@ async fn of_object(
         })?;
         let first = offset.unwrap_or(0);
         let constituents = audience.constituents(first..first.saturating_add(limit.unwrap_or(usize::MAX))).collect();
-        let (total, excluded) = (audience.count(), audience.excluded());
+        let total = audience.count();
+        let excluded = audience.excluded();
         Ok(AudienceAnswer { object: audience.object, total, excluded, constituents })
     });
     Ok(Json(answer.await?))

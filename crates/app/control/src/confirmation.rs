@@ -32,7 +32,8 @@ impl<'l> Votes<'l> {
         let majority = self.confirmations.majority();
         let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);
         // The last confirmed leaf gives the time if no other follows it.
-        let (start, end) = (confirmed_size.saturating_sub(1), size.min(confirmed_size + LEAVES_MAX));
+        let start = confirmed_size.saturating_sub(1);
+        let end = size.min(confirmed_size + LEAVES_MAX);
         let entries = self.local.logs().entries(&self.log, start..end)?;
         let last_time = entries.last().map(|entry| entry.leaf.time);
         let leaves = (start..).zip(entries.iter().map(|entry| &entry.leaf));

@@ -34,7 +34,8 @@ pub async fn consent(
     query: Asked<ConsentQuery>,
     body: Body,
 ) -> Answer<ConsentAnswer> {
-    let (query, log) = (asked(query)?, &logs.log);
+    let query = asked(query)?;
+    let log = &logs.log;
     let body = read(body, ROSTER_BYTES_MAX).await?;
     let uid = caller.person()?;
     let (version, successor) = check(log, &query.digest, &body)?;

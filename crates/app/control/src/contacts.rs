@@ -72,7 +72,8 @@ pub async fn copy(State(control): State<Contacts>, query: Asked<CopyQuery>) -> A
     let held = control.store.contacts()?;
     let cards = held.iter().map(|held| Ok((held.hub, parse_card(held)?))).collect::<Result<_, ServiceError>>()?;
     let directory = ContactDirectory { cards };
-    let (consortium, from) = (control.log.consortium, control.log.me);
+    let consortium = control.log.consortium;
+    let from = control.log.me;
     let info = DirectoryCopy::info(Suite::Hybrid2026, &consortium, &from, &to);
     let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
     let sealed = sealed.map_err(ServiceError::internal)?;
@@ -92,7 +93,8 @@ impl Contacts {
             let Some(hub) = roster.hub(&held.hub) else { continue };
             let card = parse_card(&held)?;
             if !card.contacts.is_empty() {
-                let (country, domain) = (hub.country.to_string(), hub.domain.clone());
+                let country = hub.country.to_string();
+                let domain = hub.domain.clone();
                 let contacts = card.contacts.into_iter().map(ContactEntry::from).collect();
                 hubs.push(HubContacts { country, domain, confirmed: card.confirmed.0, contacts });
             }

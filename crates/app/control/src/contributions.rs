@@ -97,7 +97,8 @@ impl Submissions {
     ) -> Result<Vec<ReplacedObject>, ServiceError> {
         let contributor =
             self.submissions.get(QueueNumber(summary.id))?.map(|one| Owner::Organisation(one.organisation));
-        let (accounts, snapshot) = (accounts.snapshot(), self.log.membership.snapshot());
+        let accounts = accounts.snapshot();
+        let snapshot = self.log.membership.snapshot();
         let names: BTreeMap<_, _> = accounts.all().map(|it| (it.organisation.uuid, &it.organisation.name)).collect();
         let name = |owner| match owner {
             Owner::Operator => "this hub's operators".to_owned(),
@@ -160,7 +161,8 @@ impl Submissions {
         caller: Caller,
         request: RefuseContribution,
     ) -> Result<ContributionSummary, ServiceError> {
-        let (uid, reason) = (caller.person()?, reason_of(request.reason)?);
+        let uid = caller.person()?;
+        let reason = reason_of(request.reason)?;
         let number = QueueNumber(request.id);
         let refused = match self.submissions.get(number)? {
             Some(submission) => {

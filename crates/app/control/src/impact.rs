@@ -25,7 +25,8 @@ pub async fn impact(State(Logs { log: local, store }): State<Logs>, query: Asked
     let hub =
         snapshot.roster.find(&query.hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
     let logs = snapshot.roster.hub(&local.me).map(|own| own.logs.clone()).unwrap_or_default();
-    let (since, id) = (UnixSeconds(query.since), hub.id);
+    let since = UnixSeconds(query.since);
+    let id = hub.id;
     let read = move || {
         let mut impact = Impact::default();
         logs.iter().try_for_each(|log| impact.read(&store, log, &id, since))?;

@@ -57,7 +57,8 @@ pub async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> 
         );
     }
     control.can_leave()?;
-    let (reason, holds) = (reason_of(request.reason)?, control.legal_holds(request.holds)?);
+    let reason = reason_of(request.reason)?;
+    let holds = control.legal_holds(request.holds)?;
     let order = Order { uid, at: control.log.now(), reason };
     control.orders.record(OrderRecord { order: "leave the consortium".to_owned(), by: word(&order) });
     let leaving = LeavingOrder { order, holds };

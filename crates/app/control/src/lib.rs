@@ -123,9 +123,12 @@ impl Control {
         queue: &Arc<SubmissionQueue>,
         attachments: &Arc<Attachments>,
     ) -> Self {
-        let (log, lifecycle) = (|| services.log.clone(), || services.lifecycle.clone());
-        let (catalog, publisher) = (|| services.catalog.clone(), || services.publisher.clone());
-        let (policy, withdrawals) = (|| services.policy.clone(), || services.withdrawals.clone());
+        let log = || services.log.clone();
+        let lifecycle = || services.lifecycle.clone();
+        let catalog = || services.catalog.clone();
+        let publisher = || services.publisher.clone();
+        let policy = || services.policy.clone();
+        let withdrawals = || services.withdrawals.clone();
         let store = || services.store.clone();
         let uploads = Uploads::new();
         let orders = Orders { store: store(), log: log() };

@@ -100,9 +100,12 @@ impl ObjectList {
 
     /// Current versions from a position back, or from the newest.
     fn older(&self, filter: &Filter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
-        let (head, oldest) = (self.catalog.head()?, self.catalog.cursor_at(UnixSeconds(filter.since))?);
+        let head = self.catalog.head()?;
+        let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
         let mut tagged = self.tagged(filter)?;
-        let (mut objects, mut before, mut next) = (Vec::new(), Some(from.unwrap_or(head)), None);
+        let mut objects = Vec::new();
+        let mut before = Some(from.unwrap_or(head));
+        let mut next = None;
         // Once every object with the tag has been seen, the rest of the feed has nothing.
         while let Some(position) = before.filter(|_| tagged.as_ref().is_none_or(|tagged| !tagged.is_empty())) {
             let page = self.catalog.changes_before(position, FEED_PAGE)?;
@@ -128,7 +131,8 @@ impl ObjectList {
 
     /// Changes after a position, which moves past them.
     fn newer(&self, filter: &Filter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
-        let (mut objects, mut more) = (Vec::new(), true);
+        let mut objects = Vec::new();
+        let mut more = true;
         while more && objects.len() < filter.limit {
             let page = self.catalog.changes(*after, FEED_PAGE.min(filter.limit - objects.len()))?;
             for change in &page.items {
@@ -205,7 +209,8 @@ impl ObjectList {
 
     /// For an object with more tags than its summary has.
     fn is_indexed_under(&self, record: &ObjectRecord, tag: &str) -> Result<bool, ServiceError> {
-        let (uuid, terms) = (record.object.uuid, vec![vec![Term::Tag(tag.to_owned())]]);
+        let uuid = record.object.uuid;
+        let terms = vec![vec![Term::Tag(tag.to_owned())]];
         let query = cresset_hub::catalog::Query { uuids: uuid..=uuid, terms, ..Default::default() };
         Ok(self.catalog.scan(&query).next().transpose()?.is_some())
     }

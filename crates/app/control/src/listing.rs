@@ -58,7 +58,8 @@ impl Listing {
         }
         let principal = self.principal(order.account.as_deref())?;
         let found = self.search.search(SearchOrder { values: order.values, limit: order.limit })?.values;
-        let (guard, request) = (self.context.publisher.benign.guard(), Arc::new(()));
+        let guard = self.context.publisher.benign.guard();
+        let request = Arc::new(());
         // Reading TLP:RED would be logged as if the account had done it.
         let reader = self
             .context
@@ -81,12 +82,15 @@ impl Listing {
             let Some(object) = self.examine(&reader, uuid)? else { continue };
             for number in numbers {
                 let Some(explanation) = explanations.get_mut(number) else { continue };
-                let (sought, itself) = (Sought::read(&explanation.value), parse_value(&explanation.value).ok());
+                let sought = Sought::read(&explanation.value);
+                let itself = parse_value(&explanation.value).ok();
                 let matching = object.indicators.iter().flat_map(|indicator| narrowed(indicator, &sought));
                 for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
                     let (listed, score, reason) = self.verdict(&detector, &object, &value, indicator)?;
                     explanation.listed |= listed && itself.as_ref().is_some_and(|itself| covers(&value, itself));
-                    let (object, country, value) = (uuid.to_owned(), country.to_owned(), value.to_string());
+                    let object = uuid.to_owned();
+                    let country = country.to_owned();
+                    let value = value.to_string();
                     explanation.reports.push(ReportVerdict { object, country, value, listed, score, reason });
                 }
             }
@@ -124,7 +128,9 @@ impl Listing {
         value: &Observable,
         indicator: Indicator,
     ) -> Result<(bool, Option<u8>, String), ServiceError> {
-        let (uuid, tlp, pap) = (indicator.uuid, indicator.marking.tlp, indicator.marking.pap);
+        let uuid = indicator.uuid;
+        let tlp = indicator.marking.tlp;
+        let pap = indicator.marking.pap;
         let decision = detector.decide_each(Some(&object.handle), &[indicator])?.pop();
         let decision = decision.ok_or_else(|| ServiceError::internal("an indicator has no decision"))?;
         let is_served = object.served.contains(&uuid);

@@ -164,7 +164,8 @@ impl Logs {
     /// Proves that a leaf is under the newest signed head that covers it.
     pub fn proof(&self, query: ProofQuery) -> Result<ProofAnswer, ServiceError> {
         let log = self.log_or_own(query.origin.as_deref())?;
-        let (store, index) = (&self.store, LeafIndex(query.index));
+        let store = &self.store;
+        let index = LeafIndex(query.index);
         let tree = store.logs.tree(&log)?;
         let head = store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
         let head = head.ok_or_else(|| {

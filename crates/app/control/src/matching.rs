@@ -47,7 +47,8 @@ async fn ask(State(matching): Service, caller: Caller, query: Asked<Wait>, body:
 }
 
 async fn show(State(matching): Service, Path(id): Path<String>, query: Asked<Wait>) -> Answer<QueryView> {
-    let (id, Wait { wait_s }) = (uuid(&id)?, asked(query)?);
+    let id = uuid(&id)?;
+    let Wait { wait_s } = asked(query)?;
     Ok(Json(matching.show(id, wait_s).await?))
 }
 

@@ -47,12 +47,14 @@ impl Orders {
         let at = self.log.now();
         let (words, reason) = match order {
             BrakeOrder::Block { hub, reason } => {
-                let (hub, order) = (self.other_hub(&hub)?, Order { uid, at, reason: reason_of(reason)? });
+                let hub = self.other_hub(&hub)?;
+                let order = Order { uid, at, reason: reason_of(reason)? };
                 self.change_brake(|brake| brake.block(hub.id, order.clone()))?;
                 (format!("block {}", name(&hub)), order.reason)
             }
             BrakeOrder::Unblock { hub, reason } => {
-                let (hub, reason) = (self.other_hub(&hub)?, reason_of(reason)?);
+                let hub = self.other_hub(&hub)?;
+                let reason = reason_of(reason)?;
                 if !self.change_brake(|brake| brake.unblock(&hub.id))? {
                     return Err(ServiceError::usage(format!("{} is not blocked here", name(&hub)))
                         .hint("`cresset peers` says how every hub stands"));

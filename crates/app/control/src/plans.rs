@@ -130,7 +130,9 @@ impl Plans {
     ) -> Result<PlanAnswer, ServiceError> {
         let reason = if reason.trim().is_empty() { String::new() } else { reason_of(reason)? };
         let plan = self.publisher.read_plan(file)?;
-        let (digest, until, at) = (plan.digest(), until(&plan), self.log.now());
+        let digest = plan.digest();
+        let until = until(&plan);
+        let at = self.log.now();
         let mut approvals = self.publisher.approvals(&digest)?;
         let is_new = approvals.iter().all(|approval| approval.by.user != user);
         if is_new {
@@ -161,7 +163,8 @@ impl Plans {
         if plan.objects.iter().any(|object| object.table.bundles != self.policy.current().bundles()) {
             return Some("the policy in force changed since the plan was made".to_owned());
         }
-        let (then, now) = (plan.roster_version, roster.version());
+        let then = plan.roster_version;
+        let now = roster.version();
         (plan.roster != roster.digest())
             .then(|| format!("it was made under roster version {then}, and {now} is in force"))
     }

@@ -79,7 +79,8 @@ impl Policies {
 
     /// What was in force when, oldest first, without who ordered it. It blocks.
     pub fn changes(&self) -> Result<Vec<PolicyChange>, ServiceError> {
-        let (engine, mut known) = (self.policy.current(), self.history.lock());
+        let engine = self.policy.current();
+        let mut known = self.history.lock();
         let is_current = |(of, changes): &History| {
             Arc::ptr_eq(of, &engine)
                 && changes.last().is_some_and(|last| last.index.is_some() && last.bundles == engine.bundles())
@@ -98,7 +99,8 @@ impl Policies {
     /// Puts a national bundle in force.
     pub async fn adopt_policy(&self, caller: Caller, request: AdoptRequest) -> Result<PolicyAnswer, ServiceError> {
         let by = self.word(caller, request.reason)?;
-        let (control, word) = (self.clone(), said(&by));
+        let control = self.clone();
+        let word = said(&by);
         let proposal = Proposal { name: request.name, version: request.version, policies: request.policies };
         let adopted = match blocking(move || Ok(national::adopt(&control.policy, &proposal, &word)?)).await? {
             Ordered::Done(adopted) => adopted,
@@ -116,7 +118,8 @@ impl Policies {
         request: RollbackRequest,
     ) -> Result<PolicyAnswer, ServiceError> {
         let by = self.word(caller, request.reason)?;
-        let (control, word) = (self.clone(), said(&by));
+        let control = self.clone();
+        let word = said(&by);
         let before = match blocking(move || Ok(national::roll_back(&control.policy, &word)?)).await? {
             Ordered::Done(before) => before,
             Ordered::SecondWord(until) => return self.first_word("go back to the policy before", by, until),

@@ -22,6 +22,7 @@ pub async fn report(State((context, reports)): Service, body: Body) -> Answer<Re
 
 pub async fn objects(State((context, reports)): Service, body: Body) -> Answer<Listing> {
     let order: ObjectsOrder = read_json(body, REQUEST_BYTES_MAX).await?;
-    let (principal, selection) = (principal_of(&context, order.account.as_deref())?, Selection::parse(&order.query)?);
+    let principal = principal_of(&context, order.account.as_deref())?;
+    let selection = Selection::parse(&order.query)?;
     Ok(Json(reports.objects(principal, selection, order.page, COUNT_WAIT).await?))
 }

@@ -34,7 +34,8 @@ pub async fn roster(State(control): State<Rosters>, body: Body) -> Answer<Roster
 impl Rosters {
     /// Takes in what officers make for every hub: the next roster versions, one officer's suspension, or the policy bundle that a roster names.
     pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterAnswer, ServiceError> {
-        let (membership, now) = (&self.log.membership, self.log.now());
+        let membership = &self.log.membership;
+        let now = self.log.now();
         let mut policy = None;
         if let Ok(suspension) = SignedSuspension::from_bytes(&bytes) {
             let accepted = membership.accept_suspensions(&[suspension], now);

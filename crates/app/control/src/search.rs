@@ -75,7 +75,8 @@ impl Search {
                 // One that cannot be opened must not keep others from being found.
                 let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
                 let schema = self.catalog.formats.schema(&record.format);
-                let (title, units) = (title(schema, view.units()), found_units(schema, view.units(), matcher));
+                let title = title(schema, view.units());
+                let units = found_units(schema, view.units(), matcher);
                 let exercise = view.units().markings().any(|marking| marking.exercise);
                 results.extend(
                     units.into_iter().map(|(number, units)| (number, (record.clone(), title.clone(), exercise, units))),
@@ -83,16 +84,19 @@ impl Search {
             }
             Ok(Some(results))
         })?;
-        let (mut values, snapshot) = (Vec::with_capacity(found.len()), self.objects.log.membership.snapshot());
+        let mut values = Vec::with_capacity(found.len());
+        let snapshot = self.objects.log.membership.snapshot();
         for ((value, sought), Found { results, more }) in order.values.into_iter().zip(sought).zip(found) {
             let mut objects = Vec::with_capacity(results.len());
             for (record, title, exercise, units) in results {
                 let anchoring = self.logs.anchoring(&record.object.log, record.object.index)?;
-                let (summary, hub) = (self.objects.summary(&record), Some(record.origin));
+                let summary = self.objects.summary(&record);
+                let hub = Some(record.origin);
                 let imported_from = self.catalog.imported_from(&snapshot, &record)?;
                 objects.push(FoundObject { summary, hub, imported_from, title, exercise, anchoring, units });
             }
-            let (kind, reported_by) = (sought.kind().to_owned(), reporting_hubs(&objects));
+            let kind = sought.kind().to_owned();
+            let reported_by = reporting_hubs(&objects);
             values.push(SoughtValue { value, kind, objects, reported_by, more });
         }
         Ok(SearchAnswer { values, indexing: self.catalog.is_indexing() })

@@ -52,7 +52,8 @@ impl SubjectRequests {
 
     /// One step of a search, with accounts by their names.
     pub fn find(&self, request: &FindRequest) -> Result<Findings, ServiceError> {
-        let (mut findings, accounts) = (self.subjects.find(request)?, self.accounts.snapshot());
+        let mut findings = self.subjects.find(request)?;
+        let accounts = self.accounts.snapshot();
         let named = |recipient: Recipient| match AccountId::parse(&recipient.name).and_then(|id| accounts.get(&id)) {
             Some(account) => Recipient { name: account.name.clone(), ..recipient },
             None => recipient,
@@ -68,7 +69,8 @@ impl SubjectRequests {
 
     /// Carries out a part of a plan, and records who did.
     pub fn erase(&self, caller: Caller, request: EraseRequest) -> Result<Erasure, ServiceError> {
-        let (uid, reason) = (caller.person()?, reason_of(request.reason.clone())?);
+        let uid = caller.person()?;
+        let reason = reason_of(request.reason.clone())?;
         let erasure = self.subjects.erase(&request, uid)?;
         let mut erased: Vec<String> = erasure.objects.iter().map(|object| object.uuid.clone()).collect();
         erased.extend((!erasure.items.is_empty()).then(|| format!("{} other items", erasure.items.len())));
@@ -79,7 +81,8 @@ impl SubjectRequests {
 
     /// Takes a value off the suppression list, and records who did.
     fn allow(&self, caller: Caller, request: &AllowRequest) -> Result<OrderRecord, ServiceError> {
-        let (uid, reason) = (caller.person()?, reason_of(request.reason.clone())?);
+        let uid = caller.person()?;
+        let reason = reason_of(request.reason.clone())?;
         self.subjects.allow(request)?;
         Ok(self.orders.note(uid, "allow an erased value again".to_owned(), reason))
     }

@@ -25,7 +25,8 @@ fn is_subordinate(ranges: &str, uid: u32) -> bool {
     let holds = |range: &str| {
         let (rest, count) = range.trim().rsplit_once(':')?;
         let (_user, first) = rest.rsplit_once(':')?;
-        let (first, count): (u64, u64) = (first.parse().ok()?, count.parse().ok()?);
+        let first: u64 = first.parse().ok()?;
+        let count: u64 = count.parse().ok()?;
         Some((first..first.saturating_add(count)).contains(&u64::from(uid)))
     };
     ranges.lines().filter_map(holds).any(|holds| holds)

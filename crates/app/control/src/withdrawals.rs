@@ -81,7 +81,9 @@ pub async fn confirm(State(control): State<Recalls>, caller: Caller, body: Body)
 /// Takes a withdrawn object off the suppression list, and records who did.
 pub async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<OrderRecord> {
     let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let (uid, uuid, reason) = (caller.person()?, parse_uuid(&request.object)?, reason_of(request.reason)?);
+    let uid = caller.person()?;
+    let uuid = parse_uuid(&request.object)?;
+    let reason = reason_of(request.reason)?;
     if !block_in_place(|| control.withdrawals.allow(&uuid))? {
         let message = format!("this hub remembers no withdrawn content of object {}", uuid.hyphenated());
         return Err(ServiceError::not_found_text(message).hint("give the UUID that the refusal names").into());
@@ -97,8 +99,10 @@ pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
 
 impl Recalls {
     pub fn withdraw(&self, caller: Caller, request: WithdrawRequest) -> Result<WithdrawAnswer, ServiceError> {
-        let (uid, uuid) = (caller.person()?, parse_uuid(&request.object)?);
-        let (class, reason) = (parse_class(&request.class).map_err(ServiceError::usage)?, reason_of(request.reason)?);
+        let uid = caller.person()?;
+        let uuid = parse_uuid(&request.object)?;
+        let class = parse_class(&request.class).map_err(ServiceError::usage)?;
+        let reason = reason_of(request.reason)?;
         let done =
             self.withdrawals.withdraw(&Order { uuid, class, reason: reason.clone(), by: format!("user {uid}") })?;
         self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
@@ -191,7 +195,8 @@ impl Recalls {
     }
 
     pub fn own(&self, recall: &Recall) -> Result<OwnWithdrawal, ServiceError> {
-        let (snapshot, peers) = (self.log.membership.snapshot(), self.sync.network.peers());
+        let snapshot = self.log.membership.snapshot();
+        let peers = self.sync.network.peers();
         let may_hold = |hub: &HubId| recall.was_given_to(hub) || snapshot.may_receive(hub);
         let hubs = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me && may_hold(&hub.id));
         let receipt = |hub: &HubEntry| HubReceipt {
@@ -229,7 +234,8 @@ impl Recalls {
         let mut objects: BTreeMap<(ObjectUuid, HubId), (Receipt, Case)> = BTreeMap::new();
         for case in cases {
             let Some(object) = case.object else { continue };
-            let (key, state) = ((object.uuid, case.origin), self.withdrawals.state(&case)?);
+            let key = (object.uuid, case.origin);
+            let state = self.withdrawals.state(&case)?;
             if objects.get(&key).is_none_or(|(other, _)| *other < state) {
                 objects.insert(key, (state, case));
             }

@@ -156,7 +156,8 @@ impl<'a, R: Read + Seek> Received<'a, R> {
         header.check_bound_by(leaf)?;
         let layout = header.terms().layout();
         let start = body.stream_position()?;
-        let (len, expected) = (body.seek(SeekFrom::End(0))?.saturating_sub(start), layout.body_bytes());
+        let len = body.seek(SeekFrom::End(0))?.saturating_sub(start);
+        let expected = layout.body_bytes();
         if len != expected {
             return Err(LayoutError::Length { len, expected }.into());
         }

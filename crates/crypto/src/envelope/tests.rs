@@ -55,7 +55,9 @@ struct Sample {
 }
 
 fn sample(payload: &[u8]) -> Sample {
-    let (audience, opening, mut body) = (audience(), opening(b"share"), Vec::new());
+    let audience = audience();
+    let opening = opening(b"share");
+    let mut body = Vec::new();
     let header = encrypt_for_audience(&draft(&opening, &payload), &audience, &mut body).unwrap();
     let leaf = leaf(LeafKind::Publish, &header, &opening);
     Sample { audience, header, body, leaf }
@@ -123,7 +125,8 @@ fn two_encryptions_of_one_content_share_nothing() {
 fn unknown_suite_is_refused_on_opening() {
     let mut sample = sample(b"payload");
     let terms = HeaderTerms { suite: 999, ..sample.header.terms().clone() };
-    let (commitment, root) = (*sample.header.commitment(), *sample.header.segment_root());
+    let commitment = *sample.header.commitment();
+    let root = *sample.header.segment_root();
     sample.rebind(terms, commitment, root);
     assert_eq!(sample.open().unwrap_err(), OpenError::Header(HeaderError::UnknownSuite(999)));
 }
@@ -187,7 +190,8 @@ fn reordered_segments_do_not_decrypt_even_if_the_header_names_them() {
     first.swap_with_slice(&mut rest[..step]);
     let layout = sample.header.terms().layout();
     let root = SegmentDigests::of_body(&layout, &sample.body).unwrap().root();
-    let (terms, commitment) = (sample.header.terms().clone(), *sample.header.commitment());
+    let terms = sample.header.terms().clone();
+    let commitment = *sample.header.commitment();
     sample.rebind(terms, commitment, root);
     assert_eq!(sample.open().unwrap_err(), OpenError::Decrypt);
 }
@@ -195,7 +199,8 @@ fn reordered_segments_do_not_decrypt_even_if_the_header_names_them() {
 #[test]
 fn a_false_key_commitment_is_found_before_decryption() {
     let mut sample = sample(b"payload");
-    let (terms, root) = (sample.header.terms().clone(), *sample.header.segment_root());
+    let terms = sample.header.terms().clone();
+    let root = *sample.header.segment_root();
     sample.rebind(terms, KeyCommitment([0; 32]), root);
     assert_eq!(sample.open().unwrap_err(), OpenError::KeyCommitment);
 }
@@ -285,7 +290,9 @@ struct Grant {
 }
 
 fn grant() -> Grant {
-    let (hubs, audience, mut body) = (Hubs::new(), audience(), Vec::new());
+    let hubs = Hubs::new();
+    let audience = audience();
+    let mut body = Vec::new();
     let opening = opening(&codec::encode(&grant_share(&audience)));
     let header = encrypt_grant(&draft(&opening, b""), &ROSTER, &hubs.recipients(), &audience, &mut body).unwrap();
     let leaf = leaf(LeafKind::KeyGrant, &header, &opening);
@@ -294,7 +301,8 @@ fn grant() -> Grant {
 
 impl Grant {
     fn open(&self, n: usize) -> Result<OpenedGrant, OpenError> {
-        let (hubs, body) = (&self.hubs, Cursor::new(&self.body));
+        let hubs = &self.hubs;
+        let body = Cursor::new(&self.body);
         open_grant(&self.header, &self.leaf, body, &hubs.ids, &hubs.ids[n], &hubs.pairs[n])
     }
 }
@@ -310,7 +318,8 @@ fn members_get_the_key_and_nobody_else() {
     for outside in 2..4 {
         assert_eq!(grant.open(outside).unwrap_err(), OpenError::NotAddressed);
     }
-    let (hubs, body) = (&grant.hubs, Cursor::new(&grant.body));
+    let hubs = &grant.hubs;
+    let body = Cursor::new(&grant.body);
     let stranger = open_grant(&grant.header, &grant.leaf, body, &hubs.ids, &HubId([9; 16]), &hubs.pairs[0]);
     assert_eq!(stranger.unwrap_err(), OpenError::NotAddressed);
 }
@@ -325,7 +334,8 @@ fn all_stanzas_look_alike() {
 #[test]
 fn a_wrong_key_or_position_is_a_failure_and_not_an_exclusion() {
     let grant = grant();
-    let (ids, pairs) = (&grant.hubs.ids, &grant.hubs.pairs);
+    let ids = &grant.hubs.ids;
+    let pairs = &grant.hubs.pairs;
     let open = |hubs: &[HubId], me: &HubId, pair| {
         open_grant(&grant.header, &grant.leaf, Cursor::new(&grant.body), hubs, me, pair)
     };
@@ -365,19 +375,22 @@ fn a_grant_counts_only_in_a_keygrant_leaf() {
 #[test]
 fn a_grant_does_not_open_as_anything_else() {
     let grant = grant();
-    let (kind, body) = (OpenError::Kind(grant.header.kind()), || Cursor::new(&grant.body));
+    let kind = OpenError::Kind(grant.header.kind());
+    let body = || Cursor::new(&grant.body);
     assert_eq!(open_for_audience(&grant.header, &grant.leaf, body(), &grant.audience).unwrap_err(), kind);
     let direct = open_direct(&grant.header, &grant.leaf, body(), StanzaChoice::Search, &grant.hubs.pairs[0]);
     assert_eq!(direct.unwrap_err(), kind);
     let sample = sample(b"payload");
-    let (hubs, body) = (&grant.hubs, Cursor::new(&sample.body));
+    let hubs = &grant.hubs;
+    let body = Cursor::new(&sample.body);
     let opened = open_grant(&sample.header, &sample.leaf, body, &hubs.ids, &hubs.ids[0], &hubs.pairs[0]);
     assert_eq!(opened.unwrap_err(), OpenError::Kind(sample.header.kind()));
 }
 
 #[test]
 fn a_grant_is_made_only_as_its_share_says() {
-    let (hubs, audience) = (Hubs::new(), audience());
+    let hubs = Hubs::new();
+    let audience = audience();
     let make = |share: KeyGrantShare, recipients: &[Recipient<'_>]| {
         let opening = opening(&codec::encode(&share));
         encrypt_grant(&draft(&opening, b""), &ROSTER, recipients, &audience, &mut io::sink()).map(drop)
@@ -409,7 +422,8 @@ struct Direct {
 }
 
 fn direct(recipients: DirectRecipients<'_>) -> Direct {
-    let (opening, mut body) = (opening(b"share"), Vec::new());
+    let opening = opening(b"share");
+    let mut body = Vec::new();
     let header = encrypt_direct(&draft(&opening, b"red"), &ROSTER, recipients, &mut body).unwrap();
     let leaf = leaf(LeafKind::Private, &header, &opening);
     Direct { header, body, leaf }
@@ -498,7 +512,8 @@ fn the_specification_example_holds() {
     let opening = opening(b"share");
     let addressing = cresset_protocol::envelope::Addressing::Audience { audience: *audience.id() };
     let draft = draft(&opening, b"view");
-    let (key, mut body) = (audience.secret_bytes(), Vec::new());
+    let key = audience.secret_bytes();
+    let mut body = Vec::new();
     let header = super::encrypt::encrypt(&draft, addressing, key, &[0x0c; 32], &mut body, |_| Ok(Vec::new())).unwrap();
     let object_key = audience.object_key(&header).unwrap();
     let keys = object_key.envelope_keys().unwrap();

@@ -36,7 +36,8 @@ impl Alerts {
     }
 
     fn acknowledge_once(&self, by: &Author, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
-        let (_writing, reader) = (self.writing.lock(), self.reader(by));
+        let _writing = self.writing.lock();
+        let reader = self.reader(by);
         let row = self.row(id)?.ok_or_else(no_alert)?;
         let entry = self.entry_of(&reader, &row)?.ok_or_else(no_alert)?;
         if entry.own {

@@ -24,7 +24,8 @@ pub struct Author {
 impl Author {
     /// An account with its rights.
     pub fn of(account: &Account) -> Self {
-        let (publishes, handles_alerts) = (account.publishes, account.handles_alerts());
+        let publishes = account.publishes;
+        let handles_alerts = account.handles_alerts();
         Self { principal: account.principal(), publishes, handles_alerts, is_operator: false }
     }
 

@@ -22,10 +22,13 @@ impl Alerts {
 
     /// It never waits for the log, so that a slow signature delays no notification.
     async fn announce(self: &Arc<Self>) {
-        let (mut commits, mut seen, mut deadline) = (self.access.commits(), None, None::<u64>);
+        let mut commits = self.access.commits();
+        let mut seen = None;
+        let mut deadline = None::<u64>;
         loop {
             let look = move |alerts: &Self| {
-                let (index, now) = (alerts.refreshed()?, alerts.now());
+                let index = alerts.refreshed()?;
+                let now = alerts.now();
                 let is_news = seen != Some(index.generation) || deadline.is_some_and(|deadline| deadline <= now);
                 Ok::<_, ServiceError>(is_news.then(|| (Some(index.generation), index.next_deadline(now))))
             };
@@ -46,7 +49,8 @@ impl Alerts {
     }
 
     async fn follow_up(self: &Arc<Self>) {
-        let (mut changed, mut is_failing) = (self.subscribe(), false);
+        let mut changed = self.subscribe();
+        let mut is_failing = false;
         loop {
             sleep(RECEIPT_PAUSE).await;
             let round = self.blocking(Self::catch_up).await;

@@ -81,7 +81,8 @@ impl Alerts {
         let opened = self.reader(by).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert)?;
         let source = Alert::from_view(opened.view()).ok_or_else(no_alert)?;
         let floor = opened.view().units().first().ok_or_else(no_alert)?.marking.clone();
-        let (now, members) = (self.now(), self.members());
+        let now = self.now();
+        let members = self.members();
         let mut warning = Alert {
             id: new_id().hyphenated(),
             version: 1,
@@ -141,7 +142,8 @@ impl Alerts {
         } else if source.cleared {
             Some("the alert has its all-clear".to_owned())
         } else if let Some(sent) = sent {
-            let (id, at) = (sent.id().hyphenated(), time(sent.handle.stored.0));
+            let id = sent.id().hyphenated();
+            let at = time(sent.handle.stored.0);
             Some(format!("early warning {id} was sent at {at}; update that one"))
         } else if !is_own && source.tlp > Tlp::Green {
             Some(format!(

@@ -60,7 +60,8 @@ impl Alerts {
     }
 
     fn steps(&self, index: &Index, row: &AlertRow) -> Vec<AlertShare> {
-        let (log, version) = (self.publisher.log.id, row.handle.object.version);
+        let log = self.publisher.log.id;
+        let version = row.handle.object.version;
         // An earlier generation of the log has the steps of its time; logging them now would give them today's.
         let is_of_earlier_log = |object: &ObjectHandle| self.is_published_here(object) && object.object.log != log;
         if is_of_earlier_log(&row.handle) {

@@ -113,7 +113,8 @@ impl Alerts {
         let is_written = |kind: &MessageKind| !matches!(kind, MessageKind::Receipt | MessageKind::Acknowledgement);
         let parse = |name: &str| MessageKind::from_name(name).filter(is_written);
         let kind = composer.read("kind", &form.kind, parse, "expected request, answer or false-positive");
-        let (about, unit) = (composer.uuid("about", &form.about), composer.uuid("unit", &form.unit));
+        let about = composer.uuid("about", &form.about);
+        let unit = composer.uuid("unit", &form.unit);
         let label = composer.label(&form.label);
         let mut message = Message {
             id: new_id().hyphenated(),
@@ -181,7 +182,8 @@ impl Alerts {
     ) -> Result<Subject, AlertError> {
         let unknown = || Invalid::of("about", "there is no such object");
         let opened = self.reader(by).get(id).map_err(ServiceError::from)?.ok_or_else(unknown)?;
-        let (handle, units) = (opened.handle(), opened.view().units());
+        let handle = opened.handle();
+        let units = opened.view().units();
         let is_request = Message::from_view(opened.view()).is_some_and(|it| it.kind == MessageKind::Request);
         if kind == MessageKind::Answer && !is_request {
             return Err(Invalid::of("about", "must be a request for information").into());

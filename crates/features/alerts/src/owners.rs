@@ -15,7 +15,8 @@ impl Alerts {
     pub(crate) fn release_new(&self, by: &Author, release: Release) -> Result<Sent, ServiceError> {
         if let Some(organisation) = by.organisation() {
             let new = &release.planned.parsed.object;
-            let (object, version) = (new.uuid, Some(new.version));
+            let object = new.uuid;
+            let version = Some(new.version);
             self.publisher.claim(&Claim { organisation, object, media_type: &new.media_type, version })?;
             self.senders.set(&object.hyphenated(), by.principal().account.as_bytes())?;
         }

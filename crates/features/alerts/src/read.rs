@@ -32,7 +32,8 @@ impl Alerts {
         let fits = |row: &&Arc<AlertRow>| !(filter.open && row.cleared) && filter.since <= Some(row.handle.stored.0);
         let mut rows: Vec<Arc<AlertRow>> = self.refreshed()?.alerts.values().filter(fits).cloned().collect();
         rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.id())));
-        let (mut entries, mut reports) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut reports = 0;
         for row in rows {
             if entries.len() >= filter.limit.min(LIMIT_MAX) {
                 break;
@@ -97,7 +98,8 @@ impl Alerts {
             Tlp::Red => None,
             _ => reader.derive(&row.handle, |opened| Alert::from_view(opened.view()).map(Content))?,
         };
-        let (index, own) = (self.index.lock(), row.own);
+        let index = self.index.lock();
+        let own = row.own;
         let acknowledgement = index.acknowledgement(row, &self.hub.id()).filter(|_| is_staff(reader));
         Ok(Some(AlertEntry {
             id: row.id().hyphenated(),
@@ -137,7 +139,8 @@ impl Alerts {
     }
 
     fn receipts(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Vec<Receipt>, ServiceError> {
-        let (contacts, index) = (reader.duty_contacts()?, self.index.lock());
+        let contacts = reader.duty_contacts()?;
+        let index = self.index.lock();
         let receipt = |hub: &HubId| {
             let overdue = self.is_late(&index, row, hub);
             Receipt {

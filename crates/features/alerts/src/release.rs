@@ -81,8 +81,10 @@ impl Alerts {
 
     /// Releases it. What no other hub may get is stored at this one.
     pub(crate) fn release(&self, by: &Author, release: Release) -> Result<Sent, ServiceError> {
-        let (id, version) = (release.planned.plan.object, release.planned.plan.version.0);
-        let (recipients, warnings) = (self.names_of(release.recipients()), self.withheld(&release));
+        let id = release.planned.plan.object;
+        let version = release.planned.plan.version.0;
+        let recipients = self.names_of(release.recipients());
+        let warnings = self.withheld(&release);
         let Release { mut planned, order } = release;
         planned.keep_at_home = true;
         self.publisher.release_now(planned, &order)?;
@@ -96,7 +98,9 @@ impl Alerts {
 
     /// What the intended recipients do not get, and why: one sentence for the hubs that fare alike.
     pub(crate) fn withheld(&self, release: &Release) -> Vec<String> {
-        let (plan, addressing, snapshot) = (&release.planned.plan, &release.order.addressing, self.hub.membership());
+        let plan = &release.planned.plan;
+        let addressing = &release.order.addressing;
+        let snapshot = self.hub.membership();
         let groups = addressing.groups.iter().filter_map(|group| snapshot.groups.get(group));
         let members: BTreeSet<&HubId> = groups.flat_map(|group| &group.members).collect();
         let is_meant = |hub: &&HubPlan| {

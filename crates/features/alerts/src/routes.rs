@@ -108,7 +108,8 @@ async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<Strin
     responses((status = 200, description = "What was sent.", body = Object))
 )]
 async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
-    let (id, by) = (uuid(&id)?, Author::of(&caller));
+    let id = uuid(&id)?;
+    let by = Author::of(&caller);
     write(body, |form: UpdateForm| alerts.update(&by, id, form)).await
 }
 
@@ -118,7 +119,8 @@ async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<Str
     responses((status = 200, description = "What was sent.", body = Object))
 )]
 async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
-    let (id, by) = (uuid(&id)?, Author::of(&caller));
+    let id = uuid(&id)?;
+    let by = Author::of(&caller);
     write(body, |form: ClearForm| alerts.clear(&by, id, form.note)).await
 }
 
@@ -138,7 +140,8 @@ async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Pat
     responses((status = 200, description = "The draft, its recipients, and any `obstacle`.", body = Object))
 )]
 async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
-    let (started, form) = (Instant::now(), EarlyWarningForm::default());
+    let started = Instant::now();
+    let form = EarlyWarningForm::default();
     respond(started, alerts.prepare_early_warning(&Author::of(&caller), uuid(&id)?, form).await).await
 }
 
@@ -148,7 +151,8 @@ async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id):
     responses((status = 200, description = "What was sent.", body = Object))
 )]
 async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
-    let (id, by) = (uuid(&id)?, Author::of(&caller));
+    let id = uuid(&id)?;
+    let by = Author::of(&caller);
     write(body, |form: EarlyWarningForm| alerts.send_early_warning(&by, id, form)).await
 }
 
@@ -189,7 +193,8 @@ async fn read<T: Serialize + Send + 'static>(
     caller: Caller,
     work: impl FnOnce(&Alerts, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Reply {
-    let (started, access) = (Instant::now(), alerts.access.clone());
+    let started = Instant::now();
+    let access = alerts.access.clone();
     let found = read_as(&access, caller, Output::INTERACTIVE, move |reader| Ok(work(&alerts, reader)?)).await;
     pad_search(started).await;
     Ok(Json(found?).into_response())

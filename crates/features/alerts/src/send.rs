@@ -43,7 +43,8 @@ impl Alerts {
     pub async fn clear(self: &Arc<Self>, by: &Author, id: ObjectUuid, note: String) -> Result<Sent, AlertError> {
         by.check_sends()?;
         by.check_role()?;
-        let (by, form) = (by.clone(), UpdateForm { note, ..UpdateForm::default() });
+        let by = by.clone();
+        let form = UpdateForm { note, ..UpdateForm::default() };
         let next = move |composer: &mut Composer, before| Alert { cleared: true, ..composer.update(before, &form) };
         self.blocking(move |alerts| alerts.send_next(&by, &id, next)).await
     }

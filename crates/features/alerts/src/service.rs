@@ -122,7 +122,8 @@ impl Alerts {
     /// The index with every change so far.
     pub(crate) fn refreshed(&self) -> Result<MutexGuard<'_, Index>, ServiceError> {
         let mut index = self.index.lock();
-        let (reader, rules) = (self.reader(&Author::service()).as_author(true), self.publisher.release_rules());
+        let reader = self.reader(&Author::service()).as_author(true);
+        let rules = self.publisher.release_rules();
         let mut cursor = match index.position.clone() {
             Some((cursor, known)) if known == rules => cursor,
             // Another policy may show what the last one hid.
@@ -163,7 +164,8 @@ impl Alerts {
         let opened = reader.get(id)?;
         index.remove(id);
         let Some(opened) = opened else { return Ok(()) };
-        let (handle, own) = (opened.handle().clone(), self.is_own(&opened));
+        let handle = opened.handle().clone();
+        let own = self.is_own(&opened);
         let uuid = |text: Option<String>| ObjectUuid::parse_hyphenated(&text?).ok();
         if let Some(alert) = Alert::from_view(opened.view()) {
             let is_routine = alert.kind == AlertKind::Sensor && alert.acknowledge_by.is_none();

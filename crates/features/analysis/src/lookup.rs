@@ -81,19 +81,23 @@ pub fn look_up(
     reader: &Reader<'_>,
     request: &LookupRequest,
 ) -> Result<LookupTable, AnalysisError> {
-    let (values, reader) = (request.distinct_values()?, narrowed(reader, request.export).unmarked());
+    let values = request.distinct_values()?;
+    let reader = narrowed(reader, request.export).unmarked();
     let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| value_terms(value)).unzip();
     let limit = (OBJECTS_SHARED / values.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
     let found = reader.find_with(&terms, limit, |shown, matcher| {
         if shown.handle().is_reference() {
             return Ok(Vec::new());
         }
-        let (handle, grant, numbers) = (shown.handle(), shown.grant(), reader.values_of(&shown, matcher, terms.len()));
+        let handle = shown.handle();
+        let grant = shown.grant();
+        let numbers = reader.values_of(&shown, matcher, terms.len());
         let imported_from = if numbers.is_empty() { None } else { reader.imported_from(handle, grant)? };
         let report = (origin_country(context, handle, grant), imported_from, handle.stored.0);
         Ok(numbers.into_iter().map(|number| (number, report.clone())).collect())
     })?;
-    let (guard, is_own) = (context.publisher.benign.guard(), reader.principal().client.kind.is_own());
+    let guard = context.publisher.benign.guard();
+    let is_own = reader.principal().client.kind.is_own();
     let mut rows = Vec::with_capacity(values.len());
     for (((value, kind), terms), Found { results, more }) in values.into_iter().zip(kinds).zip(terms).zip(found) {
         let times = results.iter().map(|(_, _, stored)| *stored);
@@ -223,7 +227,8 @@ fn distinct(values: impl Iterator<Item = String>, limit: usize) -> Vec<String> {
 
 /// When the first object with a value was stored, in one direction of time.
 fn first(reader: &Reader<'_>, terms: &[Term], direction: Direction) -> Result<Option<u64>, StoreError> {
-    let (query, mut stored) = (Query { terms: vec![terms.to_vec()], ..Query::default() }, None);
+    let query = Query { terms: vec![terms.to_vec()], ..Query::default() };
+    let mut stored = None;
     reader.timeline(&Timeline { query, direction, ..Timeline::default() }, 1, |listed, _| {
         stored = Some(listed.handle.stored.0);
         Ok(ControlFlow::Break(()))

@@ -79,7 +79,8 @@ pub fn related_to(
 ) -> Result<RelatedObjects, StoreError> {
     let Correlation { hits, total, features, looked_up, common, is_cut, is_indexing } =
         reader.related(shown, &context.publisher.benign.guard())?;
-    let (quiet, mut related) = (reader.of_all_formats().without_red(), Vec::new());
+    let quiet = reader.of_all_formats().without_red();
+    let mut related = Vec::new();
     for Hit { object, score, shared } in hits {
         let Some(row) = ObjectRow::of(context, &quiet, &object)? else { continue };
         let object = row.with_origin(&quiet, &object.handle, &object.grant)?;

@@ -78,7 +78,9 @@ fn routes() -> OpenApiRouter<GatewayContext> {
 )]
 async fn objects(State(context): State<GatewayContext>, caller: Caller, body: Body) -> Result<Response, HttpError> {
     let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let (access, export, started) = (context.access.clone(), request.export, Instant::now());
+    let access = context.access.clone();
+    let export = request.export;
+    let started = Instant::now();
     let page = read_as(&access, caller, output(export), move |reader| Ok(search(&context, reader, &request)?)).await?;
     // The index also finds hidden objects, and ruling one out takes a moment.
     pad_search(started).await;
@@ -102,7 +104,9 @@ async fn objects(State(context): State<GatewayContext>, caller: Caller, body: Bo
 async fn values(State(context): State<GatewayContext>, caller: Caller, body: Body) -> Result<Response, HttpError> {
     // JSON writes a line break or a backslash in two bytes.
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
-    let (access, export, started) = (context.access.clone(), request.export, Instant::now());
+    let access = context.access.clone();
+    let export = request.export;
+    let started = Instant::now();
     let table =
         read_as(&access, caller, output(export), move |reader| Ok(look_up(&context, reader, &request)?)).await?;
     pad_search(started).await;
@@ -124,7 +128,8 @@ async fn subject_profile(
     body: Body,
 ) -> Result<Json<Profile>, HttpError> {
     let request: ProfileRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let (access, started) = (context.access.clone(), Instant::now());
+    let access = context.access.clone();
+    let started = Instant::now();
     let found =
         read_as(&access, caller, Output::INTERACTIVE, move |reader| Ok(profile(&context, reader, &request)?)).await?;
     pad_search(started).await;
@@ -144,7 +149,8 @@ async fn related_objects(
     caller: Caller,
     Path(uuid): Path<String>,
 ) -> Result<Json<RelatedObjects>, HttpError> {
-    let (access, started) = (context.access.clone(), Instant::now());
+    let access = context.access.clone();
+    let started = Instant::now();
     let found =
         read_as(&access, caller, Output::INTERACTIVE, move |reader| Ok(related(&context, reader, &uuid)?)).await?;
     let Some(found) = found else {

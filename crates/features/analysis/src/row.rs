@@ -109,7 +109,8 @@ impl ObjectRow {
 
 impl Heading {
     fn of(context: &GatewayContext, shown: &AuthorisedView) -> Self {
-        let (schema, units) = (context.access.formats().schema(&shown.view().share().media_type), shown.view().units());
+        let schema = context.access.formats().schema(&shown.view().share().media_type);
+        let units = shown.view().units();
         let tags = first_tags(labels(schema, units, FieldRoles::OBJECT_LABEL));
         Self { title: title(schema, units), organisation: source_name(schema, units), tags }
     }

@@ -138,7 +138,8 @@ async fn pages_follow_each_other_and_a_word_that_nothing_has_is_tried_as_a_prefi
     let (hub, key) = start().await;
     fill(&hub).await;
     for (sort, expected) in [("newest", [4, 3, 1]), ("oldest", [1, 3, 4]), ("title", [3, 4, 1])] {
-        let (mut request, mut found) = (json!({ "text": "hero", "sort": sort, "limit": 2 }), Vec::<u8>::new());
+        let mut request = json!({ "text": "hero", "sort": sort, "limit": 2 });
+        let mut found = Vec::<u8>::new();
         for is_last in [false, true] {
             let page = page(&hub, &key, &request).await;
             assert_eq!((page["next"].is_null(), page["as_prefixes"] == true), (is_last, true), "{page}");
@@ -157,8 +158,8 @@ async fn hidden_objects_change_no_byte_and_hidden_units_match_nothing() {
     let (hub, _) = start().await;
     let key = hub.account_of("Grid", AccountKind::Constituent, &[]);
     fill(&hub).await;
-    let (open, closed) =
-        (attribute("open.heron-mail.org", "", &[]), attribute("closed.example", "Egret", &["tlp:amber"]));
+    let open = attribute("open.heron-mail.org", "", &[]);
+    let closed = attribute("closed.example", "Egret", &["tlp:amber"]);
     publish(&hub, 6, "Partly shown", &["tlp:green"], &[open, closed]).await;
     let requests = [
         (OBJECTS, json!({ "limit": 2 })),

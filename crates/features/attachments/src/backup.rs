@@ -46,7 +46,8 @@ pub fn remember(store: &Store, backups: &Path) -> Result<(), StoreError> {
 /// so that no manifest in that backup lacks its content.
 pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Copied, StoreError> {
     let _turn = ONE_AT_A_TIME.lock();
-    let (folder, mut copied) = (backups.join(FOLDER), Copied::default());
+    let folder = backups.join(FOLDER);
+    let mut copied = Copied::default();
     let own = own_files(directory)?;
     if !own.is_empty() {
         remember(store, backups)?;
@@ -89,7 +90,8 @@ fn own_files(directory: &Path) -> Result<Vec<ObjectUuid>, StoreError> {
 
 /// Copies a file unless the target has it, and returns the bytes that were added.
 fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
-    let (source, target) = (Kind::Own.path(from, id), Kind::Own.path(to, id));
+    let source = Kind::Own.path(from, id);
+    let target = Kind::Own.path(to, id);
     let bytes = match fs::metadata(&source) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         metadata => metadata.map_err(at(&source))?.len(),

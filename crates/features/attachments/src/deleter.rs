@@ -89,9 +89,11 @@ mod tests {
 
     #[test]
     fn a_file_shrinks_unless_a_backup_or_a_reader_has_it() {
-        let (directory, deleter) = (tempfile::tempdir().unwrap(), Deleter::default());
+        let directory = tempfile::tempdir().unwrap();
+        let deleter = Deleter::default();
         let layout = Layout::of(3 * STEP_BYTES).unwrap();
-        let (last, bytes) = (layout.count() - 1, file::length(layout, layout.count()));
+        let last = layout.count() - 1;
+        let bytes = file::length(layout, layout.count());
         let paths = ["linked", "read", "unused"].map(|name| directory.path().join(name));
         let watched = paths.each_ref().map(|path| {
             ContentFile::create(path, layout).unwrap();

@@ -345,7 +345,8 @@ impl Directory {
 fn least_used(index: &Index, bytes: u64, is_held: IsHeld<'_>) -> Result<(Vec<ObjectUuid>, u64), ServiceError> {
     let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.kind == Kind::Copy));
     copies.sort_by_key(|item| item.used);
-    let (mut chosen, mut freed) = (Vec::new(), 0);
+    let mut chosen = Vec::new();
+    let mut freed = 0;
     for item in copies {
         if freed < bytes && !is_held(&item.id)? {
             chosen.push(item.id);

@@ -34,7 +34,8 @@ impl Content {
         manifest: Manifest,
         key: &ContentKey,
     ) -> Result<Self, ServiceError> {
-        let (directory, layout) = (context.directory.clone(), layout(manifest.size)?);
+        let directory = context.directory.clone();
+        let layout = layout(manifest.size)?;
         let file = match directory.open(item) {
             Ok(file) if file.layout == layout => file,
             Err(error) if !is_damage(&error) => return Err(directory.error(error)),
@@ -49,12 +50,15 @@ impl Content {
     ///
     /// It fails at a damaged chunk, and as soon as the attachment is withdrawn. Stop at the first error.
     pub fn read(self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, ServiceError>> {
-        let (start, end, content) = (range.start, range.end.min(self.manifest.size), Arc::new(self));
+        let start = range.start;
+        let end = range.end.min(self.manifest.size);
+        let content = Arc::new(self);
         let numbers = if start < end { start / CHUNK_BYTES..end.div_ceil(CHUNK_BYTES) } else { 0..0 };
         let read = move |number: u64| {
             let content = content.clone();
             let reading = tokio::task::spawn_blocking(move || {
-                let (chunk, first) = (content.chunk(number as u32)?, number * CHUNK_BYTES);
+                let chunk = content.chunk(number as u32)?;
+                let first = number * CHUNK_BYTES;
                 Ok(chunk.slice(start.saturating_sub(first) as usize..(end - first).min(chunk.len() as u64) as usize))
             });
             async move { reading.await.unwrap_or_else(|error| Err(ServiceError::internal(error))) }

@@ -76,7 +76,8 @@ impl ContentFile {
         if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let (magic, size) = (word(&file, 0)?, u64::from_be_bytes(word(&file, SIZE_AT)?));
+        let magic = word(&file, 0)?;
+        let size = u64::from_be_bytes(word(&file, SIZE_AT)?);
         let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the header of the file is damaged");
         Ok(Self { file, layout: Layout::of(size).filter(|_| magic == MAGIC).ok_or_else(damaged)? })
     }
@@ -96,7 +97,8 @@ impl ContentFile {
     /// than new ones.
     pub(crate) fn uncache(&self, chunks: Range<u32>) {
         // The kernel keeps a page of up to 2 MiB that the range covers in part, so it reaches back into the chunks before.
-        let (start, end) = (length(self.layout, chunks.start.saturating_sub(2)), length(self.layout, chunks.end));
+        let start = length(self.layout, chunks.start.saturating_sub(2));
+        let end = length(self.layout, chunks.end);
         if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
             // It is only advice.
             let _ = fadvise(&self.file, start, Some(bytes), Advice::DontNeed);
@@ -116,7 +118,8 @@ impl ContentFile {
     /// The number of chunks after an interruption: those that were synced, and those behind them that `keep` finds intact. The rest is
     /// dropped.
     pub(crate) fn recover(&self, mut keep: impl FnMut(u32, Vec<u8>) -> io::Result<bool>) -> io::Result<u32> {
-        let (mut chunks, bytes) = (self.synced()?, self.file.metadata()?.len());
+        let mut chunks = self.synced()?;
+        let bytes = self.file.metadata()?.len();
         if bytes == length(self.layout, chunks) {
             return Ok(chunks);
         }
@@ -141,7 +144,8 @@ impl ContentFile {
 
     /// The same past the page cache, where the file system allows it. That saves a copy, and leaves the cache to the database.
     pub(crate) fn into_uncached_chunk(self, number: u32) -> io::Result<Bytes> {
-        let (at, bytes) = (length(self.layout, number), self.layout.sealed_bytes(number));
+        let at = length(self.layout, number);
+        let bytes = self.layout.sealed_bytes(number);
         if let Some(chunk) = self.read_direct(at, bytes) {
             return Ok(chunk);
         }

@@ -50,7 +50,8 @@ impl Server {
         if !log.writer.status().gate_open {
             return Err(Refusal::Busy);
         }
-        let (membership, record) = (log.membership.snapshot(), self.context.manifests.live(&id).map_err(failed)?);
+        let membership = log.membership.snapshot();
+        let record = self.context.manifests.live(&id).map_err(failed)?;
         let is_served =
             record.is_some_and(|it| it.origin == log.me && it.retain_until.is_none_or(|end| end > log.now()));
         let is_logged = self.logged.lock().contains(&(id, hub));
@@ -98,7 +99,8 @@ impl Server {
     /// How long a piece waits for the rate limit.
     fn take_turn(&self, bytes: usize) -> Result<Duration, Refusal> {
         let Some(rate) = self.context.config.bytes_per_s else { return Ok(Duration::ZERO) };
-        let (mut next, now) = (self.next_turn.lock(), Instant::now());
+        let mut next = self.next_turn.lock();
+        let now = Instant::now();
         let wait = next.saturating_duration_since(now + BURST);
         if wait > WAIT_MAX {
             return Err(Refusal::Busy);

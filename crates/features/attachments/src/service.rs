@@ -42,7 +42,8 @@ impl Attachments {
     /// The service of a running hub. It does not touch the disk yet.
     pub fn new(hub: &Services, config: &AttachmentsConfig, data_dir: &Path) -> Self {
         let context = Arc::new(Context::new(hub, config, data_dir));
-        let (fetches, uploads) = (Arc::new(Fetches::new(context.clone())), Arc::new(Uploads::new(context.clone())));
+        let fetches = Arc::new(Fetches::new(context.clone()));
+        let uploads = Arc::new(Uploads::new(context.clone()));
         let missing = AtomicU64::default();
         let upkeep = Upkeep { context: context.clone(), fetches: fetches.clone(), uploads: uploads.clone(), missing };
         Self { context, fetches, uploads, upkeep: Arc::new(upkeep) }
@@ -63,7 +64,8 @@ impl Attachments {
         self.context.require_writer()?;
         let reader = reader.clone().of_format(ATTACHMENT_MEDIA_TYPE);
         let terms = Vec::from_iter(selection.about.map(|about| vec![Term::Element(about)]));
-        let (query, mut handles) = (Query { terms, ..Query::default() }, Vec::new());
+        let query = Query { terms, ..Query::default() };
+        let mut handles = Vec::new();
         for listed in reader.list(&query) {
             // An attachment has its own UUID as an element, too.
             handles.extend(Some(listed?.handle).filter(|handle| Some(handle.object.uuid) != selection.about));
@@ -141,7 +143,8 @@ impl Attachments {
     /// Figures for the metrics page. It does not block.
     pub fn figures(&self) -> Figures {
         let Context { directory, config, served_bytes, fetched_bytes, bad_chunks, .. } = &*self.context;
-        let ((own_bytes, copy_bytes), (fetching, failed)) = (directory.room(), self.fetches.counts());
+        let (own_bytes, copy_bytes) = directory.room();
+        let (fetching, failed) = self.fetches.counts();
         Figures {
             own_bytes,
             copy_bytes,
@@ -165,8 +168,8 @@ impl Attachments {
     }
 
     fn describe(&self, handle: &ObjectHandle, shown: AuthorisedManifest) -> Result<Attachment, ServiceError> {
-        let (availability, origin) =
-            (self.availability(handle, &shown)?, (!shown.is_anonymous).then_some(handle.origin));
+        let availability = self.availability(handle, &shown)?;
+        let origin = (!shown.is_anonymous).then_some(handle.origin);
         Ok(Attachment { manifest: shown.manifest, origin, stored_at: handle.stored, availability })
     }
 
@@ -188,7 +191,8 @@ impl Gateway for Attachments {
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         async move {
             let _stops_uploads = self.uploads.stop.clone().drop_guard();
-            let (network, server) = (self.context.network.clone(), Arc::new(Server::new(self.context.clone())));
+            let network = self.context.network.clone();
+            let server = Arc::new(Server::new(self.context.clone()));
             let mut tasks = JoinSet::new();
             tasks.spawn(async move { network.serve_attachments(server).await });
             tasks.spawn(self.fetches.clone().run());

@@ -68,7 +68,8 @@ impl Upkeep {
 
     /// One period's work. A step that fails does not stop the others.
     pub(crate) fn tidy(&self, sweeps: bool) -> Result<(), ServiceError> {
-        let (fetches, uploads) = (self.fetches.tidy(), self.uploads.tidy());
+        let fetches = self.fetches.tidy();
+        let uploads = self.uploads.tidy();
         let relieved = self.context.directory.relieve(&|id| self.context.is_held(id));
         let swept = if sweeps { self.sweep().and(self.check(false).map(drop)) } else { Ok(()) };
         fetches.and(uploads).and(relieved).and(swept)
@@ -166,7 +167,8 @@ impl Upkeep {
     }
 
     fn prefetch(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
-        let (id, log) = (record.object.uuid, &self.context.log);
+        let id = record.object.uuid;
+        let log = &self.context.log;
         if record.origin == log.me || record.stored.0.saturating_add(PREFETCH_AGE_MAX_S) <= log.now().0 {
             return Ok(());
         }

@@ -72,7 +72,9 @@ impl ChunkWriter {
         let is_idle = self.syncing.as_ref().is_none_or(JoinHandle::is_finished);
         if self.written >= self.synced + if is_idle { CHUNKS_PER_SYNC_MIN } else { CHUNKS_PER_SYNC_MAX } {
             self.await_sync().await?;
-            let (directory, file, chunks) = (self.directory.clone(), self.file.clone(), self.synced..self.written);
+            let directory = self.directory.clone();
+            let file = self.file.clone();
+            let chunks = self.synced..self.written;
             self.synced = chunks.end;
             self.syncing = Some(spawn_blocking(move || {
                 file.sync(chunks.end)?;

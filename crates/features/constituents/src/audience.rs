@@ -69,8 +69,11 @@ impl Concerns {
     pub fn audience(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Audience>, StoreError> {
         let Some(handle) = reader.current(id)? else { return Ok(None) };
         let Some(object) = self.head(reader, &handle)? else { return Ok(None) };
-        let ((accounts, matcher), mut views) = (self.matcher(), Views::new(&self.access, &handle, true));
-        let (viewer, output, mut rows) = (reader.principal(), reader.output(), Vec::new());
+        let (accounts, matcher) = self.matcher();
+        let mut views = Views::new(&self.access, &handle, true);
+        let viewer = reader.principal();
+        let output = reader.output();
+        let mut rows = Vec::new();
         let candidates = views.subjects(viewer, output)?.map(|subjects| matcher.candidates(&subjects));
         for account in candidates.iter().flatten().filter_map(|id| accounts.get(id)) {
             let Some(assets) = account.assets.as_deref() else { continue };

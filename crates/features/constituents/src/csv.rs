@@ -14,7 +14,8 @@ pub fn items_csv(items: &[Item], is_for_operator: bool) -> String {
     let may_read = if is_for_operator { "may_read," } else { "" };
     let mut text = format!("stored,object,title,format,tlp,from,{may_read}{REASON_COLUMNS}\r\n");
     for Item { object, reasons, readable } in items {
-        let (stored, from) = (time(object.stored), object.from.as_deref().unwrap_or_default());
+        let stored = time(object.stored);
+        let from = object.from.as_deref().unwrap_or_default();
         let mut cells = vec![stored.as_str(), &object.uuid, &object.title, &object.format, &object.tlp, from];
         cells.extend(readable.map(Readable::answer).filter(|_| is_for_operator));
         add_rows(&mut text, &cells, reasons);
@@ -27,7 +28,8 @@ pub fn audience_csv(audience: &Audience) -> String {
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}organisation,name,account,email,may_read,tlp,{REASON_COLUMNS}\r\n");
     for one in audience.constituents(0..audience.count()) {
-        let (email, may_read) = (one.email.as_deref().unwrap_or_default(), one.readable.answer());
+        let email = one.email.as_deref().unwrap_or_default();
+        let may_read = one.readable.answer();
         let cells = [one.organisation.as_str(), &one.name, &one.account, email, may_read, &audience.object.tlp];
         add_rows(&mut text, &cells, &one.reasons);
     }
@@ -40,9 +42,11 @@ fn add_rows(text: &mut String, first: &[&str], reasons: &[Reason]) {
             let selected = reason.vulnerabilities.iter().filter(|one| one.is_exploited() || !only_exploited);
             selected.map(|one| one.id.as_str()).collect::<Vec<_>>().join("; ")
         };
-        let (all, exploited) = (ids(false), ids(true));
+        let all = ids(false);
+        let exploited = ids(true);
         let fixes = reason.fixes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-        let (time, exercise) = (reason.time.as_deref().unwrap_or_default(), if reason.exercise { "yes" } else { "no" });
+        let time = reason.time.as_deref().unwrap_or_default();
+        let exercise = if reason.exercise { "yes" } else { "no" };
         let own = [
             reason.status.name(),
             &reason.value,

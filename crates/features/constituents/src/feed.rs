@@ -105,13 +105,15 @@ impl Concerns {
 
     /// For programs: in the order in which this hub stored the objects, so that the last cursor gets what comes later.
     pub fn oldest(&self, reader: &Reader<'_>, account: &Account, selection: &Selection) -> Result<Items, ServiceError> {
-        let (access, mut filler) = (&self.access, Filler::new(selection)?);
+        let access = &self.access;
+        let mut filler = Filler::new(selection)?;
         let (time, after) = match split(selection)? {
             Some((time, text)) => (time, access.decode_cursor(text)?.ok_or_else(invalid_cursor)?),
             None => (0, Cursor::START),
         };
         let since = selection.since.max(time.saturating_sub(COMMIT_DELAY_MAX_S));
-        let (mut waiting, mut position) = (candidates(reader, account, since, u64::MAX)?, Cursor::START);
+        let mut waiting = candidates(reader, account, since, u64::MAX)?;
+        let mut position = Cursor::START;
         // Only the change feed has the order. It is read around the candidates, and skipped between them.
         while let Some((first, _)) = waiting.keys().next().copied().filter(|_| !reader.is_cancelled()) {
             position = access.decode_cursor(&access.cursor_at(UnixSeconds(first))?)?.unwrap_or(position).max(position);
@@ -152,7 +154,8 @@ fn invalid_cursor() -> ServiceError {
 /// The objects that may concern an account, hidden ones included.
 fn candidates(reader: &Reader<'_>, account: &Account, since: u64, until: u64) -> Result<Candidates, StoreError> {
     let Some(assets) = account.assets.as_deref().filter(|_| since <= until) else { return Ok(Candidates::new()) };
-    let (mut hosts, mut has_system) = (Vec::new(), false);
+    let mut hosts = Vec::new();
+    let mut has_system = false;
     for asset in assets.entries() {
         match asset {
             Asset::Network(range) => hosts.extend(range.networks().iter().map(ToString::to_string)),

@@ -151,7 +151,9 @@ async fn feed(
     let since =
         since.ok_or_else(|| HttpError::bad_request(format!("`since` is invalid: expected {}.", period::FORMS)))?;
     let selection = Selection { since, cursor: options.cursor, limit: options.limit.unwrap_or(FEED_ITEMS) };
-    let (started, access, account) = (Instant::now(), concerns.access.clone(), caller.clone());
+    let started = Instant::now();
+    let access = concerns.access.clone();
+    let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.oldest(reader, &account, &selection)?);
     let found = read_as(&access, caller, OUTPUT, read).await;
     pad_search(started).await;
@@ -183,10 +185,13 @@ async fn page(
     options: Result<Query<PageOptions>, QueryRejection>,
 ) -> Result<Response, HttpError> {
     let Query(PageOptions { cursor }) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    let (hub, organisation) = (concerns.hub.name(), caller.organisation.name.clone());
+    let hub = concerns.hub.name();
+    let organisation = caller.organisation.name.clone();
     let assets = caller.assets.iter().flat_map(|assets| assets.entries()).map(ToString::to_string).collect();
     let selection = Selection { since: 0, cursor, limit: PAGE_ITEMS };
-    let (started, access, account) = (Instant::now(), concerns.access.clone(), caller.clone());
+    let started = Instant::now();
+    let access = concerns.access.clone();
+    let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.newest(reader, &account, &selection)?);
     let found = read_as(&access, caller, OUTPUT, read).await;
     pad_search(started).await;

@@ -12,7 +12,8 @@ use crate::views::Views;
 impl Concerns {
     /// The enabled accounts that may read a reason in a version which the one before did not give them. With `only`, at most that one.
     pub fn news_for(&self, handle: &ObjectHandle, only: Option<AccountId>) -> Result<Vec<AccountId>, StoreError> {
-        let ((accounts, matcher), reader) = (self.matcher(), self.operator());
+        let (accounts, matcher) = self.matcher();
+        let reader = self.operator();
         if matcher.is_empty() {
             return Ok(Vec::new());
         }
@@ -27,7 +28,8 @@ impl Concerns {
         };
         let versions = if candidates.is_empty() { Vec::new() } else { reader.versions(&handle.object.uuid)? };
         let previous = versions.iter().rfind(|it| it.object.version < handle.object.version && !it.is_withdrawn);
-        let (mut before, mut told) = (previous.map(|it| Views::new(&self.access, it, false)), Vec::new());
+        let mut before = previous.map(|it| Views::new(&self.access, it, false));
+        let mut told = Vec::new();
         for account in candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled()) {
             let reasons = views.own_reasons(account)?;
             let known = match before.as_mut().filter(|_| !reasons.is_empty()) {

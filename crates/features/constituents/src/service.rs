@@ -55,7 +55,8 @@ impl Concerns {
 
     /// Reads as a person of the hub's own organisation who is not cleared for TLP:RED.
     pub fn operator(&self) -> Reader<'_> {
-        let (account, client) = (AccountId::of_connector("concerns"), Client::new(ClientKind::Person));
+        let account = AccountId::of_connector("concerns");
+        let client = Client::new(ClientKind::Person);
         let principal = Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None };
         self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.alive))
     }

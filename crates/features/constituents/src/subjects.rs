@@ -163,8 +163,10 @@ impl Subjects {
     fn of_hosts(schema: &dyn Schema, view: &VerifiedView) -> Self {
         // Victims are matched by exactly the identifiers that make a `Reader` show them to their holder.
         let victims = VictimUnits::of(schema, view, |_, _, _| true);
-        let (mut victims, is_batch) = (victims.units().peekable(), view.share().media_type == INTELMQ_MEDIA_TYPE);
-        let (mut subjects, mut attack) = (Self::default(), None::<(PathStep, Report)>);
+        let mut victims = victims.units().peekable();
+        let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
+        let mut subjects = Self::default();
+        let mut attack = None::<(PathStep, Report)>;
         for (number, unit) in view.units().iter().enumerate() {
             let identifiers = victims.next_if(|(at, _)| *at == number).map(|(_, identifiers)| identifiers);
             if identifiers.is_some_and(<[_]>::is_empty) || (identifiers.is_none() && unit.type_name == REFERENCE) {
@@ -191,7 +193,8 @@ impl Subjects {
                     attack = Some((event.clone(), report.clone()));
                 }
             }
-            let (at, before) = (subjects.reports.len(), subjects.hosts.len());
+            let at = subjects.reports.len();
+            let before = subjects.hosts.len();
             let host = |value: Observable| Some(Host { key: Key::of(&value)?, value, report: at });
             subjects.hosts.extend(values.into_iter().filter_map(host));
             if subjects.hosts.len() > before {

@@ -33,7 +33,9 @@ pub(crate) struct Views<'a> {
 
 impl<'a> Views<'a> {
     pub(crate) fn new(access: &'a Access, handle: &'a ObjectHandle, is_current: bool) -> Self {
-        let (by_client, subjects, products) = (HashMap::new(), HashMap::new(), HashMap::new());
+        let by_client = HashMap::new();
+        let subjects = HashMap::new();
+        let products = HashMap::new();
         Self { access, handle, is_current, by_client, subjects, products, alive: Arc::default() }
     }
 
@@ -85,7 +87,8 @@ impl<'a> Views<'a> {
         if let Some(known) = self.by_client.get(&client) {
             return Ok(*known);
         }
-        let (reader, handle) = (self.reader(who.clone(), output).ignoring_assets(), self.handle);
+        let reader = self.reader(who.clone(), output).ignoring_assets();
+        let handle = self.handle;
         let grant = match self.is_current {
             _ if !handle.media_type().is_some_and(|format| FORMATS.contains(&format)) => None,
             true => reader.visibility(handle)?.grant(),

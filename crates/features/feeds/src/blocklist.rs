@@ -134,7 +134,9 @@ async fn serve(lists: Arc<BlockLists>, wanted: Wanted, syntax: Syntax) -> Result
     let surface = if syntax == Syntax::Suricata { Surface::IdsRules } else { Surface::BlockList };
     // A client of the text list may take every line for a value.
     let has_comments = comments.unwrap_or(syntax != Syntax::Text);
-    let (started, access, filter) = (Instant::now(), lists.context.access.clone(), Filter { syntax, ..filter });
+    let started = Instant::now();
+    let access = lists.context.access.clone();
+    let filter = Filter { syntax, ..filter };
     let response = read_as(&access, caller, Output::machine(surface, Marks::None), move |reader| {
         let list = lists.list(reader, &filter)?;
         let is_withheld_by_pap = list.len() == 0 && lists.is_withheld_by_pap(reader, &filter)?;

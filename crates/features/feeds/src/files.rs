@@ -49,7 +49,8 @@ fn listed(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError> {
         for listed in reader.list(&Query { format: Some(kind.media_type().to_owned()), ..Query::default() }) {
             let Listed { handle, grant } = listed?;
             let title = reader.describe(&handle, &grant)?.title.map(str::to_owned);
-            let (uuid, version) = (handle.object.uuid.hyphenated(), handle.object.version.0);
+            let uuid = handle.object.uuid.hyphenated();
+            let version = handle.object.version.0;
             files.push(ListedFile { uuid, version, format: kind.name(), title });
         }
     }

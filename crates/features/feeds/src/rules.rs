@@ -96,7 +96,8 @@ async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKin
     let ceiling = options(tlp.map(|name| name.replace(' ', "+")).as_deref(), None)?.label.unwrap_or(Tlp::Red);
     let defined = define.as_deref().unwrap_or_default().split(',').map(str::trim);
     let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
-    let (started, access) = (Instant::now(), context.access.clone());
+    let started = Instant::now();
+    let access = context.access.clone();
     let written = read_as(&access, caller, Output::machine(Surface::Feed, Marks::None), move |reader| {
         write(&context, reader, kind, set, ceiling)
     })
@@ -125,8 +126,11 @@ fn write(
         let Some((bytes, file)) = checked.0.iter().rfind(|(_, file)| file.tlp() <= ceiling) else { continue };
         sizes.push((handle.origin, file.digest(), *bytes));
     }
-    let (fitting, mut named) = (fitting(sizes, SET_BYTES_MAX), 0);
-    let (membership, mut text, mut strictest) = (context.publisher.membership.snapshot(), String::new(), Tlp::Clear);
+    let fitting = fitting(sizes, SET_BYTES_MAX);
+    let mut named = 0;
+    let membership = context.publisher.membership.snapshot();
+    let mut text = String::new();
+    let mut strictest = Tlp::Clear;
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
         let Some(checked) = reader.derive(handle, |view| Some(Checked::of(kind, &view)))? else { continue };
         let Some((_, file)) = checked.0.iter().rfind(|(_, file)| file.tlp() <= ceiling) else { continue };
@@ -155,7 +159,9 @@ fn write(
 /// their smallest files first, so that no hub crowds out another.
 fn fitting(mut files: Vec<(HubId, [u8; 32], usize)>, mut room: usize) -> BTreeSet<[u8; 32]> {
     files.sort_by_key(|(_, _, bytes)| *bytes);
-    let (mut totals, mut order, mut kept) = (BTreeMap::<HubId, usize>::new(), BTreeSet::new(), BTreeSet::new());
+    let mut totals = BTreeMap::<HubId, usize>::new();
+    let mut order = BTreeSet::new();
+    let mut kept = BTreeSet::new();
     for (origin, digest, bytes) in files {
         let total = totals.entry(origin).or_default();
         *total += bytes;

@@ -70,7 +70,8 @@ pub(crate) async fn get(
     let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
     let consumer =
         options.consumer.as_deref().map(|name| Consumer::new(&context.storage, caller.id, name)).transpose()?;
-    let (started, access) = (Instant::now(), context.access.clone());
+    let started = Instant::now();
+    let access = context.access.clone();
     let read = move |reader: &Reader<'_>| {
         let (page, progress) = read_page(&context, reader, &options, consumer.as_ref())?;
         Ok((page, consumer.zip(Some(progress))))

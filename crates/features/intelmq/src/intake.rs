@@ -130,7 +130,8 @@ pub(crate) async fn post(
 
 impl Intake {
     pub(crate) fn new(context: &GatewayContext, spool: Arc<Spool>) -> Self {
-        let (hub, suppressions) = (context.hub.clone(), context.publisher.suppressions.clone());
+        let hub = context.hub.clone();
+        let suppressions = context.publisher.suppressions.clone();
         Self { hub, suppressions, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 
@@ -141,7 +142,8 @@ impl Intake {
             let message = format!("The events are of more than {GROUPS_PER_ACCOUNT_MAX} feeds: send them in parts.");
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
-        let (mut chunks, mut screening) = (Vec::new(), self.suppressions.screening().map_err(ServiceError::from)?);
+        let mut chunks = Vec::new();
+        let mut screening = self.suppressions.screening().map_err(ServiceError::from)?;
         for (group, events) in groups {
             for run in runs(&events) {
                 let mut valid = Vec::with_capacity(run.len());
@@ -174,7 +176,8 @@ impl Intake {
     ) -> Result<BTreeMap<Group, Vec<Posted>>, HttpError> {
         let unreadable = |error| HttpError::bad_request(format!("The body cannot be read: {error}."));
         let countries = if route_victims { self.other_countries() } else { BTreeSet::new() };
-        let (mut groups, mut number) = (BTreeMap::<Group, Vec<Posted>>::new(), 0);
+        let mut groups = BTreeMap::<Group, Vec<Posted>>::new();
+        let mut number = 0;
         let read = read_events(&decode(body, BODY_BYTES_MAX).map_err(unreadable)?, |line, event| {
             number += 1;
             match event {

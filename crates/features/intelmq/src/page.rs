@@ -95,7 +95,8 @@ impl Pager<'_> {
     /// Up to `limit` events after a position. `None` if the position is invalid.
     pub(crate) fn page(&self, from: &Position, limit: usize) -> Result<Option<Page>, HttpError> {
         let Some(objects) = self.reader.stored_after(from.after.as_deref())? else { return Ok(None) };
-        let (mut page, mut opened) = (Page { next: from.clone(), ..Page::default() }, 0);
+        let mut page = Page { next: from.clone(), ..Page::default() };
+        let mut opened = 0;
         for object in objects {
             let (cursor, listed) = object?;
             if listed.handle.stored.0 >= self.since {
@@ -116,7 +117,8 @@ impl Pager<'_> {
         let Some(authorised) = self.reader.open(handle)? else { return Ok(true) };
         let version = format!("{}.{}", handle.object.uuid.hyphenated(), handle.object.version.0);
         let before = page.next.within.take().filter(|(begun, _)| *begun == version).map_or(0, |(_, sent)| sent);
-        let (mut total, mut sent) = (0, before);
+        let mut total = 0;
+        let mut sent = before;
         let decided = self.detector.decide(&authorised)?;
         let early = decided.iter().filter(|(_, decision)| is_early(decision));
         page.deferred.extend(early.map(|(indicator, _)| deferral(indicator, handle.object.uuid.0)).min());

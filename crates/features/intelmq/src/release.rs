@@ -73,7 +73,8 @@ impl Releaser {
     }
 
     fn next(&self, state: &mut State) -> Result<Option<(QueueNumber, Seal)>, StoreError> {
-        let (now, State { schedule, failed }) = (self.context.hub.now(), state);
+        let now = self.context.hub.now();
+        let State { schedule, failed } = state;
         failed.retain(|_, at| now.0.abs_diff(*at) < RETRY_S);
         let may_try = |group: &Group| !failed.contains_key(&group.account);
         match self.spool.sealed()?.into_iter().find(|(_, seal)| may_try(&seal.group)) {
@@ -94,7 +95,8 @@ impl Releaser {
         // The other hub has to pass a notification on to the victim.
         let default_tlp = notify.map(|_| Tlp::Amber);
         let batch = Batch { uuid: seal.uuid, timestamp: Some(seal.time.0), feed, default_tlp, notify };
-        let (document, account) = (Arc::new(batch.write(&events).into_bytes()), self.account(&seal.group));
+        let document = Arc::new(batch.write(&events).into_bytes());
+        let account = self.account(&seal.group);
         drop(events);
         if account.publishes && account.is_enabled() {
             match self.publish(&account, &batch, document.clone()).await {
@@ -105,7 +107,8 @@ impl Releaser {
                 result => return result,
             }
         }
-        let (object, version) = (seal.uuid, ObjectVersion(seal.time.0));
+        let object = seal.uuid;
+        let version = ObjectVersion(seal.time.0);
         let new = NewSubmission { media_type: INTELMQ_MEDIA_TYPE, object, version, title: batch.title() };
         block_in_place(|| self.context.submissions.submit(&account, new, Arc::unwrap_or_clone(document))).map(drop)
     }
@@ -116,9 +119,11 @@ impl Releaser {
         let addressing = batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.hubs_of(country))?;
         let order =
             PublishOrder { addressing, media_type: Some(INTELMQ_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
-        let (native, terms) = (native.into(), Terms::Order(order));
+        let native = native.into();
+        let terms = Terms::Order(order);
         let request = Request { native, terms, publisher: None, hold_s: None, keep_at_home: true };
-        let (organisation, media_type) = (account.organisation.uuid, INTELMQ_MEDIA_TYPE);
+        let organisation = account.organisation.uuid;
+        let media_type = INTELMQ_MEDIA_TYPE;
         block_in_place(|| publisher.claim(&Claim { organisation, object: batch.uuid, media_type, version: None }))?;
         publisher.release(request).await?;
         let reader = access.reader(
@@ -130,7 +135,8 @@ impl Releaser {
     }
 
     fn hubs_of(&self, country: Country) -> Result<Addressing, ServiceError> {
-        let (membership, me) = (self.context.hub.membership(), self.context.hub.id());
+        let membership = self.context.hub.membership();
+        let me = self.context.hub.id();
         let hubs = membership.roster.hubs().iter().filter(|hub| hub.country == country).map(|hub| hub.id);
         let to = hubs.filter(|hub| *hub != me && membership.may_receive(hub)).collect();
         let addressing = Addressing { to, only: true, ..Addressing::default() };

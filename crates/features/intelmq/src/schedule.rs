@@ -50,10 +50,13 @@ mod tests {
 
     /// Batches and the longest wait, when each feed has events every second of a day.
     fn day(feeds: usize) -> (usize, u64) {
-        let (account, organisation) = (AccountId::of_connector("a"), ObjectUuid([1; 16]));
+        let account = AccountId::of_connector("a");
+        let organisation = ObjectUuid([1; 16]);
         let group = |feed: usize| Group { account, organisation, feed: Some(feed.to_string()), notify: None };
         let mut since: BTreeMap<Group, u64> = (0..feeds).map(|feed| (group(feed), 0)).collect();
-        let (mut schedule, mut batches, mut longest) = (Schedule::default(), 0, 0);
+        let mut schedule = Schedule::default();
+        let mut batches = 0;
+        let mut longest = 0;
         for now in 0..86_400 {
             let waiting =
                 since.iter().map(|(group, since)| Waiting { group, since: UnixSeconds(*since), is_full: false });

@@ -111,7 +111,8 @@ impl Spool {
 
     /// Stores chunks of one account, each with its number of events: all or none, and on disk when it returns.
     pub(crate) fn add(&self, chunks: Vec<(Group, usize, String)>, now: UnixSeconds) -> Result<(), ServiceError> {
-        let (mut described, mut new) = (Vec::new(), Vec::new());
+        let mut described = Vec::new();
+        let mut new = Vec::new();
         for (group, events, text) in chunks {
             let chunk = Chunk { events: events as u64, bytes: text.len() as u64, since: now };
             new.push((codec::encode(&Entry::Chunk(group.clone(), chunk)), text.into_bytes()));
@@ -160,7 +161,8 @@ impl Spool {
             texts.extend(self.stored.document(QueueNumber(*number))?.and_then(|text| String::from_utf8(text).ok()));
         }
         if texts.len() < seal.chunks.len() {
-            let (account, requests) = (seal.group.account.to_string(), seal.chunks.len() - texts.len());
+            let account = seal.group.account.to_string();
+            let requests = seal.chunks.len() - texts.len();
             tracing::error!(
                 account,
                 requests,
@@ -194,7 +196,8 @@ impl Spool {
                 kept.extend(event.map(|event| event.json).ok().filter(|json| !needle.is_in_document(json.as_bytes())));
             })
             .map_err(ServiceError::integrity)?;
-            let (_exclusive, mut index) = (self.adding.write(), self.index.lock());
+            let _exclusive = self.adding.write();
+            let mut index = self.index.lock();
             *index = None;
             if !kept.is_empty() {
                 let text = kept.join(",");
@@ -215,7 +218,8 @@ impl Spool {
 
     /// A damaged entry does not hide the others.
     fn load(&self) -> Result<Index, StoreError> {
-        let (mut index, mut chunks) = (Index::default(), BTreeMap::new());
+        let mut index = Index::default();
+        let mut chunks = BTreeMap::new();
         for (number, bytes) in self.stored.entries()? {
             match codec::decode(&bytes, ENTRY_BYTES_MAX) {
                 Ok(Entry::Chunk(group, chunk)) => drop(chunks.insert(number, (group, chunk))),
@@ -271,7 +275,8 @@ impl Index {
 impl Open {
     /// The oldest chunks that fit in one batch; at least one.
     fn next_batch(&self) -> Vec<u64> {
-        let (mut events, mut bytes) = (0, 0);
+        let mut events = 0;
+        let mut bytes = 0;
         let fitting = self.chunks.iter().take_while(|(_, chunk)| {
             let fits =
                 events == 0 || (events + chunk.events <= BATCH_EVENTS_MAX as u64 && bytes < BATCH_BYTES_MAX as u64);
@@ -287,7 +292,8 @@ mod tests {
     use super::*;
 
     fn chunk(account: &str, feed: usize, events: u64, bytes: u64) -> (Group, Chunk) {
-        let (account, organisation) = (AccountId::of_connector(account), ObjectUuid([1; 16]));
+        let account = AccountId::of_connector(account);
+        let organisation = ObjectUuid([1; 16]);
         let group = Group { account, organisation, feed: Some(feed.to_string()), notify: None };
         (group, Chunk { events, bytes, since: UnixSeconds(1) })
     }

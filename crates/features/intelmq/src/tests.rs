@@ -195,7 +195,8 @@ async fn a_victim_abroad_is_routed_to_its_countrys_hub_alone() {
     assert_eq!(hub.post("?route_victims=true", victims).await.json()["routed"], 2);
     assert_eq!(hub.post("", victim(6, "EE", green)).await.json()["routed"], 0);
     assert_eq!(hub.release().await, 2);
-    let (estonia, luxembourg) = (hub.test.peer("EE").await, hub.test.peer("LU").await);
+    let estonia = hub.test.peer("EE").await;
+    let luxembourg = hub.test.peer("LU").await;
     let served = hub.events_at(&estonia, &hub.key).await;
     let served = Value::from_iter(served.iter().map(|event| json!([event["source.ip"], event["tlp"]])));
     assert_eq!(served, json!([["198.51.100.1", "AMBER"], ["198.51.100.2", "AMBER"]]));
@@ -278,7 +279,8 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
     events[6]["source.ip"] = json!("203.0.113.77");
     hub.post("", json!(events)).await;
     hub.release().await;
-    let (submissions, value) = (&hub.test.context.submissions, "203.0.113.77".to_owned());
+    let submissions = &hub.test.context.submissions;
+    let value = "203.0.113.77".to_owned();
     let subjects = hub.test.context.subjects.with_gateways(vec![submissions.clone()]);
     let find = FindRequest { value: value.clone(), rest: Rest::Withdraw, from: None };
     let items = tokio::task::block_in_place(|| subjects.find(&find)).unwrap().items.into_iter().collect();
@@ -299,7 +301,8 @@ async fn an_erasure_takes_only_the_subjects_events_out_of_the_spool() {
     let mut personal = scanner(2);
     personal["comment"] = json!("Reported by Erika Example");
     hub.post("", json!([scanner(1), personal, scanner(3)])).await;
-    let (needle, mut found) = (Needle::new("Erika Example").unwrap(), 0);
+    let needle = Needle::new("Erika Example").unwrap();
+    let mut found = 0;
     for removes in [false, true, true] {
         let mut visit = |_| {
             found += 1;
@@ -362,7 +365,8 @@ async fn a_consumer_gets_an_indicator_when_it_becomes_valid() {
 
     hub.test.hub.pass(600);
     let hub = hub.restart().await;
-    let (first, second) = (hub.get("?consumer=a&limit=1").await, hub.get("?consumer=a&limit=1").await);
+    let first = hub.get("?consumer=a&limit=1").await;
+    let second = hub.get("?consumer=a&limit=1").await;
     assert_eq!((first.header("x-more"), second.header("x-more")), ("true", "false"));
     let mut served = [ports(&first), ports(&second)];
     served.sort_unstable();
@@ -393,7 +397,9 @@ fn the_progress_that_an_earlier_release_stored_is_read() {
 fn no_obligation_drops_the_end_of_validity() {
     const END: &str = "2030-01-01T00:00:00.000Z";
     let dropping = |format: &dyn Format, document: &[u8]| {
-        let (object, mut ends, mut duties) = (format.parse(document).unwrap(), 0, Vec::new());
+        let object = format.parse(document).unwrap();
+        let mut ends = 0;
+        let mut duties = Vec::new();
         for unit in object.units.iter() {
             for field in &unit.attributes {
                 if matches!(field.path.last(), Some(PathStep::Key(key)) if key.as_str().ends_with("valid_until")) {

@@ -113,7 +113,8 @@ impl LakeConfig {
 
     /// Whether one of the two locations contains the other: whoever reads the outer one would read both.
     pub(crate) fn overlaps(&self, location: &str) -> bool {
-        let (one, other) = (format!("{}/", self.location()), format!("{location}/"));
+        let one = format!("{}/", self.location());
+        let other = format!("{location}/");
         one.starts_with(&other) || other.starts_with(&one)
     }
 

@@ -128,7 +128,8 @@ impl Job {
     }
 
     fn update_tables(&self, stop: &CancellationToken) -> Result<Summary, LakeError> {
-        let (mut cache, access) = (self.cache.lock(), &self.context.access);
+        let mut cache = self.cache.lock();
+        let access = &self.context.access;
         let head = self.count_backlog(&mut cache, stop)?;
         self.config.check(&self.others)?;
         let exporter = Exporter {

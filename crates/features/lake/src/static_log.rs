@@ -24,7 +24,8 @@ pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationTok
     let logs = log.logs();
     let folder = log.origin.as_str();
     let Some(head) = logs.head(&log.id)? else { return Ok(Summary::default()) };
-    let (size, checkpoint) = (head.head.size, format!("{folder}/checkpoint"));
+    let size = head.head.size;
+    let checkpoint = format!("{folder}/checkpoint");
     let earlier = target.get(&checkpoint)?.map(|note| earlier_size(log, &note, size)).transpose()?;
     let mut summary = Summary { rows: [(LEAVES.to_owned(), size.0)].into(), files_written: 0 };
     if earlier == Some(size) {
@@ -32,7 +33,8 @@ pub(crate) fn update(log: &LocalLog, target: &dyn Target, stop: &CancellationTok
     }
     // A first upload can take hours, and continues where it stopped.
     let present = BTreeSet::from_iter(if earlier.is_none() { target.list(folder)? } else { Vec::new() });
-    let (earlier, mut completed) = (earlier.unwrap_or(TreeSize(0)), Vec::new());
+    let earlier = earlier.unwrap_or(TreeSize(0));
+    let mut completed = Vec::new();
     let mut add = |path: String, before: u64, width: u64, content: &dyn Fn() -> Result<Vec<u8>, StoreError>| {
         let path = format!("{folder}/{path}");
         if stop.is_cancelled() {

@@ -63,7 +63,8 @@ impl Matching {
             return Ok(false);
         }
         let _answering = self.answering.lock();
-        let (known, usage) = (self.received(handle)?, self.usage(&handle.origin)?);
+        let known = self.received(handle)?;
+        let usage = self.usage(&handle.origin)?;
         match &known {
             Some(query) if query.is_closed || self.now() >= query.until => return Ok(true),
             Some(query) if query.decision == Decision::Open && self.needs_approval() => return Ok(false),
@@ -115,7 +116,9 @@ impl Matching {
             Decision::Open => (ReceivedState::Waiting, None),
             _ => (ReceivedState::Sending, None),
         };
-        let (id, from, by) = (query.id.clone(), self.name_of(&query.hub), query.by.clone());
+        let id = query.id.clone();
+        let from = self.name_of(&query.hub);
+        let by = query.by.clone();
         ReceivedQuery { id, from, at: query.at, size: query.size, state, detail, by }
     }
 
@@ -179,7 +182,8 @@ impl Matching {
     }
 
     fn usage(&self, hub: &HubId) -> Result<Usage, ServiceError> {
-        let (hub, day) = (hub.to_string(), self.now() / DAY_S);
+        let hub = hub.to_string();
+        let day = self.now() / DAY_S;
         let stored = self.records.get(&format!("{hub}/{day}"))?;
         Ok(stored.unwrap_or(Usage { day, hub, elements: 0, refusals: 0 }))
     }
@@ -192,7 +196,8 @@ impl Matching {
 
 /// It begins like the query's, and the rest cannot be guessed: another hub could otherwise take it first.
 fn reply_id(query: &ObjectUuid) -> ObjectUuid {
-    let (range, mut id) = (answer_ids(query), new_id());
+    let range = answer_ids(query);
+    let mut id = new_id();
     for ((byte, low), high) in id.0.iter_mut().zip(range.start().0).zip(range.end().0) {
         *byte = (*byte).clamp(low, high);
     }

@@ -36,14 +36,16 @@ impl Matching {
         let to = self.holders(&form.to)?;
         self.check_ready()?;
         let size = QUERY_SIZES.into_iter().find(|size| *size >= question.values.len()).unwrap_or(VALUES_MAX);
-        let (id, seed) = (new_id(), new_seed()?);
+        let id = new_id();
+        let seed = new_seed()?;
         // Any input under a fresh blind is a random element, so the empty key pads.
         let key = |position: usize| question.values.get(position).map_or("", |value| value.key.as_str());
         let elements = (0..size).map(|position| blinded(&Blind::of_seed(&seed, position), key(position))).collect();
         let outgoing = self.plan(id, Body::Query { elements }, to.clone())?;
         outgoing.recipients()?;
         let outcome = |hub: &HubId| outgoing.withheld_from(hub).map_or(Outcome::Waiting, Outcome::NotAsked);
-        let (at, text) = (self.now(), Zeroizing::new(serde_json::to_vec(&question).map_err(ServiceError::internal)?));
+        let at = self.now();
+        let text = Zeroizing::new(serde_json::to_vec(&question).map_err(ServiceError::internal)?);
         let asked = Asked {
             id: id.hyphenated(),
             at,
@@ -90,7 +92,8 @@ impl Matching {
     pub(crate) fn take_reply(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
         let Some(MatchMessage { body, .. }) = self.open(handle)? else { return Ok(true) };
         let (Body::Answer { query, .. } | Body::Refusal { query, .. }) = &body else { return Ok(true) };
-        let (_asking, hub) = (self.asking.lock(), handle.origin.to_string());
+        let _asking = self.asking.lock();
+        let hub = handle.origin.to_string();
         let Some(mut asked) = self.records.get::<Asked>(&query.hyphenated())? else { return Ok(true) };
         let Some(position) = asked.holders.iter().position(|(id, outcome)| *id == hub && outcome.is_open()) else {
             return Ok(true);

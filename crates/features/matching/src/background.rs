@@ -96,7 +96,8 @@ impl GatewayData for Matching {
 
 impl Matching {
     async fn wake_on_changes(&self) {
-        let (mut commits, mut members) = (self.access.commits(), self.publisher.membership.changes());
+        let mut commits = self.access.commits();
+        let mut members = self.publisher.membership.changes();
         loop {
             // Both senders live as long as this service.
             tokio::select! {
@@ -173,9 +174,11 @@ impl Matching {
 
     fn sweep(&self, now: u64) -> Result<(), ServiceError> {
         self.secrets.destroy_expired(now)?;
-        let (_asking, is_old) = (self.asking.lock(), |at: u64| at.saturating_add(KEPT_S) <= now);
-        let (asked, received, usage): (Vec<Asked>, Vec<Received>, Vec<Usage>) =
-            (self.records.all("")?, self.records.all("")?, self.records.all("")?);
+        let _asking = self.asking.lock();
+        let is_old = |at: u64| at.saturating_add(KEPT_S) <= now;
+        let asked: Vec<Asked> = self.records.all("")?;
+        let received: Vec<Received> = self.records.all("")?;
+        let usage: Vec<Usage> = self.records.all("")?;
         let mut changes = Vec::from_iter(asked.iter().filter(|query| is_old(query.at)).map(removed));
         changes.extend(received.iter().filter(|query| is_old(query.at)).map(removed));
         changes.extend(usage.iter().filter(|usage| is_old(usage.day.saturating_mul(DAY_S))).map(removed));

@@ -21,7 +21,8 @@ pub(crate) fn untyped(text: &str) -> Observable {
 pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, Inexact> {
     let line = line.split_once(" # ").map_or(line, |(before, _)| before);
     let cells = cells(line);
-    let (mut indicators, mut texts) = (Vec::new(), Vec::new());
+    let mut indicators = Vec::new();
+    let mut texts = Vec::new();
     for cell in &cells {
         match untyped(cell) {
             Observable::Text(_) if is_address_range(cell) => return Err(Inexact::Network),

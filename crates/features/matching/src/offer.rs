@@ -120,7 +120,8 @@ impl Matching {
         candidates: &mut Candidates,
         offered: &Offered,
     ) -> Result<bool, ServiceError> {
-        let (now, age) = (self.now(), self.now().abs_diff(offered.at));
+        let now = self.now();
+        let age = self.now().abs_diff(offered.at);
         if age >= DAY_S - SURVEY_EVERY_S {
             return Ok(true);
         }
@@ -145,15 +146,21 @@ impl Matching {
         recipients: BTreeSet<HubId>,
     ) -> Result<Offered, ServiceError> {
         let reader = self.offer_reader(config.account.as_deref())?;
-        let (sources, seed) = (self.sources(&reader, candidates)?, new_seed()?);
+        let sources = self.sources(&reader, candidates)?;
+        let seed = new_seed()?;
         let newest = sources.first().map_or(0, |source| source.handle.stored.0);
         let basis = self.basis(&sources, newest);
         let Tagged { tags, held_back, is_cut } =
             self.tags((&reader, &sources), &Key::of_seed(&seed), &recipients, TAGS_MAX)?;
-        let (id, values, tags) = (new_id(), tags.len(), padded(tags)?);
-        let (size, per_day, needs_approval) = (tags.len(), config.per_day, self.needs_approval());
+        let id = new_id();
+        let values = tags.len();
+        let tags = padded(tags)?;
+        let size = tags.len();
+        let per_day = config.per_day;
+        let needs_approval = self.needs_approval();
         let outgoing = self.plan(id, Body::Offer { per_day, needs_approval, tags }, recipients)?;
-        let (at, recipients) = (self.now(), texts(&outgoing.recipients()?));
+        let at = self.now();
+        let recipients = texts(&outgoing.recipients()?);
         // First, so that no crash leaves the old key without a record.
         let old = self.records.get::<Offered>("")?;
         self.secrets.destroy(old.map(|old| old.key).as_slice())?;

@@ -48,7 +48,8 @@ impl Matching {
         let mut summaries = Vec::new();
         for asked in all.into_iter().take(limit) {
             let (Some(question), verdict) = (self.question(&asked)?, verdict_of_all(&asked)) else { continue };
-            let (values, reason) = (question.values.len(), question.reason);
+            let values = question.values.len();
+            let reason = question.reason;
             summaries.push(QuerySummary { id: asked.id, at: asked.at, by: asked.by, reason, values, verdict });
         }
         Ok(summaries)

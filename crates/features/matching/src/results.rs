@@ -48,7 +48,8 @@ impl Matching {
 
     /// The newest offer of each of these hubs that has one. Each is opened once, and then remembered with the object.
     pub(crate) fn offers_of(&self, hubs: Vec<HubId>) -> Result<BTreeMap<String, OfferTerms>, ServiceError> {
-        let (reader, mut offers) = (self.messages(), BTreeMap::new());
+        let reader = self.messages();
+        let mut offers = BTreeMap::new();
         if hubs.is_empty() {
             return Ok(offers);
         }
@@ -84,7 +85,8 @@ impl Matching {
         };
         let values: Vec<ValueView> = question.values.iter().enumerate().map(value_view).collect();
         let revealed = asked.reveals.iter().filter_map(|reveal| {
-            let (value, to) = (values.get(reveal.value)?.value.clone(), self.name_of(&reveal.hub));
+            let value = values.get(reveal.value)?.value.clone();
+            let to = self.name_of(&reveal.hub);
             Some(Revealed { value, to, object: reveal.object.clone(), request: reveal.request.clone() })
         });
         let revealed = revealed.collect();

@@ -38,7 +38,8 @@ impl Matching {
         }
         let author = by.clone();
         let revealed = self.blocking(move |matching| matching.publish_value(&author, &id, &form)).await?;
-        let (kind, about) = (MessageKind::Request.name().to_owned(), revealed.object.clone());
+        let kind = MessageKind::Request.name().to_owned();
+        let about = revealed.object.clone();
         let sent = self.alerts.send_message(by, MessageForm { kind, about, text, ..MessageForm::default() }).await;
         let request = sent.map_err(|error| {
             ServiceError::from(error)
@@ -58,9 +59,12 @@ impl Matching {
 
     fn publish_value(&self, by: &Author, id: &ObjectUuid, form: &RevealForm) -> Result<Revealed, ServiceError> {
         let _asking = self.asking.lock();
-        let (mut asked, hub) = (self.asked(id)?, self.find_hub(&form.to)?);
-        let (question, observable) = (self.question(&asked)?.ok_or_else(no_query)?, untyped(form.value.trim()));
-        let (key, holder) = (observable.key(), hub.to_string());
+        let mut asked = self.asked(id)?;
+        let hub = self.find_hub(&form.to)?;
+        let question = self.question(&asked)?.ok_or_else(no_query)?;
+        let observable = untyped(form.value.trim());
+        let key = observable.key();
+        let holder = hub.to_string();
         let has = |position: &usize| {
             asked.holders.iter().any(|(id, outcome)| *id == holder && matches_of(outcome).contains(position))
         };

@@ -75,7 +75,8 @@ pub(crate) struct Candidates {
 impl Matching {
     /// For a running hub, with its `[matching]` section if it has one.
     pub fn new(context: &GatewayContext, alerts: Arc<Alerts>, config: Option<MatchingConfig>) -> Self {
-        let (hub, storage) = (&context.hub, &context.storage);
+        let hub = &context.hub;
+        let storage = &context.storage;
         let offer_schedule = Schedule::every(OFFER_EVERY_S).with_retry_max(OFFER_RETRY_S);
         Self {
             hub: hub.clone(),
@@ -140,7 +141,8 @@ impl Matching {
 
     /// The other hubs that take part; an error if this one does not.
     pub(crate) fn others(&self) -> Result<BTreeSet<HubId>, ServiceError> {
-        let (me, snapshot) = (self.hub.id(), self.hub.membership());
+        let me = self.hub.id();
+        let snapshot = self.hub.membership();
         if !self.takes_part(&me) {
             return Err(ServiceError::usage("this hub is not an active member with the roster role `matching`")
                 .hint("the officers give the role with `cresset-pki roster next --roles HUB=matching`"));

@@ -46,7 +46,8 @@ impl Matching {
         let output = Output::outside(Surface::Misp, Marks::None);
         let reader = |principal| self.access.reader(principal, output, Arc::downgrade(&self.alive));
         let Some(setting) = setting else {
-            let (account, client) = (AccountId::of_connector("matching"), Client::new(ClientKind::Organisation));
+            let account = AccountId::of_connector("matching");
+            let client = Client::new(ClientKind::Organisation);
             return Ok(reader(Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None }));
         };
         let pinned = self.pins.get(setting)?.and_then(|id| String::from_utf8(id).ok());
@@ -65,7 +66,8 @@ impl Matching {
 
     /// The objects to offer, the most recently stored first.
     pub(crate) fn sources(&self, reader: &Reader<'_>, known: &mut Candidates) -> Result<Vec<Source>, ServiceError> {
-        let (me, now) = (self.hub.id(), self.now());
+        let me = self.hub.id();
+        let now = self.now();
         // Sightings and messages repeat the marking of their object, which may be another hub's.
         let is_matchable = |handle: &ObjectHandle| {
             handle.origin == me && handle.has_purpose(MATCHABLE_PURPOSE) && !handle.is_reference()
@@ -109,9 +111,11 @@ impl Matching {
         recipients: &BTreeSet<HubId>,
         limit: usize,
     ) -> Result<Tagged, ServiceError> {
-        let (snapshot, now) = (self.hub.membership(), self.now());
+        let snapshot = self.hub.membership();
+        let now = self.now();
         let is_free = |marking: &Marking| may_offer(marking, now) && !excludes_any(marking, &snapshot, recipients);
-        let (mut tagged, mut seen) = (Tagged::default(), HashSet::<[u8; 12]>::new());
+        let mut tagged = Tagged::default();
+        let mut seen = HashSet::<[u8; 12]>::new();
         for source in sources {
             let Some(opened) = reader.open_uncached(&source.handle)? else { continue };
             let view = opened.view();

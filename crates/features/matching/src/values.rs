@@ -68,7 +68,8 @@ pub fn check_values(entries: &[String]) -> Result<(), ValueError> {
 
 /// The distinct values of a list, in its order.
 pub(crate) fn read_values(entries: &[String]) -> Result<Vec<Value>, ValueError> {
-    let (mut values, mut keys) = (Vec::new(), BTreeSet::new());
+    let mut values = Vec::new();
+    let mut keys = BTreeSet::new();
     for (position, entry) in (1..).zip(entries.iter().map(|entry| entry.trim())) {
         if entry.is_empty() || entry.starts_with('#') {
             continue;

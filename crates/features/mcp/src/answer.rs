@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn texts_are_cut_only_if_the_result_is_too_large() {
-        let (text, cursor) = ("ü".repeat(2_000), "c".repeat(600));
+        let text = "ü".repeat(2_000);
+        let cursor = "c".repeat(600);
         assert_eq!(answer(&json!([text])), json!({ "notice": NOTICE, "result": [text] }));
 
         let large = answer(&json!({ "hits": vec![&text; 100], "next": cursor }));

@@ -66,7 +66,8 @@ pub(crate) fn page(
     object: ObjectRow,
     cursor: Option<&str>,
 ) -> Result<Page, QueryError> {
-    let (schema, units) = (context.access.formats().schema(&shown.view().share().media_type), shown.view().units());
+    let schema = context.access.formats().schema(&shown.view().share().media_type);
+    let units = shown.view().units();
     let prefix = format!("{}-", shown.handle().object.version.0);
     let stale = || QueryError::new("cursor", "it is not of this version of the object; start again without it");
     let start = match cursor {
@@ -116,7 +117,8 @@ impl UnitPart {
                 false => text(field).unwrap_or_else(|| field.value.as_str().into()),
             };
             let byte = if number == from.field { from.byte } else { 0 };
-            let (value, name) = (value.get(byte..)?, path(field.path.get(shared.len()..).unwrap_or_default()));
+            let value = value.get(byte..)?;
+            let name = path(field.path.get(shared.len()..).unwrap_or_default());
             let name = if byte > 0 { format!("{name} (continued)") } else { name };
             let cost = std::mem::take(&mut heading) + FIELD_BYTES + name.len();
             // A value is split only if it is too long for half a page.

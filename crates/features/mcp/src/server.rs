@@ -30,7 +30,8 @@ pub(crate) struct Server {
 
 impl Server {
     async fn call(&self, tool: &'static Tool, arguments: JsonObject) -> Result<CallToolResult, HttpError> {
-        let (context, started) = (self.context.clone(), Instant::now());
+        let context = self.context.clone();
+        let started = Instant::now();
         let outcome = read_as(&self.context.access, self.caller.clone(), Output::ASSISTANT, move |reader| {
             Ok(tool.call(&context, reader, arguments))
         });

@@ -185,7 +185,9 @@ async fn pages_give_every_field_once_and_a_long_text_to_its_end() {
         Vec::from_iter((10..210).map(|number| domain(number, &format!("host{number}.heron-mail.org"), "green")));
     attributes.push(json!({ "uuid": uuid(9), "type": "text", "category": "Other", "value": report }));
     publish(&hub, 1, "green", &attributes).await;
-    let (mut cursor, mut hosts, mut text) = (Value::Null, 0, String::new());
+    let mut cursor = Value::Null;
+    let mut hosts = 0;
+    let mut text = String::new();
     loop {
         let page = result(&hub, &key, "read_object", json!({ "uuid": uuid(1), "cursor": cursor })).await;
         for field in page["units"].as_array().unwrap().iter().flat_map(|unit| unit["fields"].as_array().unwrap()) {

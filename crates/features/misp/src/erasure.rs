@@ -41,7 +41,8 @@ pub(crate) fn clear(events: &Events, storage: &Storage, removals: &[Removal]) ->
 
 /// Notes and proposals of this hub's accounts are objects of their own, and quote the event that they are about.
 fn withdraw_annotations(events: &Events, event: &ObjectUuid, class: Class) -> Result<(), ServiceError> {
-    let (contributions, hub) = (&events.contributions, ObjectUuid(events.hub.id().0));
+    let contributions = &events.contributions;
+    let hub = ObjectUuid(events.hub.id().0);
     for entry in contributions.queue.about_annotations(event)? {
         let uuid = entry.contribution.event;
         if uuid != annotation_event_uuid(event, &hub, &entry.contribution.organisation)

@@ -73,7 +73,8 @@ impl MispGateway {
             arriving: KeyedSemaphore::new(1),
         });
         let connectors = Connectors::new(connectors.into_iter().map(|config| Connector::new(config, context, &api)));
-        let (follower, storage) = (context.access.follower("misp"), context.storage.clone());
+        let follower = context.access.follower("misp");
+        let storage = context.storage.clone();
         Ok(Self { api, connectors, follower, storage })
     }
 
@@ -218,7 +219,8 @@ mod tests {
             let parameters = operation.parameters.iter().flatten();
             parameters.filter_map(|one| if let RefOr::T(one) = one { Some(one.name.clone()) } else { None }).collect()
         };
-        let (get, post) = (item.get.as_ref().unwrap(), item.post.as_ref().unwrap());
+        let get = item.get.as_ref().unwrap();
+        let post = item.post.as_ref().unwrap();
         assert!(names(get).contains(&"returnFormat".to_owned()) && get.request_body.is_none());
         assert!(names(post).is_empty() && post.request_body.is_some());
     }

@@ -107,7 +107,8 @@ impl Channel {
     }
 
     pub(crate) fn status(&self) -> ChannelStatus {
-        let (backlog, last_success) = (self.outbox.backlog(), *self.last_accepted.lock());
+        let backlog = self.outbox.backlog();
+        let last_success = *self.last_accepted.lock();
         ChannelStatus {
             destination: self.config.destination_text(),
             topics: self.config.subscribe.iter().copied().collect(),

@@ -74,7 +74,8 @@ impl Outbox {
 
     /// Adds items together with the state that led to them: durably, and all or none.
     pub(crate) fn push(&self, items: Vec<Item>, mut state: Vec<Row>) -> Result<(), ServiceError> {
-        let (count, now) = (items.len(), jiff::Timestamp::now().as_nanosecond());
+        let count = items.len();
+        let now = jiff::Timestamp::now().as_nanosecond();
         for (number, item) in items.into_iter().enumerate() {
             let delivery = delivery_id()?;
             // An alert never waits behind the matches of a bulk import.

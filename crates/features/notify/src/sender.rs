@@ -85,7 +85,8 @@ pub(crate) async fn test(channel: &Channel) -> Result<(), connector::Failure> {
 
 async fn send_test(channel: &Channel) -> Result<(), Failure> {
     let transport = block_in_place(|| Transport::open(&channel.config))?;
-    let (notice, delivery) = (Notice::test(&channel.sources.hub.name(), &channel.config.name), delivery_id()?);
+    let notice = Notice::test(&channel.sources.hub.name(), &channel.config.name);
+    let delivery = delivery_id()?;
     for recipient in transport.recipients() {
         transport.send(&recipient, &delivery, &notice).await?;
     }

@@ -56,7 +56,8 @@ impl Slot {
             Some(Stored { subscription, change }) => (self.configured.subscribed_to(subscription)?, Some(change)),
             None => (self.configured.clone(), None),
         };
-        let (sources, changes) = ((self.sources_of)(&config), self.changes.lock());
+        let sources = (self.sources_of)(&config);
+        let changes = self.changes.lock();
         let before = self.current();
         let after = before.successor(config, change, sources).map_err(ServiceError::from)?;
         changes.apply([(self.configured.name.clone(), row)]).map_err(ServiceError::from)?;

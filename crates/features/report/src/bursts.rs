@@ -126,7 +126,8 @@ fn add(weekly: &mut [u64; WEEKS], weeks_ago: usize, objects: u64) {
 fn usual_if_exceeded(objects: u64, earlier: &[u64]) -> Option<f64> {
     // The oldest week is incomplete, or holds a first import that would mask every burst.
     let earlier = earlier.get(..earlier.len().saturating_sub(1).max(HISTORY_WEEKS_MIN))?;
-    let (weeks, sum) = (earlier.len() as f64, earlier.iter().sum::<u64>() as f64);
+    let weeks = earlier.len() as f64;
+    let sum = earlier.iter().sum::<u64>() as f64;
     let variance = earlier.iter().map(|count| (*count as f64 - sum / weeks).powi(2)).sum::<f64>() / (weeks - 1.0);
     // Half an object (Jeffreys' prior) gives silent weeks a distribution, and the factor allows for the error of the estimated mean.
     let mean = (sum + 0.5) / weeks;
@@ -137,9 +138,11 @@ fn usual_if_exceeded(objects: u64, earlier: &[u64]) -> Option<f64> {
 
 /// The probability of at least `count` under the negative binomial distribution with this mean and a greater variance.
 fn tail(count: u64, mean: f64, variance: f64) -> f64 {
-    let (success, size) = (mean / variance, mean * mean / (variance - mean));
+    let success = mean / variance;
+    let size = mean * mean / (variance - mean);
     // In logarithms: with a large mean, the probability of zero is below the smallest number.
-    let (mut logarithm, mut below) = (size * success.ln(), 0.0);
+    let mut logarithm = size * success.ln();
+    let mut below = 0.0;
     for value in 0..count {
         below += logarithm.exp();
         logarithm += ((value as f64 + size) * (1.0 - success) / (value as f64 + 1.0)).ln();

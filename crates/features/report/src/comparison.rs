@@ -133,7 +133,8 @@ impl<'a> Comparison<'a> {
         self.values.section(LISTED_MAX, |candidate| {
             let Some(Entry { fact, .. }) = self.objects(candidate).next() else { return Ok(None) };
             let Some(Opened { view, schema, .. }) = self.opener.open(&fact.uuid)? else { return Ok(None) };
-            let (keys, mut found) = (candidate.keys.iter().collect::<HashSet<_>>(), BTreeMap::new());
+            let keys = candidate.keys.iter().collect::<HashSet<_>>();
+            let mut found = BTreeMap::new();
             for indicator in indicators(schema, &view) {
                 let common = Key::of_indicator(&indicator).filter(|(key, _)| keys.contains(key));
                 let common = common.filter(|(_, value)| guard.check(value).is_none());

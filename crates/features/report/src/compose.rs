@@ -43,7 +43,10 @@ pub(crate) fn compose(
     scope: Scope,
 ) -> Result<Report, ServiceError> {
     let Scope { first_day, last_day, audience, assessment, label } = scope;
-    let (hub, countries, now, days) = (&opener.context.hub, opener.countries, opener.now, last_day + 1 - first_day);
+    let hub = &opener.context.hub;
+    let countries = opener.countries;
+    let now = opener.now;
+    let days = last_day + 1 - first_day;
     let period = Selection::default().during(first_day * DAY_S..(last_day + 1) * DAY_S).for_audience(audience);
     let history = counted.daily(Some(audience), last_day + 1, now);
     let bursts = Bursts::find(&history, countries, last_day, (days as usize / 7).max(1), &period);
@@ -57,7 +60,8 @@ pub(crate) fn compose(
 
     let known = |id: &str| catalogue.lookup(&CveId::read(id)?).known();
     let comparison = Comparison::of(opener, counted, &period, |id| known(id).is_some());
-    let (campaigns, overlaps) = (comparison.campaigns(&mut used)?, comparison.overlaps(&mut used)?);
+    let campaigns = comparison.campaigns(&mut used)?;
+    let overlaps = comparison.overlaps(&mut used)?;
     let vulnerabilities = comparison.vulnerabilities(&mut used, |id| known(id).map(remark).unwrap_or_default())?;
     let added =
         catalogue.added_between(Day::of(UnixSeconds(period.span.start)), Day::of(UnixSeconds(last_day * DAY_S)));
@@ -152,7 +156,8 @@ fn warnings(opener: &Opener<'_>, alerts: &Alerts, used: &mut Used) -> Result<Sec
             used.count_all(&opened);
             continue;
         }
-        let (object, day) = (used.name(&opened), text::date(entry.stored / DAY_S));
+        let object = used.name(&opened);
+        let day = text::date(entry.stored / DAY_S);
         let object = if title.trim().is_empty() { object } else { Named { title: clean(&title), ..object } };
         let cleaned = |names: Vec<String>| names.iter().map(|name| clean(name)).collect();
         section.entries.push(Warning {
@@ -173,7 +178,8 @@ fn withdrawals(
     selection: &Selection,
     used: &mut Used,
 ) -> Result<(u64, Vec<Withdrawal>), ServiceError> {
-    let (mut total, mut latest) = (0, Vec::new());
+    let mut total = 0;
+    let mut latest = Vec::new();
     for (fact, _) in selection.facts(counted, opener.countries, opener.now) {
         total += 1;
         fact.seen(selection.audience, opener.now).into_iter().for_each(|seen| used.count(seen.tlp, seen.pap));

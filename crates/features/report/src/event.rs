@@ -13,7 +13,8 @@ impl Report {
     /// The event, with `now` as its version; `None` unless the report was made for other hubs. Publish it as derived from
     /// [`Self::inputs`]. The same report always has the same UUID, so that sending it twice makes one object.
     pub fn event(&self, now: u64) -> Option<Vec<u8>> {
-        let (content, timestamp) = (self.shared.then(|| self.markdown())?, now.to_string());
+        let content = self.shared.then(|| self.markdown())?;
+        let timestamp = now.to_string();
         let hub = Uuid::new_v5(&Uuid::NAMESPACE_DNS, self.hub.as_bytes());
         let event = Uuid::new_v5(&hub, format!("{} {content}", self.tlp).as_bytes());
         let uuid = |name: &str| Uuid::new_v5(&event, name.as_bytes()).to_string();
@@ -63,7 +64,8 @@ impl Report {
         });
         section("Open warnings", with_rest(warnings, self.warnings.rest()), "None.");
         let bursts = self.bursts.found.iter().map(|burst| {
-            let (subject, count) = (burst.subject(), text::number(burst.objects.count));
+            let subject = burst.subject();
+            let count = text::number(burst.objects.count);
             format!("{subject}: {count} in the week to {}, usually {}", burst.week_ending, burst.usual)
         });
         section("Bursts", bursts.collect(), &self.bursts.absence());

@@ -76,7 +76,8 @@ impl Sections {
 
     /// The left edge, the width and the height of each day's column, in percent.
     fn columns(&self) -> Vec<(&Row, String, String, String)> {
-        let (daily, width) = (&self.report.daily, 100.0 / self.report.daily.len().max(1) as f64);
+        let daily = &self.report.daily;
+        let width = 100.0 / self.report.daily.len().max(1) as f64;
         let left = |number: usize| format!("{:.2}%", width * (number as f64 + 0.12));
         let column = |(number, row)| (row, left(number), format!("{:.2}%", width * 0.76), Self::share(daily, row));
         daily.iter().enumerate().map(column).collect()

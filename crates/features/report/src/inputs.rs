@@ -63,7 +63,8 @@ impl<'a> Opener<'a> {
 
     fn admit(&self, authorised: AuthorisedView) -> Result<Option<Opened<'a>>, ServiceError> {
         let admits = |marking: &Marking| self.audience.admits(&Label::of(marking), self.now);
-        let (handle, grant) = (authorised.handle().clone(), authorised.grant().clone());
+        let handle = authorised.handle().clone();
+        let grant = authorised.grant().clone();
         let view = authorised.into_view();
         let container = view.units().of_kind(UnitKind::Container).next().map(|unit| unit.marking.clone());
         let Some(container) = container.filter(admits) else { return Ok(None) };

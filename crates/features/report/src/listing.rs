@@ -64,7 +64,9 @@ impl Listing {
         selection: &Selection,
         page: usize,
     ) -> Result<Self, ServiceError> {
-        let (countries, reader, page) = (Countries::of(&context.hub), reader.without_red(), page.max(1));
+        let countries = Countries::of(&context.hub);
+        let reader = reader.without_red();
+        let page = page.max(1);
         let mut listing = Self { total: 0, indicators: 0, page, pages: 1, objects: Vec::new() };
         for (fact, indicators) in selection.facts(counted, &countries, context.hub.now().0) {
             if listing.total / PAGE_SIZE + 1 == page {

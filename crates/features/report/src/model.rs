@@ -182,7 +182,8 @@ impl Report {
 
     /// Its findings in a few sentences.
     pub fn summary(&self) -> Vec<String> {
-        let (objects, countries) = (self.objects.figure.count, self.sources.len());
+        let objects = self.objects.figure.count;
+        let countries = self.sources.len();
         let change = self.objects.before.filter(|before| *before > 0).map_or_else(String::new, |before| {
             format!(" ({} on the {} before)", text::change(objects, before), text::counted(self.days, "day"))
         });
@@ -207,7 +208,8 @@ impl Report {
             sentences.push(format!("The sector named most often is {}, in {objects}.", sector.name));
         }
         if let Some(burst) = self.bursts.found.first() {
-            let (subject, count) = (burst.subject(), text::number(burst.objects.count));
+            let subject = burst.subject();
+            let count = text::number(burst.objects.count);
             sentences.push(format!("A burst stands out. {subject}: {count} in a week, usually {}.", burst.usual));
         }
         if let Some(campaign) = self.campaigns.entries.first() {

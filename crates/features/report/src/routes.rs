@@ -80,7 +80,8 @@ async fn as_html(State(reports): Service, caller: Caller, query: Asked<ReportReq
     responses((status = 200, description = "`total`, `pages` and `objects`.", body = Object))
 )]
 async fn objects(State(reports): Service, caller: Caller, RawQuery(query): RawQuery, paging: Asked<Paging>) -> Reply {
-    let (selection, page) = (Selection::parse(&query.unwrap_or_default())?, asked(paging)?.page);
+    let selection = Selection::parse(&query.unwrap_or_default())?;
+    let page = asked(paging)?.page;
     Ok(Json(reports.objects(caller.principal(), selection, page, COUNT_WAIT).await?).into_response())
 }
 

@@ -49,7 +49,8 @@ pub struct Selection {
 impl Default for Selection {
     fn default() -> Self {
         let (countries, sectors, formats) = Default::default();
-        let (is_withdrawn, has_indicators) = (false, false);
+        let is_withdrawn = false;
+        let has_indicators = false;
         Self {
             span: 0..u64::MAX,
             is_withdrawn,

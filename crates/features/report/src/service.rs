@@ -65,7 +65,8 @@ impl Reports {
         let counted = self.counted(&principal, wait).await?;
         let permit = self.making.clone().acquire_owned().await.map_err(ServiceError::internal)?;
         self.read(principal, permit, move |reports, reader| {
-            let (context, countries) = (&reports.context, &Countries::of(&reports.context.hub));
+            let context = &reports.context;
+            let countries = &Countries::of(&reports.context.hub);
             let opener = Opener { context, reader, countries, audience: scope.audience, now };
             let report = compose(&opener, &reports.alerts, &*reports.exploited.catalogue()?, &counted, scope)?;
             Ok(Report { console: reports.console.get().cloned(), ..report })
@@ -101,7 +102,8 @@ impl Reports {
         permit: OwnedSemaphorePermit,
         work: impl for<'r> FnOnce(&'r Self, Reader<'r>) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let (reports, request) = (self.clone(), Arc::new(()));
+        let reports = self.clone();
+        let request = Arc::new(());
         let waiting = Arc::downgrade(&request);
         let read = move || {
             let _permit = permit;

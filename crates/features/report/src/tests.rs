@@ -150,7 +150,8 @@ async fn what_an_audience_may_not_have_changes_no_byte() {
     let exploited = bench.report(shared()).await.vulnerabilities.unwrap().entries;
     assert_eq!(exploited[0].remark, "XZ Utils, listed since 2024-04-01");
     assert_eq!(bench.listed(&exploited[0].spread.objects).await, ["Grid"]);
-    let (own, green) = (bench.bytes(ReportRequest::default()).await, bench.bytes(up_to("green")).await);
+    let own = bench.bytes(ReportRequest::default()).await;
+    let green = bench.bytes(up_to("green")).await;
     let for_hubs = bench.bytes(shared()).await;
     let hidden = || vec![domain("a", &[]), cve.clone()];
 
@@ -194,7 +195,8 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
     let add = || peer.publisher.benign.add(&["benign.ferry-login.net".to_owned()], false, &terms);
     tokio::task::block_in_place(add).unwrap();
 
-    let (reports, request) = (reports(&peer), ReportRequest { assessment: "Watch the grid.".into(), ..shared() });
+    let reports = reports(&peer);
+    let request = ReportRequest { assessment: "Watch the grid.".into(), ..shared() };
     // The peer has the objects but not yet the log, which says who else was given them.
     assert_eq!(reports.report(bench.reader.clone(), &request, WAIT).await.unwrap().objects.figure.count, 1);
     tokio::task::block_in_place(|| {

@@ -21,7 +21,8 @@ pub(crate) fn line(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<St
     if let Some(content) = &record.content {
         extension.add_content(content);
     }
-    let (version, action) = (env!("CARGO_PKG_VERSION"), record.action());
+    let version = env!("CARGO_PKG_VERSION");
+    let action = record.action();
     let mut dispensable = DISPENSABLE.into_iter();
     loop {
         let line = format!("CEF:0|Cresset|Hub|{version}|{action}|{name}|{severity}|{}", extension.0.join(" "));

@@ -71,7 +71,8 @@ impl SiemConfig {
 
 /// Checks that the entries keep apart in the database and at their servers. An error comes with the name of its entry.
 pub fn check_distinct(configs: &[SiemConfig]) -> Result<(), (String, SiemError)> {
-    let (mut names, mut indices) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut indices = BTreeSet::new();
     for config in configs {
         let is_plain = config.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let error = if !is_plain || !(1..=NAME_BYTES_MAX).contains(&config.name.len()) {

@@ -23,7 +23,8 @@ const DISPENSABLE: [(&str, &str); 5] = [
 
 /// The document in at most `bytes_max`, if its value fits.
 pub(crate) fn text(record: &Record, stamp: Stamp, bytes_max: usize) -> Option<String> {
-    let (mut document, mut dispensable) = (document(record, stamp), DISPENSABLE.into_iter());
+    let mut document = document(record, stamp);
+    let mut dispensable = DISPENSABLE.into_iter();
     loop {
         let text = document.to_string();
         if text.len() <= bytes_max {

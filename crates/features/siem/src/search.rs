@@ -138,7 +138,8 @@ impl SearchEngine {
         let mut rejected = Vec::new();
         let mut records = records.iter().peekable();
         while records.peek().is_some() {
-            let (mut items, mut bytes) = (Vec::new(), 0);
+            let mut items = Vec::new();
+            let mut bytes = 0;
             while let Some(record) = records.next_if(|_| bytes < BULK_BYTES) {
                 let lines = lines(record, stamp);
                 bytes += lines.len();
@@ -168,7 +169,8 @@ impl SearchEngine {
     /// One request, repeated for the items that a busy server turns away. Returns the indicators that the mapping rejects.
     async fn bulk<'r>(&self, mut items: Vec<(&'r Record, String)>) -> Result<Vec<&'r Record>, SiemError> {
         const ACTION: &str = "index documents";
-        let (mut rejected, mut retries) = (Vec::new(), 0);
+        let mut rejected = Vec::new();
+        let mut retries = 0;
         loop {
             let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
             let query = "filter_path=error.type,items.*.status,items.*.error.type";

@@ -75,7 +75,8 @@ impl Source<'_> {
         let Some(handle) = self.reader.current(&object)? else { return hidden() };
         let Some(grant) = self.reader.visibility(&handle)?.grant() else { return hidden() };
 
-        let (now, version) = (self.hub.now().0, self.version(&handle, grant.digest()));
+        let now = self.hub.now().0;
+        let version = self.version(&handle, grant.digest());
         let decided_by = self.detector.inputs(&handle)?.to_be_bytes();
         let inputs = Some(digest(&[version.as_bytes(), &decided_by, self.config.tlp.label().as_bytes()]));
         if before.inputs == inputs && !before.is_due(now) && !is_stale {
@@ -104,7 +105,8 @@ impl Source<'_> {
         now: u64,
     ) -> Result<Plan, StoreError> {
         let stored = &authorised.handle().object;
-        let (object, version) = (stored.uuid, stored.version.0);
+        let object = stored.uuid;
+        let version = stored.version.0;
         let is_sent = |(indicator, decision): &(Indicator, Decision)| self.may_send(indicator) && decision.is_fit();
         let sent: BTreeSet<usize> =
             decided.iter().enumerate().filter(|(_, it)| is_sent(it)).map(|(at, _)| at).collect();
@@ -114,7 +116,8 @@ impl Source<'_> {
         let kept = self.kept(authorised, &values, &sent, before)?;
         let kept_slots: BTreeSet<u64> = kept.values().copied().collect();
         let is_refresh = before.refresh.is_some_and(|time| time <= now);
-        let (mut placed, mut records) = (Slots::new(), Vec::new());
+        let mut placed = Slots::new();
+        let mut records = Vec::new();
         let mut free = (0..).filter(|slot| !kept_slots.contains(slot));
         for (position, value) in values.into_iter().enumerate().filter(|(_, value)| sent.contains(&value.indicator)) {
             let Some(slot) = kept.get(&position).copied().or_else(|| free.next()) else { break };
@@ -123,7 +126,8 @@ impl Source<'_> {
                 records.push(Record { object, slot, content: Some(value.content) });
             }
         }
-        let (occupied, filled) = (before.occupied(), placed.values().copied().collect::<BTreeSet<u64>>());
+        let occupied = before.occupied();
+        let filled = placed.values().copied().collect::<BTreeSet<u64>>();
         records.extend(occupied.difference(&filled).map(|&slot| Record { object, slot, content: None }));
 
         let refresh = if is_refresh || kept.is_empty() {

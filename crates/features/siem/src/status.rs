@@ -71,7 +71,9 @@ impl StreamStatus {
 impl SharedStatus {
     pub(crate) fn new(hub: &HubInfo, config: &SiemConfig) -> Self {
         let schedule = Schedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
-        let (name, account, destination) = (config.name.clone(), config.account.clone(), config.destination());
+        let name = config.name.clone();
+        let account = config.account.clone();
+        let destination = config.destination();
         let own = StreamStatus { name, account, destination, comparing: true, ..StreamStatus::default() };
         Self { handle: Handle::new(hub, "siem", &config.name, Direction::Push, schedule), own: Arc::new(own.into()) }
     }

@@ -186,11 +186,13 @@ impl Stream {
         target: &str,
         objects: &mut BTreeSet<ObjectUuid>,
     ) -> Result<Batch, StoreError> {
-        let (GatewayContext { access, hub, sightings, .. }, request) = (&self.context, Arc::new(()));
+        let GatewayContext { access, hub, sightings, .. } = &self.context;
+        let request = Arc::new(());
         let reader = principal.map(|principal| {
             access.reader(principal, Output::machine(Surface::IdsRules, Marks::None), Arc::downgrade(&request))
         });
-        let (change, mut batch) = (self.sweep.observe(reader.as_ref())?, Batch::default());
+        let change = self.sweep.observe(reader.as_ref())?;
+        let mut batch = Batch::default();
         if change == Change::Nothing && objects.is_empty() {
             return Ok(batch);
         }
@@ -199,7 +201,8 @@ impl Stream {
         if let Some(detector) = detector.as_ref().filter(|_| change != Change::Nothing) {
             self.sweep.observe_disputes(detector.disputed_objects()?, change);
         }
-        let (formats, config) = (access.formats(), &self.config);
+        let formats = access.formats();
+        let config = &self.config;
         let source = reader.as_ref().zip(detector.as_ref());
         let source = source.map(|(reader, detector)| Source { reader, detector, hub, formats, config, target });
         let absent = Entry::default();

@@ -39,7 +39,8 @@ pub fn check_imports<'a>(
     imports: &'a [ImportConfig],
     outgoing: impl IntoIterator<Item = &'a PathBuf>,
 ) -> Result<(), ImportConfigError> {
-    let (mut partners, mut directories) = (Vec::new(), Vec::from_iter(outgoing));
+    let mut partners = Vec::new();
+    let mut directories = Vec::from_iter(outgoing);
     for ImportConfig { partner, directory, .. } in imports {
         let problems = [
             (!is_role(partner), "`partner` takes the name in the roster: lower-case letters, digits and inner hyphens"),
@@ -66,7 +67,8 @@ mod tests {
             let section = |(partner, directory): &(&str, &str)| {
                 serde_json::from_value(serde_json::json!({ "partner": partner, "directory": directory })).unwrap()
             };
-            let (imports, outgoing): (Vec<ImportConfig>, _) = (sections.iter().map(section).collect(), "/out".into());
+            let imports: Vec<ImportConfig> = sections.iter().map(section).collect();
+            let outgoing = "/out".into();
             check_imports(&imports, [&outgoing]).err().map(|error| error.to_string()).unwrap_or_default()
         };
         assert_eq!(check(&[("north", "/in/north"), ("south", "/in/south")]), "");

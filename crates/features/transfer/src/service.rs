@@ -78,8 +78,10 @@ impl Transfers {
 
     /// The state of all. It does not wait for a running transfer.
     pub fn status(&self) -> TransferStatus {
-        let (chain, now) = (self.log.membership.chain(), self.log.now());
-        let (roster, partners) = (chain.effective(), Partners::of_chain(&chain).unwrap_or_default());
+        let chain = self.log.membership.chain();
+        let now = self.log.now();
+        let roster = chain.effective();
+        let partners = Partners::of_chain(&chain).unwrap_or_default();
         let partner = |partner: &Partner| PartnerStatus {
             name: partner.name.clone(),
             consortium: partner.consortium.to_string(),

@@ -59,7 +59,8 @@ fn many_items_take_several_records_and_a_full_draft_says_so() {
     assert!(transfer.objects.iter().map(|object| object.share.uuid).eq((0..300).map(uuid)));
     assert_eq!(transfer.withdrawals.len(), FILE_ITEMS_MAX - 300);
 
-    let (mut draft, large) = (Draft::default(), FILE_BYTES_CLOSED as usize);
+    let mut draft = Draft::default();
+    let large = FILE_BYTES_CLOSED as usize;
     assert!(draft.has_room_for(4 * large) && !draft.has_room_for(4 * large + 1));
     draft.add_object(share(1, Tlp::Green), vec![1], None).unwrap();
     assert!(draft.has_room_for(large / 2) && !draft.has_room_for(large));
@@ -129,7 +130,8 @@ fn a_file_of_other_ends_is_foreign() {
     let plaintext = South { key: other, ..South::of(&north) }.decrypt(&file);
     assert_eq!(foreign(south.read(&plaintext)), Foreign::Receiver(Receiver { hub: HubId([9; 16]), ..SOUTH }));
 
-    let (file, entry) = (north.send(Draft::default(), &south.key), south.partner.clone());
+    let file = north.send(Draft::default(), &south.key);
+    let entry = south.partner.clone();
     south.partner.consortium = ConsortiumId([9; 32]);
     assert_eq!(foreign(south.import(&file)), Foreign::Consortium(north.id()));
     south.partner = crate::Partner { sender: Some(north.member.entry.id), ..entry.clone() };
@@ -199,7 +201,8 @@ fn two_histories_of_a_log_are_noticed_also_after_a_lost_file() {
 #[test]
 fn retired_keys_neither_continue_a_log_nor_stop_the_import() {
     let (mut north, mut south) = linked(Link::Bridge);
-    let (mut thief, later) = (north.clone(), UnixSeconds(NOW.0 + 100));
+    let mut thief = north.clone();
+    let later = UnixSeconds(NOW.0 + 100);
     north.next(|body| {
         let periods = &mut body.hubs[0].logs[0].keys;
         periods[0].until = Some(later);

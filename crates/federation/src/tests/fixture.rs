@@ -58,7 +58,8 @@ fn officer_keys() -> OfficerKeys {
 
 fn sign(body: &RosterBody, bytes: Vec<u8>) -> SignedRoster {
     let consortium = body.consortium.unwrap_or_else(|| consortium_id(&bytes));
-    let (keys, message) = (officer_keys(), roster_signing_bytes(&consortium, body.version, &roster_digest(&bytes)));
+    let keys = officer_keys();
+    let message = roster_signing_bytes(&consortium, body.version, &roster_digest(&bytes));
     let signatures = OfficerSignatures {
         p384: stretch(keys.p384.as_bytes(), &message).into(),
         ml_dsa_87: stretch(keys.ml_dsa_87.as_bytes(), &message).into(),
@@ -79,7 +80,8 @@ pub(super) struct Hub {
 
 impl Hub {
     pub(super) fn new(number: u8, country: &str, roles: &[&str]) -> Self {
-        let (domain, keys) = (format!("hub{number}.example"), log_keys(country));
+        let domain = format!("hub{number}.example");
+        let keys = log_keys(country);
         let key = |label: &[u8]| EncryptionPublicKey::from(stretch::<1665>(label, &[number]));
         let log = LogEntry {
             id: LogId([number; 32]),
@@ -166,7 +168,8 @@ impl North {
         let founding = sign(&body, codec::encode(&body));
         let chain = RosterChain::found(&consortium_id(&founding.body), &founding, &KeyedHashes).unwrap();
         let roles: &[&str] = if link == Link::Bridge { &[BRIDGE_ROLE] } else { &[] };
-        let (sender, member) = (Hub::new(1, "LU", roles), Hub::new(2, "FI", &[]));
+        let sender = Hub::new(1, "LU", roles);
+        let member = Hub::new(2, "FI", &[]);
         let hubs = vec![sender.entry.clone(), member.entry.clone()];
         let mut north = Self { chain, sender, member, link, number: 0 };
         north.next(|body| body.hubs = hubs);
@@ -206,10 +209,13 @@ impl North {
 
     pub(super) fn send(&mut self, draft: Draft, to: &ReceiverKeyPair) -> Vec<u8> {
         self.number += 1;
-        let (id, roster, key) = (self.id(), self.chain.effective(), to.public());
+        let id = self.id();
+        let roster = self.chain.effective();
+        let key = to.public();
         let header = Header { to: &key, link: self.link, roster: &roster, number: self.number, time: NOW, fills: None };
         let closed = draft.close(&header).unwrap();
-        let (mut records, mut file) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut file = Vec::new();
         for record in closed.records() {
             let share = crate::TransferShare::decode(&record.share).unwrap();
             crate::TransferAudit::open(&record.audit, &share).unwrap();
@@ -272,7 +278,8 @@ pub(super) fn linked(link: Link) -> (North, South) {
 }
 
 pub(super) fn partner(name: &str, consortium: ConsortiumId, hub: HubId) -> Partner {
-    let (name, until) = (name.to_owned(), UnixSeconds(NOW.0 + 2 * YEAR));
+    let name = name.to_owned();
+    let until = UnixSeconds(NOW.0 + 2 * YEAR);
     Partner { name, consortium, hub, link: Link::Bridge, agreement: [8; 32], ceiling: Tlp::Amber, until, sender: None }
 }
 

@@ -9,7 +9,8 @@ use crate::{Arrived, Barred, Draft, DraftError, Link, OriginError, OriginProof};
 /// The sender's own object 1 and the member's object 2, as they arrive.
 fn arrived() -> (North, Vec<Arrived>) {
     let (mut north, mut south) = linked(Link::Bridge);
-    let (mut draft, origin) = (Draft::default(), north.publish(&share(2, Tlp::Green)));
+    let mut draft = Draft::default();
+    let origin = north.publish(&share(2, Tlp::Green));
     draft.add_object(share(1, Tlp::Green), vec![1], None).unwrap();
     draft.add_object(share(2, Tlp::Green), vec![2], Some(origin)).unwrap();
     let objects = south.import(&north.send(draft, &south.key)).unwrap().objects;
@@ -76,7 +77,8 @@ fn an_imported_object_goes_on_over_an_air_gap_and_not_over_a_bridge() {
     let imported = republished(&objects[0]);
     for (link, barred) in [(Link::AirGap, None), (Link::Bridge, Some(Barred::SecondHop))] {
         let (mut north, mut south) = linked(link);
-        let (mut draft, origin) = (Draft::default(), north.publish(&imported));
+        let mut draft = Draft::default();
+        let origin = north.publish(&imported);
         draft.add_object(imported.clone(), vec![1], Some(origin)).unwrap();
         let object = south.import(&north.send(draft, &south.key)).unwrap().objects.remove(0);
         // The importer is the origin that can be verified here.

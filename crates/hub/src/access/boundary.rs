@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn an_origin_that_must_not_be_named_stays_within_the_organisation() {
-        let (strip, now) = (BTreeSet::from([Obligation::StripAttribution]), Situation::new(UnixSeconds(1), austria()));
+        let strip = BTreeSet::from([Obligation::StripAttribution]);
+        let now = Situation::new(UnixSeconds(1), austria());
         let plain = MarkingClass::from(&Marking::new(Tlp::Green));
         let marked = MarkingClass { strip_attribution: true, ..plain.clone() };
         assert!(AIR_GAP.passes(&marked, &strip, &Client::ORGANISATION, &now));

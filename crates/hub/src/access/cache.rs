@@ -92,7 +92,9 @@ impl Profile {
         default_pap: Option<Pap>,
         imported_from: Option<Country>,
     ) -> Self {
-        let (object, is_draft, redaction) = (handle.object, handle.is_draft(), handle.redaction());
+        let object = handle.object;
+        let is_draft = handle.is_draft();
+        let redaction = handle.redaction();
         Self {
             object,
             is_draft,

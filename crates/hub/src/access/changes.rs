@@ -71,13 +71,16 @@ impl Reader<'_> {
     ///
     /// The end of an embargo is not a change. Nor is the erasure of an object's last readable version: nothing says who could see it.
     pub fn changes(&self, cursor: Option<&str>, limit: usize) -> Result<Option<VisibleChanges>, StoreError> {
-        let (catalog, prefix) = (&self.access.catalog, self.policy_digest());
+        let catalog = &self.access.catalog;
+        let prefix = self.policy_digest();
         let start = match cursor.map(|text| text.strip_prefix(&prefix)) {
             None => Some(Cursor::START),
             Some(text) => text.map_or(Ok(None), |text| catalog.decode_cursor(text))?,
         };
         let Some(mut last) = start else { return Ok(None) };
-        let (mut changes, mut next, mut more) = (Vec::new(), Some(last), false);
+        let mut changes = Vec::new();
+        let mut next = Some(last);
+        let mut more = false;
         'feed: while let Some(after) = next.filter(|_| !self.is_cancelled()) {
             let page = catalog.changes(after, FEED_PAGE)?;
             next = page.more.then_some(page.next);
@@ -102,7 +105,8 @@ impl Reader<'_> {
     pub fn stored_after(&self, cursor: Option<&str>) -> Result<Option<impl Iterator<Item = Stored>>, StoreError> {
         let catalog = &self.access.catalog;
         let start = cursor.map_or(Ok(Some(Cursor::START)), |text| catalog.decode_cursor(text))?;
-        let (mut next, mut rows) = (start, Vec::<Change>::new().into_iter());
+        let mut next = start;
+        let mut rows = Vec::<Change>::new().into_iter();
         let mut advance = move || -> Result<Option<(String, Listed)>, StoreError> {
             loop {
                 for change in rows.by_ref().filter(|change| self.covers(&change.record)) {
@@ -120,7 +124,8 @@ impl Reader<'_> {
 
     /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are looked through.
     pub fn newest(&self, limit: usize) -> Result<Vec<Listed>, StoreError> {
-        let (catalog, mut found) = (&self.access.catalog, Vec::new());
+        let catalog = &self.access.catalog;
+        let mut found = Vec::new();
         let mut before = catalog.head()?;
         for _ in 0..NEWEST_PAGES_MAX {
             let page = catalog.changes_before(before, FEED_PAGE)?;
@@ -142,8 +147,10 @@ impl Reader<'_> {
 
     /// Marks the present. Take it before reading what it is to cover, and with the same reader.
     pub fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
-        let (log, expires) = (&self.access.log, self.decider.expires.clone());
-        let (taken, engine) = (log.now(), &self.decider.engine);
+        let log = &self.access.log;
+        let expires = self.decider.expires.clone();
+        let taken = log.now();
+        let engine = &self.decider.engine;
         // Such rules can decide otherwise at any moment.
         let age = if engine.reads_clock() || engine.reads_anchoring() { 0 } else { CHECKPOINT_AGE_MAX_S };
         expires.fetch_min(taken.0.saturating_add(age), Ordering::Relaxed);
@@ -179,7 +186,8 @@ impl Reader<'_> {
         let Some(sighted) = self.access.log.store.sightings.sightings_changed_since(since.sightings) else {
             return Ok(None);
         };
-        let (mut changed, mut after) = (BTreeSet::from_iter(sighted), since.feed);
+        let mut changed = BTreeSet::from_iter(sighted);
+        let mut after = since.feed;
         for _ in 0..CHANGES_SINCE_MAX / FEED_PAGE {
             let page = self.access.catalog.changes(after, FEED_PAGE)?;
             let records = page.items.iter().map(|change| &change.record);
@@ -194,7 +202,8 @@ impl Reader<'_> {
 
     /// A version that only drops values stands in the place of the one that added its content, and is not reported again.
     fn visible_addition(&self, change: &Change) -> Result<Option<VisibleChange>, StoreError> {
-        let (catalog, object) = (&self.access.catalog, change.record.object);
+        let catalog = &self.access.catalog;
+        let object = change.record.object;
         if change.kind == ChangeKind::Stored
             && change.record.format == STIX_MEDIA_TYPE
             && let Some(record) = catalog.current(&object.uuid)?.live()
@@ -207,7 +216,8 @@ impl Reader<'_> {
     }
 
     fn visible_change(&self, change: &Change) -> Result<Option<VisibleChange>, StoreError> {
-        let (object, handle) = (change.record.object, ObjectHandle::from(change.record.clone()));
+        let object = change.record.object;
+        let handle = ObjectHandle::from(change.record.clone());
         let versions = self.versions(&object.uuid)?;
         let is_newest = versions.last().is_some_and(|newest| newest.object == object);
         // A later row reports the object as it is now.

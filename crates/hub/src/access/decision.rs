@@ -335,7 +335,9 @@ impl Decider<'_> {
         if !self.output.admits(class, situation.now) {
             return None;
         }
-        let (class, client, situation) = (class.clone(), self.client.clone(), situation.clone());
+        let class = class.clone();
+        let client = self.client.clone();
+        let situation = situation.clone();
         let training = self.is_training.then(|| DecisionInput::train(class.clone(), client.clone(), situation.clone()));
         let assistant = || DecisionInput::export_to_assistant(class.clone(), client.clone(), situation.clone());
         let assistant = self.output.is_assistant().then(assistant);

@@ -103,7 +103,8 @@ impl Access {
     pub fn live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live() else { return Ok(None) };
         // The record has the strictest marking. Without an embargo in it, the summary need not be decrypted.
-        let (strictest, now) = (codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX), self.log.now());
+        let strictest = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX);
+        let now = self.log.now();
         let is_free = strictest.is_ok_and(|marking| marking.not_before <= Some(now));
         let classes = if is_free { None } else { self.catalog.summary(&record)?.map(|summary| summary.classes) };
         let embargoes = classes.iter().flatten().filter_map(|class| class.not_before);

@@ -88,7 +88,8 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<Found<T>>, StoreError> {
         self.access.catalog.find(values, limit, Order::Uuid, |records, matcher| {
             let covered = records.into_iter().filter(|record| self.covers(record));
-            let (handles, mut results) = (Vec::from_iter(covered.map(ObjectHandle::from)), Vec::new());
+            let handles = Vec::from_iter(covered.map(ObjectHandle::from));
+            let mut results = Vec::new();
             for (handle, shown) in handles.iter().zip(self.open_small(&handles)?) {
                 let shown = match shown {
                     Some(shown) => Some(shown),
@@ -108,7 +109,8 @@ impl<'a> Reader<'a> {
 
     /// Which of the matcher's `count` values the visible units have.
     pub fn values_of(&self, shown: &AuthorisedView, matcher: &Matcher<'_>, count: usize) -> BTreeSet<usize> {
-        let (schema, mut numbers) = (self.access.schema_of(shown.view()), BTreeSet::new());
+        let schema = self.access.schema_of(shown.view());
+        let mut numbers = BTreeSet::new();
         for unit in shown.view().units().iter() {
             numbers.extend(matcher.values_in(schema, &unit));
             if numbers.len() == count {

@@ -125,7 +125,8 @@ impl Access {
     /// Drops withdrawn and erased objects from the cache, so that their titles do not stay in memory. Reads never rely on it. Runs until
     /// it is dropped.
     pub async fn evict_removed(self: Arc<Self>) {
-        let (mut changes, mut after) = (self.catalog.subscribe(), Cursor::START);
+        let mut changes = self.catalog.subscribe();
+        let mut after = Cursor::START;
         loop {
             match tokio::task::block_in_place(|| self.evict_page(&mut after)) {
                 Ok(true) => tokio::task::yield_now().await,

@@ -40,7 +40,8 @@ impl Reader<'_> {
         mut visit: impl FnMut(Listed, Option<AuthorisedView>) -> Step,
     ) -> Result<(), StoreError> {
         let Timeline { query, formats, tlps, .. } = timeline;
-        let (matcher, count) = (Matcher::new(&query.terms), query.terms.len());
+        let matcher = Matcher::new(&query.terms);
+        let count = query.terms.len();
         let has_format = |record: &ObjectRecord| formats.is_empty() || formats.contains(&record.format);
         let is_wanted = |grant: &Grant| {
             (tlps.is_empty() || tlps.contains(&grant.strictest_tlp()))

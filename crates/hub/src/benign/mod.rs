@@ -94,8 +94,10 @@ impl Benign {
     /// The guard as it is now. The first call after a change builds it, which takes seconds for lists of a million names.
     pub fn guard(&self) -> Arc<Guard> {
         let mut built = self.built.lock();
-        let (now, membership) = (self.log.now().0, self.log.membership.snapshot());
-        let (stored, constituents) = (self.stored.read().clone(), (*self.constituents.read())());
+        let now = self.log.now().0;
+        let membership = self.log.membership.snapshot();
+        let stored = self.stored.read().clone();
+        let constituents = (*self.constituents.read())();
         let declarations = self.declarations.read().clone();
         if let Some(built) = built.as_ref()
             && now < built.valid_until
@@ -152,7 +154,8 @@ impl Benign {
 
     /// Guards values, or with `is_allowed` lets them be listed. Each replaces an earlier entry for its value. It blocks.
     pub fn add(&self, values: &[String], is_allowed: bool, terms: &Terms) -> Result<Vec<Entry>, ServiceError> {
-        let (kind, now) = (if is_allowed { EntryKind::Allowed } else { EntryKind::Benign }, self.log.now().0);
+        let kind = if is_allowed { EntryKind::Allowed } else { EntryKind::Benign };
+        let now = self.log.now().0;
         let entry = |text: &String| terms.entry(kind, parse_value(text)?.to_string(), now);
         let entries = values.iter().map(entry).collect::<Result<Vec<Entry>, ServiceError>>()?;
         self.change(None, |stored| stored.put(&entries))?;
@@ -215,7 +218,8 @@ impl Benign {
         change: impl FnOnce(&mut Stored) -> Result<(), ServiceError>,
     ) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
-        let (mut stored, now) = (Stored::clone(&self.stored.read()), self.log.now().0);
+        let mut stored = Stored::clone(&self.stored.read());
+        let now = self.log.now().0;
         stored.entries.retain(|entry| entry.is_in_force(now));
         change(&mut stored)?;
         stored.write(&self.log.store, file)?;

@@ -42,7 +42,8 @@ impl Catalog {
         // A store that was empty at the start needs only the note.
         let first = ObjectUuid(note.try_into().unwrap_or_default());
         let mut from = (!self.has_words.load(Ordering::Acquire)).then_some(first);
-        let (mut versions, mut logged) = (0_usize, Instant::now());
+        let mut versions = 0_usize;
+        let mut logged = Instant::now();
         while let Some(start) = from {
             if versions == 0 || logged.elapsed() >= PROGRESS_PERIOD {
                 tracing::info!(
@@ -106,7 +107,8 @@ mod tests {
         let event = json!({ "Event": {
             "uuid": uuid(n).hyphenated(), "info": title, "timestamp": "1", "Tag": [{ "name": "tlp:green" }],
         } });
-        let (publisher, store) = (&hub.services.publisher, &hub.services.catalog.store.catalog);
+        let publisher = &hub.services.publisher;
+        let store = &hub.services.catalog.store.catalog;
         publisher.publish(Some(1_001), event.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
         let record = store.current(&uuid(n)).unwrap().live().unwrap();
         let summary = store.details(&record).unwrap().unwrap().summary().unwrap().to_vec();

@@ -157,11 +157,15 @@ impl Catalog {
         mut look: impl FnMut(Vec<ObjectRecord>, &Matcher<'_>) -> Result<Option<Vec<(usize, T)>>, StoreError>,
     ) -> Result<Vec<Found<T>>, StoreError> {
         let mut found: Vec<_> = values.iter().map(|_| Found { results: Vec::new(), more: false }).collect();
-        let (matcher, mut last) = (Matcher::new(values), None);
-        let (mut records, mut scanned_for) = (self.with_any(values.concat(), order, None)?, values.len());
-        let (mut open, mut idle) = (values.len(), 0_usize);
+        let matcher = Matcher::new(values);
+        let mut last = None;
+        let mut records = self.with_any(values.concat(), order, None)?;
+        let mut scanned_for = values.len();
+        let mut open = values.len();
+        let mut idle = 0_usize;
         while open > 0 {
-            let (mut batch, mut units) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut units = 0;
             while units < BATCH_UNITS
                 && batch.len() <= limit.saturating_mul(open)
                 && let Some((key, record)) = records.next().transpose()?

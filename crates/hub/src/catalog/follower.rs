@@ -102,7 +102,8 @@ impl Follower {
     /// again.
     pub async fn removals(&self, handle: impl Fn(&[Removal]) -> Result<(), ServiceError>) {
         let removal = |change: &Change| {
-            let (object, origin) = (change.record.object, change.record.origin);
+            let object = change.record.object;
+            let origin = change.record.origin;
             let live_since = self.catalog.current(&object.uuid)?.live().map(|record| record.stored);
             let is_erased = change.kind == ChangeKind::Erased;
             Ok::<_, ServiceError>(Removal { uuid: object.uuid, version: object.version, origin, is_erased, live_since })

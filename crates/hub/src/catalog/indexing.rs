@@ -111,7 +111,9 @@ impl Catalog {
     }
 
     async fn index_all(&self) -> Result<(), StoreError> {
-        let (mut from, mut objects, mut logged) = (Some(ObjectUuid([0; 16])), 0u64, Instant::now());
+        let mut from = Some(ObjectUuid([0; 16]));
+        let mut objects = 0u64;
+        let mut logged = Instant::now();
         while let Some(start) = from.take() {
             for uuid in self.store.catalog.unindexed(&start, BATCH)? {
                 if objects == 0 || logged.elapsed() >= PROGRESS_PERIOD {

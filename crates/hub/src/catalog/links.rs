@@ -35,7 +35,9 @@ impl Catalog {
         if identity.format != STIX_MEDIA_TYPE {
             return Ok(None);
         }
-        let (graph, hasher, is_own) = (Graph::of(units), self.hasher()?, identity.origin == self.me);
+        let graph = Graph::of(units);
+        let hasher = self.hasher()?;
+        let is_own = identity.origin == self.me;
         for link in if is_own { graph.links() } else { graph.received_links() } {
             entry.add(hasher.link(link));
             graph.variants(link).iter().for_each(|variant| entry.add(hasher.link_variant(link, Some(variant))));

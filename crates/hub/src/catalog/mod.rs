@@ -188,7 +188,8 @@ impl Catalog {
     }
 
     fn start_scan(&self, query: &Query) -> Result<Scan<'_>, StoreError> {
-        let (hasher, mut groups) = (self.hasher()?, self.groups(query)?);
+        let hasher = self.hasher()?;
+        let mut groups = self.groups(query)?;
         // Search terms and a narrow range of UUIDs are selective, so the index of formats would only add work. An origin alone can
         // match most objects.
         let is_selective = !query.terms.is_empty() || query.uuids.start().0.get(..2) == query.uuids.end().0.get(..2);

@@ -78,7 +78,8 @@ pub struct Transferred {
 /// What follows the word "from".
 impl fmt::Display for Transferred {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (hub, through) = (self.country.as_deref().unwrap_or("a hub"), &self.through);
+        let hub = self.country.as_deref().unwrap_or("a hub");
+        let through = &self.through;
         match (&self.partner, self.passed_on) {
             (None, _) => write!(f, "another consortium, through {through}; ORIGIN NOT VERIFIED"),
             (Some(partner), false) => write!(f, "{hub} in {partner}, through {through}; origin verified"),

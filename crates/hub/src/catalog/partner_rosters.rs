@@ -69,8 +69,11 @@ pub(crate) fn uuid(importer: &HubId, partner: &ConsortiumId) -> ObjectUuid {
 
 /// A whole chain as an object. A longer chain is a later version.
 pub(crate) fn object(importer: &HubId, chain: &RosterChain) -> CtiObject {
-    let (partner, file, marking) = (chain.founding().consortium(), chain.to_file(), Marking::new(Tlp::Green));
-    let (id, bytes) = (uuid(importer, &partner), file.to_bytes());
+    let partner = chain.founding().consortium();
+    let file = chain.to_file();
+    let marking = Marking::new(Tlp::Green);
+    let id = uuid(importer, &partner);
+    let bytes = file.to_bytes();
     let unit = |kind: UnitKind, key: &str, text: String| Unit {
         kind,
         type_name: key.to_owned(),

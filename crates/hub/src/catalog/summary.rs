@@ -56,7 +56,8 @@ impl Classification {
         let position = units.iter().position(|unit| unit.kind == UnitKind::Container)?;
         let outer = units.get(position)?.marking.clone();
         let victims = Victims::of_in(schema, units);
-        let (mut numbers, mut classes) = (HashMap::<MarkingClass, usize>::new(), Vec::new());
+        let mut numbers = HashMap::<MarkingClass, usize>::new();
+        let mut classes = Vec::new();
         let mut by_unit = Vec::with_capacity(units.len());
         for unit in units.iter() {
             // Nothing is weaker than its container, whatever the parser said.
@@ -126,7 +127,9 @@ pub struct SummaryTag {
 impl Summary {
     /// `None` for a view without its container.
     pub(crate) fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
-        let (mut tags, mut more_tags, mut title_class) = (BTreeSet::new(), false, None);
+        let mut tags = BTreeSet::new();
+        let mut more_tags = false;
+        let mut title_class = None;
         let Classification { classes, container, .. } = Classification::visiting(units, schema, |unit, class| {
             let has = |role| texts(schema, unit, role).next().is_some();
             match unit.kind {

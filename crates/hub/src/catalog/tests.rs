@@ -144,8 +144,8 @@ async fn a_common_value_does_not_make_a_search_look_into_all_of_its_objects() {
             let mut results = Vec::new();
             for record in records {
                 assert!(looked.insert(record.object.uuid));
-                let (view, schema) =
-                    (catalog.open(&record.object).unwrap().unwrap(), catalog.formats.schema(&record.format));
+                let view = catalog.open(&record.object).unwrap().unwrap();
+                let schema = catalog.formats.schema(&record.format);
                 let numbers =
                     BTreeSet::from_iter(view.units().iter().flat_map(|unit| matcher.values_in(schema, &unit)));
                 results.extend(numbers.into_iter().map(|number| (number, record.object.uuid)));
@@ -194,7 +194,8 @@ async fn the_verification_of_a_view_is_recorded_at_origin_and_recipient() {
 async fn an_unindexed_object_is_never_missed_and_is_indexed_after_a_start() {
     let hub = TestHub::start(|_| ()).await;
     publish(&hub, 1, 1, vec![attribute("ip-dst", "203.0.114.7")]).await;
-    let (record, catalog) = (live(&hub, 1), &hub.services.catalog);
+    let record = live(&hub, 1);
+    let catalog = &hub.services.catalog;
     let summary = catalog.summary(&record).unwrap();
     let nothing = Reception::nothing(record.object.log, record.object.index);
     let payload = NewPayload::from(catalog.store.objects.payload(&record.object).unwrap().unwrap());

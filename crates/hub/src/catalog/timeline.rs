@@ -25,7 +25,8 @@ impl Catalog {
     /// The objects that a timeline may select. Its terms, formats and labels have to be confirmed.
     pub(crate) fn scan_by_time(&self, timeline: &Timeline) -> Result<TimeScan<'_>, StoreError> {
         let Timeline { query, formats, tlps, direction, after } = timeline;
-        let (hasher, mut groups) = (self.hasher()?, self.groups(query)?);
+        let hasher = self.hasher()?;
+        let mut groups = self.groups(query)?;
         let filters = [
             Vec::from_iter(query.format.iter().map(|format| hasher.format(format))),
             Vec::from_iter(formats.iter().map(|format| hasher.format(format))),

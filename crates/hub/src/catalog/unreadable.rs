@@ -52,7 +52,8 @@ pub async fn watch(store: Arc<Store>, keys: PathBuf, checked: oneshot::Sender<()
 async fn check(store: &Arc<Store>) -> Result<Unreadable, StoreError> {
     // Dropped with this task, so that a stopping node does not wait for the check.
     let running = Arc::new(());
-    let (store, task) = (store.clone(), Arc::downgrade(&running));
+    let store = store.clone();
+    let task = Arc::downgrade(&running);
     // A start waits for the keys, whose check also reserves their slots. The payloads must not slow searches down.
     let check = move || store.find_unreadable_in_passes(|| task.strong_count() > 0, lower_priority);
     // A thread of its own, because the priority cannot be raised again.

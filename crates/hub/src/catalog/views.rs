@@ -51,7 +51,8 @@ pub(crate) fn in_planned_order(units: &Units) -> Units {
 impl Catalog {
     /// The views of these own copies, each once.
     pub(crate) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<View>, StoreError> {
-        let (mut views, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut views = Vec::new();
+        let mut seen = BTreeSet::new();
         for record in records {
             let release = if record.header.is_some() { recovered::at_release(&self.store, record)? } else { None };
             let record = release.as_ref().unwrap_or(record);
@@ -62,7 +63,8 @@ impl Catalog {
 
     /// The views of an own copy, which is stored at its RELEASE leaf. A copy that came back from another hub is stored at its view.
     pub(crate) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<View>, StoreError> {
-        let (log, at) = (record.object.log, record.object.index);
+        let log = record.object.log;
+        let at = record.object.index;
         let view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| View {
             leaf: LeafRef { log, index, leaf: leaf.hash() },
             version: record.object.version,

@@ -49,7 +49,8 @@ impl Hasher<'_> {
 
     /// `None` if it is too short.
     fn prefix(self, prefix: &str) -> Option<Hashed> {
-        let (chars, levels) = (prefix.chars().count(), levels(prefix));
+        let chars = prefix.chars().count();
+        let levels = levels(prefix);
         let known = LEVELS.iter().filter(|level| level.0 <= chars).count();
         levels.get(..known).filter(|known| !known.is_empty()).map(|known| self.0.nested(WORD, known))
     }

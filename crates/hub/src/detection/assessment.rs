@@ -51,7 +51,8 @@ pub struct Assessment {
 /// Assesses a value by all its reports that a reader may see, each with its hub. That is `None` if the reader must not know it: such a
 /// report adds no hub to others.
 pub fn assess<H: Copy + Eq>(reports: impl Iterator<Item = (Option<H>, Report)> + Clone, now: u64) -> Assessment {
-    let (mut false_positive, mut expired) = (0_u32, 0_u32);
+    let mut false_positive = 0_u32;
+    let mut expired = 0_u32;
     for (_, report) in reports.clone() {
         let newest = match report.verdict {
             Verdict::Undisputed => continue,
@@ -70,7 +71,9 @@ pub fn assess<H: Copy + Eq>(reports: impl Iterator<Item = (Option<H>, Report)> +
     let is_valid = |report: &Report| (report.from..end(report)).contains(&time);
 
     let mut it = Assessment { seen: 0, recent: 0, hubs: 0, ages: false, invalid: None, now, next_turn: NEVER };
-    let (mut has_valid, mut next_start, mut last_end) = (false, NEVER, 0_u32);
+    let mut has_valid = false;
+    let mut next_start = NEVER;
+    let mut last_end = 0_u32;
     for (_, report) in reports.clone() {
         if is_valid(&report) {
             has_valid = true;

@@ -66,7 +66,8 @@ fn the_time_at_which_a_score_falls_below_a_minimum_is_known() {
 
 #[test]
 fn stated_validity_is_obeyed() {
-    let (from, until) = (START + 10 * DAY, START + 20 * DAY);
+    let from = START + 10 * DAY;
+    let until = START + 20 * DAY;
     let limited = report(&Indicator { first_seen: Some(from), valid_until: Some(until), ..indicator(ADDRESS) });
     let states = [9, 10, 20].map(|day| of_one_hub(&[limited], day)).map(|it| (it.exclusion(0), it.changes_at(0)));
     let expected = [

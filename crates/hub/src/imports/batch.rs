@@ -58,7 +58,9 @@ impl Imports {
         drop(prefetch);
         let sifted = imported::sift_all(publisher, source, objects)?;
 
-        let (mut outcomes, mut views, mut wanted) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut outcomes = BTreeMap::new();
+        let mut views = Vec::new();
+        let mut wanted = Vec::new();
         let prefetch = publisher.store.prefetch_records(names.iter().map(|name| name.uuid));
         for (place, (name, sifted)) in names.into_iter().zip(sifted).enumerate() {
             match self.judge(source, place, name, sifted)? {
@@ -73,7 +75,8 @@ impl Imports {
 
         let addressing = Addressing { groups: source.amber_to.into_iter().collect(), ..Addressing::default() };
         let order = PublishOrder { addressing, ..PublishOrder::default() };
-        let (mut plans, mut planned) = (Vec::new(), Vec::new());
+        let mut plans = Vec::new();
+        let mut planned = Vec::new();
         for (one, plan) in wanted.into_iter().zip(imported::plan_all(publisher, views, &order)?) {
             match plan {
                 Ok(plan) => {
@@ -128,7 +131,8 @@ impl Imports {
         name: Name,
         sifted: Result<ForeignView, Refusal>,
     ) -> Result<Verdict, ServiceError> {
-        let (catalog, Name { uuid, version, root, origin, is_repeat }) = (&self.publisher.catalog, name);
+        let catalog = &self.publisher.catalog;
+        let Name { uuid, version, root, origin, is_repeat } = name;
         let (own, others): (Vec<_>, Vec<_>) =
             catalog.store.catalog.object_records(&uuid)?.into_iter().partition(|record| record.origin == catalog.me);
         let partner = source.partner.consortium;
@@ -194,7 +198,8 @@ impl Imports {
     /// Records whose the objects are, and drops the withdrawn copies that they replace. One that is not going out keeps those: they
     /// are all that says that its UUID has an owner.
     fn prepare_store(&self, plans: &[Planned], wanted: &mut [Wanted]) -> Result<(), ServiceError> {
-        let (is_stopped, mut update) = (self.publisher.log.may_log_release().is_err(), Update::default());
+        let is_stopped = self.publisher.log.may_log_release().is_err();
+        let mut update = Update::default();
         for (planned, Wanted { before, .. }) in plans.iter().zip(wanted) {
             update.cursors.append(&mut before.cursors);
             if planned.suppressed.is_none() && (!is_stopped || planned.plan.releases_nothing()) {
@@ -209,7 +214,8 @@ impl Imports {
 
     /// Does what follows a publish. It does so for a repeated one too, because a crash may have come in between.
     fn finish(&self, wanted: &Wanted, published: &Published) -> Result<ImportOutcome, ServiceError> {
-        let (publisher, Published { planned, answer, .. }) = (&*self.publisher, published);
+        let publisher = &*self.publisher;
+        let Published { planned, answer, .. } = published;
         match answer {
             AppendAnswer::TooLarge => return Ok(ImportOutcome::Refused("it is too large for the log".to_owned())),
             answer if !is_kept(answer) => return Ok(PublishError::WriterStuck.into()),

@@ -59,7 +59,8 @@ impl Imports {
     /// Publishes a partner's roster chain unless every hub has it; they need it to verify origins. It is cheap to repeat, so call it for
     /// each file, before [`Self::import`]. An error of the kind `Busy` passes.
     pub fn announce(&self, chain: &RosterChain) -> Result<(), ServiceError> {
-        let (publisher, partner) = (&*self.publisher, chain.founding().consortium());
+        let publisher = &*self.publisher;
+        let partner = chain.founding().consortium();
         let state = Announced {
             rosters: chain.iter().map(|roster| roster.digest()).collect(),
             recipients: publish::recipients(&publisher.membership.snapshot(), &publisher.me),
@@ -111,7 +112,8 @@ impl Imports {
         last: ObjectVersion,
         class: Class,
     ) -> Result<bool, ServiceError> {
-        let (_turn, catalog) = (self.turn.lock(), &self.publisher.catalog);
+        let _turn = self.turn.lock();
+        let catalog = &self.publisher.catalog;
         self.check_log_is_back()?;
         let is_theirs = catalog.import(uuid)?.is_some_and(|import| import.partner == *partner);
         if !is_theirs || catalog.own_copies(uuid)?.iter().all(|record| record.object.version > last) {
@@ -143,7 +145,9 @@ impl Imports {
 fn batches(objects: Vec<Arrived>) -> impl Iterator<Item = Vec<Arrived>> {
     let mut objects = objects.into_iter().peekable();
     std::iter::from_fn(move || {
-        let (mut batch, mut uuids, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        let mut batch = Vec::new();
+        let mut uuids = BTreeSet::new();
+        let mut bytes = 0;
         while let Some(next) = objects.next_if(|arrived| {
             bytes += arrived.view.len();
             let fits = uuids.insert(arrived.share.uuid) && batch.len() < BATCH_OBJECTS && bytes <= BATCH_BYTES;

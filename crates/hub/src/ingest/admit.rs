@@ -255,7 +255,8 @@ pub(super) fn refuse(
     reason: (NotTaken, String),
     reception: &mut Reception,
 ) -> Disposition {
-    let (code, words) = (reason.0.code(), &reason.1);
+    let code = reason.0.code();
+    let words = &reason.1;
     tracing::warn!(log = %received.log, index = %received.index, code, %words, "an object was not taken");
     ingest.not_taken.count(reason.0);
     reception.statement = Some(statement(ingest, received, outcome, Some(&reason)));

@@ -39,7 +39,8 @@ pub(crate) fn work_off(
         }
         queue.holds(&leaf)
     };
-    let (mut postpone, mut stored) = (Vec::new(), Vec::new());
+    let mut postpone = Vec::new();
+    let mut stored = Vec::new();
     let mut more = false;
     for of_log in due.chunk_by(|(a, ..), (b, ..)| a == b) {
         more |= of_log.len() >= ROUND;
@@ -119,7 +120,8 @@ fn take_stored(
     leaves: &[(LogId, LeafIndex)],
     mut open_apart: impl FnMut(Received),
 ) -> Result<(), StoreError> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     for (log, index) in leaves {
         match load(ingest, log, *index) {
             Ok(received) if received.is_large() => open_apart(received),

@@ -269,8 +269,8 @@ fn verified(
     }
     Ok(match view {
         Ok((view, digest)) => {
-            let (format_fault, classified) =
-                (checks::format_error(&ingest.catalog.formats, &view), checks::classification(&view));
+            let format_fault = checks::format_error(&ingest.catalog.formats, &view);
+            let classified = checks::classification(&view);
             let payload = match key {
                 Some(key) => stored.finish_with_envelope_key(&key, payload_bytes)?,
                 None => stored.finish()?,
@@ -395,7 +395,8 @@ fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
     if opened.payload.len() > CONTACTS_BYTES_MAX as u64 {
         return Ok(Opened::Invalid(format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"), opened.opening));
     }
-    let (opening, card) = (opened.opening, opened.payload.into_vec()?);
+    let opening = opened.opening;
+    let card = opened.payload.into_vec()?;
     let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
     Ok(match share.and_then(|share| ContactCard::from_bytes(&card).map(|_| share.issued)) {
         Ok(issued) => Opened::Contacts(issued, card, opening),

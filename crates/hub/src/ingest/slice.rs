@@ -22,7 +22,8 @@ type Taken = Vec<Result<Disposition, ReceiveError>>;
 
 /// Handles envelopes in order, durably. Idempotent. A failed envelope is retried later unless it can never succeed.
 pub(crate) fn take_all(ingest: &Ingest, batch: Vec<Received>) -> Result<Taken, StoreError> {
-    let (mut taken, mut rest) = (Vec::with_capacity(batch.len()), batch.into_iter());
+    let mut taken = Vec::with_capacity(batch.len());
+    let mut rest = batch.into_iter();
     while !rest.as_slice().is_empty() {
         taken.extend(Slice::open(ingest, rest.by_ref().take(SLICE_ENVELOPES).collect()).store()?);
     }
@@ -44,7 +45,8 @@ impl<'a> Slice<'a> {
     pub(super) fn open(ingest: &'a Ingest, batch: Vec<Received>) -> Self {
         let releases = ingest.intake.releases();
         let erased = ingest.suppressions.erased_values();
-        let (keys, held) = (AudienceKeys::of(ingest, &batch), AtomicU64::new(0));
+        let keys = AudienceKeys::of(ingest, &batch);
+        let held = AtomicU64::new(0);
         let envelopes = parallel::INGEST.map(batch, |received: Received| {
             let is_wanted = held.load(Ordering::Relaxed) < OPENED_BYTES_MAX && !ingest.log.leaving.is_ordered();
             let opened = is_wanted.then(|| open::open(ingest, &keys, &received));

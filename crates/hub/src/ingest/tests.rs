@@ -75,7 +75,8 @@ async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what
     let alone = TestHub::start(|_| ()).await;
     let ingest = &alone.services.ingest;
     let bulk: Vec<Received> = (1..=3).map(|index| published(ingest, index, "Feed")).collect();
-    let (duplicate, erased) = (copy(ingest, &bulk[1]), bulk[2].digest());
+    let duplicate = copy(ingest, &bulk[1]);
+    let erased = bulk[2].digest();
     let opened = slice::Slice::open(ingest, bulk);
 
     assert_eq!(take(ingest, published(ingest, 4, "Alert")).unwrap(), Disposition::Admitted);
@@ -92,9 +93,11 @@ async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what
 async fn of_something_classified_only_the_refusal_stays() {
     let alone = TestHub::start(|_| ()).await;
     let ingest = &alone.services.ingest;
-    let (ordinary, classified) =
-        (published(ingest, 1, "Lage am Montag"), published(ingest, 2, "VS-NfD: Lage am Montag"));
-    let (kept, gone, log) = (ordinary.digest(), classified.digest(), ordinary.log);
+    let ordinary = published(ingest, 1, "Lage am Montag");
+    let classified = published(ingest, 2, "VS-NfD: Lage am Montag");
+    let kept = ordinary.digest();
+    let gone = classified.digest();
+    let log = ordinary.log;
     let again = copy(ingest, &classified);
     assert_eq!(take(ingest, ordinary).unwrap(), Disposition::Admitted);
     assert!(ingest.store.envelopes.envelope(&kept).unwrap().is_some());
@@ -123,7 +126,8 @@ async fn an_admitted_envelope_is_relayed_from_its_object_until_either_is_gone() 
         let received = published(ingest, index, "relayed");
         let entry = Entry { leaf: received.leaf, header: Some(received.header.to_wire()), opening: None };
         logs.commit_mirror(&received.log, received.index, &[entry], None, &[]).unwrap();
-        let (digest, mut body) = (received.digest(), Vec::new());
+        let digest = received.digest();
+        let mut body = Vec::new();
         received.body.reader(ingest).unwrap().read_to_end(&mut body).unwrap();
         assert_eq!(take(ingest, received).unwrap(), Disposition::Admitted);
         assert_eq!(envelopes.envelope(&digest).unwrap(), Some(body));
@@ -134,7 +138,8 @@ async fn an_admitted_envelope_is_relayed_from_its_object_until_either_is_gone() 
     let uuid = ObjectUuid::parse_hyphenated("00000000-0000-4000-8000-000000000000").unwrap();
     objects.erase_object(&objects.object_versions(&uuid).unwrap()[0].object).unwrap();
     assert!(!envelopes.holds_envelope(&of_erased_object).unwrap(), "no second copy is stored");
-    let (consortium, own) = (ingest.log.consortium, ingest.log.id);
+    let consortium = ingest.log.consortium;
+    let own = ingest.log.id;
     let report = ingest.store.fsck(&Fsck { consortium, own, is_signed: &|_, _| true, progress: &|_| {} }).unwrap();
     assert!(report.findings.iter().all(|finding| finding.part != Part::Envelopes), "a repair would fetch it again");
 

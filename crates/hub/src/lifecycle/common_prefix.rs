@@ -23,7 +23,8 @@ pub(crate) async fn common_with(
         return Ok(size);
     }
     // Binary search: every prefix of a common prefix is common.
-    let (mut common, mut other) = (0, both_have.0);
+    let mut common = 0;
+    let mut other = both_have.0;
     while other - common > 1 {
         let middle = common + (other - common) / 2;
         if agrees(lifecycle, hub, head, TreeSize(middle)).await? { common = middle } else { other = middle }

@@ -39,7 +39,8 @@ const STATED: &str = "leaving/stated";
 pub async fn run(lifecycle: Arc<Lifecycle>) {
     let Some(order) = lifecycle.log.leaving.ordered().await else { return };
     loop {
-        let (work, order) = (lifecycle.clone(), order.clone());
+        let work = lifecycle.clone();
+        let order = order.clone();
         let left = tokio::task::spawn_blocking(move || leave(&work, &order)).await;
         let trouble = match left {
             Ok(Ok(())) => {
@@ -103,7 +104,8 @@ fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
 
 /// Destroys what is held of other hubs, keys last.
 fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction, LeavingError> {
-    let (at, mut destruction) = (lifecycle.log.now(), Destruction::Complete);
+    let at = lifecycle.log.now();
+    let mut destruction = Destruction::Complete;
     let is_stated = lifecycle.store.cursors.cursor(STATED)?.is_some();
     let standing = lifecycle.sync.withdrawals.legal_holds()?.into_iter().map(|hold| (hold.uuid, hold.ground));
     let grounds: BTreeMap<_, _> =

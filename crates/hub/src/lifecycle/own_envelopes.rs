@@ -74,7 +74,8 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
 
 /// One pass over a range. Missing envelopes are retried until every active hub has been asked.
 async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<HubId>) -> Result<(), StoreError> {
-    let (mut back, mut missing) = (0, Vec::new());
+    let mut back = 0;
+    let mut missing = Vec::new();
     let mut at = leaves.start;
     while at < leaves.end {
         let entries = lifecycle.store.logs.entries(&lifecycle.log.id, at..leaves.end.min(at + ENTRIES_PER_READ))?;

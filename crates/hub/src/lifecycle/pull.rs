@@ -175,7 +175,8 @@ fn is_lost(lifecycle: &Lifecycle) -> Result<bool, StoreError> {
 
 /// How many connected peers answered, and their verified heads of this log, largest first.
 async fn heads(lifecycle: &Arc<Lifecycle>) -> (usize, Vec<(HubId, SignedCheckpoint)>) {
-    let (mut answers, mut heads) = (0, Vec::new());
+    let mut answers = 0;
+    let mut heads = Vec::new();
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         match gate::head_at(&lifecycle.sync, peer.hub).await {
             Ok(head) => {

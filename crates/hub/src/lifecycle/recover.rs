@@ -216,7 +216,8 @@ fn for_each_leaf(
     lifecycle: &Lifecycle,
     mut look: impl FnMut(LeafIndex, Leaf) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let (mut at, size) = (0, lifecycle.store.logs.log_size(&lifecycle.log.id)?.0);
+    let mut at = 0;
+    let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
     while at < size {
         let entries = lifecycle.store.logs.entries(&lifecycle.log.id, at..(at + ENTRIES_PER_READ).min(size))?;
         if entries.is_empty() {

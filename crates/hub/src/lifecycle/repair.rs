@@ -81,7 +81,8 @@ async fn fill_from(lifecycle: &Lifecycle, hub: HubId, log: LogId, range: Range<u
     let mut entries: Vec<Entry> = Vec::new();
     while let Some(bytes) = packages.next().await? {
         let package = Package::decode(&bytes)?;
-        let (start, count) = (range.start + entries.len() as u64, package.entries.len() as u64);
+        let start = range.start + entries.len() as u64;
+        let count = package.entries.len() as u64;
         if package.start.0 != start || count == 0 || count > range.end.saturating_sub(start) {
             return Err(RepairError::OtherRange);
         }

@@ -99,7 +99,9 @@ pub(crate) fn from_kept(local: &LocalLog, binding: &HeaderDigest, kept: &[u8]) -
 fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
     let size = local.store.logs.log_size(&local.id)?;
     let from = backed_up(local)?.min(size);
-    let (mut leaves, mut at, mut room) = (Vec::new(), from.0, BACKUP_BYTES_MAX - FRAMING_BYTES);
+    let mut leaves = Vec::new();
+    let mut at = from.0;
+    let mut room = BACKUP_BYTES_MAX - FRAMING_BYTES;
     'read: while at < size.0 {
         let entries = local.store.logs.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
         if entries.is_empty() {

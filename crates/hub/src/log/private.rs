@@ -20,12 +20,14 @@ impl LocalLog {
         let maker = self.maker(false);
         let leaf =
             |share| Ok::<_, RandomnessError>(maker.private(record(share, Vec::new())?, Binding(random_bytes()?)));
-        let ((sender, answers), mut appends) = (channel(), Vec::new());
+        let (sender, answers) = channel();
+        let mut appends = Vec::new();
         for share in shares {
             let key = PublishKey(domain::LOG.digest(&[topic.as_bytes(), &share]));
             if self.store.publish_state(&key)?.is_none() {
                 let leaf = leaf(share).map_err(ServiceError::internal)?;
-                let (leaves, sender) = (vec![NewLeaf { publish_key: Some(key), ..leaf }], sender.clone());
+                let leaves = vec![NewLeaf { publish_key: Some(key), ..leaf }];
+                let sender = sender.clone();
                 // The receiver may be gone.
                 appends.push(Append { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
             }

@@ -51,7 +51,9 @@ impl<'a> Checkpoints<'a> {
     /// Appends the Transfer records of one file to the own log, and waits until they are signed. After an error they may be logged all
     /// the same.
     pub fn log(&mut self, records: &[Record]) -> Result<Vec<Logged>, ServiceError> {
-        let (local, mut leaves, mut openings) = (self.local, Vec::new(), Vec::new());
+        let local = self.local;
+        let mut leaves = Vec::new();
+        let mut openings = Vec::new();
         // An urgent flag would tell every member that something is crossing.
         let maker = local.maker(false);
         for Record { share, audit } in records {
@@ -77,7 +79,8 @@ impl<'a> Checkpoints<'a> {
     /// The newest checkpoint, or else the first one over a leaf, if the stored leaves lead to its root.
     fn head_over(&self, log: &LogId, index: LeafIndex) -> Result<Option<StoredHead>, StoreError> {
         let logs = &self.local.store.logs;
-        let (newest, first) = (logs.head(log)?, logs.checkpoints(log, TreeSize(index.0 + 1), 1)?);
+        let newest = logs.head(log)?;
+        let first = logs.checkpoints(log, TreeSize(index.0 + 1), 1)?;
         let tree = logs.tree(log)?;
         for stored in newest.into_iter().chain(first) {
             let size = stored.head.size;

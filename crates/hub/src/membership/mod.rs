@@ -92,7 +92,9 @@ impl Membership {
         let snapshot = read(&me, &keys, &kept, &state, now);
         let (transport, _) = watch::channel(Arc::new(for_transport(&me, &state.chain, &snapshot, &root, revocations)?));
         let (snapshot, _) = watch::channel(Arc::new(snapshot));
-        let (keys, state, agreeing) = (RwLock::new(keys), Mutex::new(state), Mutex::default());
+        let keys = RwLock::new(keys);
+        let state = Mutex::new(state);
+        let agreeing = Mutex::default();
         Ok(Self {
             me,
             data_dir,
@@ -202,7 +204,8 @@ impl Membership {
     /// The next rosters, about one message of them, so that a request never copies the whole chain.
     pub(crate) fn next_rosters(&self, version: RosterVersion) -> Vec<SignedRoster> {
         let state = self.state.lock();
-        let (mut next, mut bytes) = (Vec::new(), 0_usize);
+        let mut next = Vec::new();
+        let mut bytes = 0_usize;
         for roster in state.chain.iter().filter(|roster| roster.version() > version).take(ROSTERS_PER_MESSAGE_MAX) {
             if bytes >= ROSTER_FRAME_BYTES_MAX {
                 break;
@@ -262,7 +265,8 @@ impl Membership {
     pub fn accept(&self, rosters: &[SignedRoster], now: UnixSeconds) -> Result<bool, MembershipError> {
         let mut state = self.state.lock();
         let mut next = state.clone();
-        let (mut newer, mut refused) = (false, None);
+        let mut newer = false;
+        let mut refused = None;
         for signed in rosters {
             match next.chain.accept(signed, now, &Verifier) {
                 Ok(Accepted::Known) => {}
@@ -310,7 +314,8 @@ impl Membership {
         let mut next = state.clone();
         next.suspensions.retain(|known| !is_forgotten(known, now));
         let known: Vec<&SignedSuspension> = state.suspensions.iter().map(VerifiedSuspension::signed).collect();
-        let (mut taken, mut refused) = (Vec::new(), None);
+        let mut taken = Vec::new();
+        let mut refused = None;
         for statement in statements.iter().filter(|statement| !known.contains(statement)) {
             let verified = statement.verify(&next.chain, now, &Verifier);
             match verified.and_then(|verified| {
@@ -341,7 +346,8 @@ impl Membership {
         let mut state = self.state.lock();
         let mut next = state.clone();
         let answer = order(&mut next.brake);
-        let (views, brake) = (self.views(&next, now)?, next.brake.clone());
+        let views = self.views(&next, now)?;
+        let brake = next.brake.clone();
         self.put(&mut state, next, views);
         self.data_dir.set_brake(&brake).map_err(MembershipError::NotKept)?;
         Ok(answer)
@@ -351,7 +357,8 @@ impl Membership {
     pub(crate) fn keep_time(&self, now: UnixSeconds) {
         // A slow write holds the lock. Try again on the next tick, without blocking the caller.
         let Some(mut state) = self.state.try_lock() else { return };
-        let (shown, news) = (self.snapshot(), state.suspensions.iter().filter(|one| one.is_news(now)).count());
+        let shown = self.snapshot();
+        let news = state.suspensions.iter().filter(|one| one.is_news(now)).count();
         if state.barred(now) == shown.barred && news == shown.suspensions.len() {
             return;
         }
@@ -403,7 +410,8 @@ fn is_forgotten(suspension: &VerifiedSuspension, now: UnixSeconds) -> bool {
 fn tell_of(suspension: &VerifiedSuspension, now: UnixSeconds) {
     let body = suspension.body();
     if now < body.until {
-        let (until, reason) = (body.until.0, &body.reason);
+        let until = body.until.0;
+        let reason = &body.reason;
         tracing::warn!(hub = %body.hub, officer = body.role, until, reason, "an officer suspends a hub");
     } else {
         tracing::info!(hub = %body.hub, officer = body.role, "a suspension is lifted");
@@ -412,7 +420,8 @@ fn tell_of(suspension: &VerifiedSuspension, now: UnixSeconds) {
 
 fn tell_of_rescue(roster: &VerifiedRoster) {
     if roster.signed().rescue.is_some() {
-        let (version, digest) = (roster.version(), roster.digest());
+        let version = roster.version();
+        let digest = roster.digest();
         tracing::error!(%version, %digest, "hubs and root key have replaced the officers without their quorum; if this is news, call other hubs");
     }
 }

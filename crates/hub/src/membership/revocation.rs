@@ -82,7 +82,8 @@ pub fn take_in(membership: &Membership, bytes: &[u8], now: UnixSeconds) -> Resul
     if known.is_some_and(|known| known.follows(&list)) {
         return Err(RevocationError::Older);
     }
-    let (roster, before) = (membership.snapshot().roster.clone(), membership.revocations());
+    let roster = membership.snapshot().roster.clone();
+    let before = membership.revocations();
     let last = |serial: &Serial, at: UnixSeconds| {
         let first_seen = if at < roster.body().issued { RosterVersion(0) } else { roster.version() };
         before.counts_until(serial).unwrap_or(first_seen)

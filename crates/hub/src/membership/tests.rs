@@ -56,7 +56,8 @@ fn scene() -> Scene {
     let directory = tempfile::tempdir().unwrap();
     let authority = Consortium::found(0);
     let store = |part: &str| FileKeyStore::open(directory.path().join(part)).unwrap();
-    let (first, second) = (store("officer"), store("next-officer"));
+    let first = store("officer");
+    let second = store("next-officer");
     let founding = RosterBody {
         version: RosterVersion(0),
         name: "Test".into(),
@@ -98,7 +99,8 @@ fn scene() -> Scene {
         (data_dir, request.to_hub_entry())
     });
     let [(data_dir, own), (_, other)] = enrolled;
-    let (me, other_id) = (own.id, other.id);
+    let me = own.id;
+    let other_id = other.id;
     let mut hubs = vec![own, other];
     hubs.sort_by_key(|hub| hub.id);
     let listed = RosterBody {
@@ -185,7 +187,8 @@ const SUSPENDED: (HubStatus, HubStatus) = (HubStatus::Suspended, HubStatus::Susp
 #[test]
 fn a_suspension_counts_at_once_and_after_a_restart_until_its_end() {
     let scene = scene();
-    let (membership, end) = (scene.open(NOW), UnixSeconds(NOW.0 + 48 * HOUR));
+    let membership = scene.open(NOW);
+    let end = UnixSeconds(NOW.0 + 48 * HOUR);
     let suspension = scene.sign_suspension(scene.suspension(scene.other));
     membership.accept_suspensions(std::slice::from_ref(&suspension), NOW).unwrap();
     assert_eq!(standing(&membership, &scene.other), SUSPENDED);
@@ -202,8 +205,10 @@ fn a_suspension_counts_at_once_and_after_a_restart_until_its_end() {
 fn the_officer_lifts_it_and_an_old_copy_brings_nothing_back() {
     let scene = scene();
     let membership = scene.open(NOW);
-    let (body, later) = (scene.suspension(scene.other), UnixSeconds(NOW.0 + HOUR));
-    let (suspension, lifted) = (scene.sign_suspension(body.clone()), scene.sign_suspension(body.ending(later)));
+    let body = scene.suspension(scene.other);
+    let later = UnixSeconds(NOW.0 + HOUR);
+    let suspension = scene.sign_suspension(body.clone());
+    let lifted = scene.sign_suspension(body.ending(later));
     membership.accept_suspensions(std::slice::from_ref(&suspension), NOW).unwrap();
     membership.accept_suspensions(&[lifted], later).unwrap();
     assert_eq!(standing(&membership, &scene.other), ACTIVE);
@@ -329,7 +334,8 @@ fn a_twin_is_kept_though_its_successor_is_refused() {
 #[test]
 fn a_standing_tells_who_knows_more() {
     let scene = scene();
-    let (ours, theirs) = (scene.open(NOW), scene.open(NOW));
+    let ours = scene.open(NOW);
+    let theirs = scene.open(NOW);
     let suspension = scene.sign_suspension(scene.suspension(scene.other));
     ours.accept_suspensions(std::slice::from_ref(&suspension), NOW).unwrap();
     assert_ne!(ours.standing(), theirs.standing());
@@ -344,7 +350,8 @@ fn a_standing_tells_who_knows_more() {
 #[test]
 fn a_standing_tells_of_twins() {
     let scene = scene();
-    let (ours, theirs) = (scene.open(NOW), scene.open(NOW));
+    let ours = scene.open(NOW);
+    let theirs = scene.open(NOW);
     let remove = |hub: &mut HubEntry| hub.status = HubStatus::Removed;
     let twins = [scene.successor(|_| {}), scene.successor(remove)].map(|body| scene.sign_roster(&body));
     ours.accept(&twins, NOW).unwrap();
@@ -359,7 +366,8 @@ fn a_standing_tells_of_twins() {
 fn a_twin_that_was_set_aside_changes_no_key_of_the_hello() {
     let scene = scene();
     let stolen = scene.next_officer.generate_ml_dsa_65(&name("auth")).unwrap();
-    let (plain, altered) = (scene.successor(|_| {}), scene.successor(|hub| hub.authentication_key = stolen.clone()));
+    let plain = scene.successor(|_| {});
+    let altered = scene.successor(|hub| hub.authentication_key = stolen.clone());
     let mut predecessors = [&plain, &altered].map(|body| roster_digest(&codec::encode(body))).to_vec();
     predecessors.sort();
     let resolution = RosterBody { version: RosterVersion(3), predecessors, ..scene.listed.clone() };

@@ -31,7 +31,8 @@ const HISTORY_PERIOD: Duration = Duration::from_secs(60);
 pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
     let mut rosters = policy.membership.changes();
     let mut gate_was_open = false;
-    let (mut asked, mut read) = (None::<Instant>, Instant::now());
+    let mut asked = None::<Instant>;
+    let mut read = Instant::now();
     loop {
         let roster_is_new = tokio::time::timeout(LOOK_PERIOD, rosters.changed()).await.is_ok();
         let gate_is_open = policy.log.writer.status().gate_open;

@@ -145,7 +145,8 @@ impl Generations {
 /// All changes in a log, oldest first. Reads only the leaves added since the last call.
 pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
     let name = format!("policy/history/{log}");
-    let (size, tree) = (store.logs.log_size(log)?, store.logs.tree(log)?);
+    let size = store.logs.log_size(log)?;
+    let tree = store.logs.tree(log)?;
     let known = store.cursors.cursor(&name)?.and_then(|bytes| codec::decode::<History>(&bytes, HISTORY_BYTES_MAX).ok());
     let root_at = |size| tree.frontier_at(size).map(|frontier| frontier.root());
     let known = known.filter(|known| known.size <= size && root_at(known.size).is_ok_and(|root| root == known.root));

@@ -65,7 +65,9 @@ struct InForce {
 impl Policy {
     /// Starts with the last policy in force. An error blocks releases, not the start, so the hub still receives.
     pub fn open(local: Arc<LocalLog>, second_person: SecondPerson) -> Result<Self, EngineError> {
-        let (store, log, membership) = (&local.store, &local.id, &local.membership);
+        let store = &local.store;
+        let log = &local.id;
+        let membership = &local.membership;
         let wanted = || {
             let selection = selection::wanted(store, log, membership)?;
             let engine = selection.engine()?;

@@ -29,7 +29,8 @@ fn only_the_bundle_that_the_roster_names_is_taken_from_a_peer() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::create(directory.path(), &StoreOptions::default()).unwrap();
     let agreed = PolicyBundle { layer: Layer::Consortium, ..national(1) };
-    let (digest, bytes) = (agreed.digest(), agreed.to_bytes());
+    let digest = agreed.digest();
+    let bytes = agreed.to_bytes();
     let mut altered = bytes.clone();
     *altered.last_mut().unwrap() ^= 1;
     for other in [altered, national(1).to_bytes(), vec![], vec![0xff; 9]] {

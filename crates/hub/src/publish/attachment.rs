@@ -93,7 +93,8 @@ impl Publisher {
 
     /// An own copy is stored at its RELEASE; one that came back from another hub after a restore is stored at a view behind it.
     fn release_of(&self, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
-        let (logs, object) = (&self.store.logs, &record.object);
+        let logs = &self.store.logs;
+        let object = &record.object;
         for index in (object.index.0.saturating_sub(VIEW_DISTANCE_MAX)..=object.index.0).rev().map(LeafIndex) {
             let share = logs.opening(&object.log, index)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
             if share.is_some_and(|share| (share.uuid, share.version) == (object.uuid, object.version)) {

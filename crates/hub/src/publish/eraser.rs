@@ -58,7 +58,8 @@ impl<'a> Eraser<'a> {
     }
 
     pub(crate) fn edit(&self, unit: &Unit) -> Edit {
-        let (needle, may_go) = (self.needle, unit.kind != UnitKind::Container);
+        let needle = self.needle;
+        let may_go = unit.kind != UnitKind::Container;
         // References to an element have its UUID too.
         if may_go && unit.uuid.is_some_and(|uuid| self.sources.get(&uuid.0) == Some(&true)) {
             return Edit::Remove;
@@ -73,7 +74,8 @@ impl<'a> Eraser<'a> {
                 fields.push(field.clone());
                 continue;
             }
-            let (content, roles) = (text(field).unwrap_or_default(), self.schema.roles(unit, field));
+            let content = text(field).unwrap_or_default();
+            let roles = self.schema.roles(unit, field);
             let changed = needle.replace(&content, self.replacement);
             let can_change =
                 !needle.is_in_path(field) && !roles.has(FieldRoles::ATTACHMENT) && !needle.is_in_content(&changed);

@@ -37,7 +37,8 @@ pub fn import_with_options<'f>(
     if let Some(text) = imported.list_text.take() {
         let field =
             Attribute { path: vec![PathStep::Key("text".into())], value: serde_json::Value::from(text).to_string() };
-        let (type_name, marking) = ("list".to_owned(), Marking::unlabelled());
+        let type_name = "list".to_owned();
+        let marking = Marking::unlabelled();
         let unit = Unit { kind: UnitKind::Other, type_name, uuid: None, marking, attributes: vec![field] };
         refuse_classified(&vec![unit].into())
             .map_err(|error| IntakeError::new(error.to_string(), "use a network that is approved for it"))?;
@@ -115,7 +116,9 @@ impl Publisher {
         file: Vec<u8>,
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>, Option<Layout>), ServiceError> {
-        let (format, title, columns) = (query.format.take(), query.title.take(), query.columns.take());
+        let format = query.format.take();
+        let title = query.title.take();
+        let columns = query.columns.take();
         let encoding = query.encoding.take();
         match (&query.media_type, format.is_some() || title.is_some()) {
             (Some(_), _) if columns.is_some() => {

@@ -43,7 +43,8 @@ impl Publisher {
     /// of all that it was given.
     pub fn holders(&self, id: &ObjectUuid, unit: Option<&ObjectUuid>) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
         let published = Published::find(self, id)?;
-        let (mut labels, mut position) = (Vec::new(), unit.is_none().then_some(0));
+        let mut labels = Vec::new();
+        let mut position = unit.is_none().then_some(0);
         for (number, known) in (0u32..).zip(published.units.iter()) {
             labels.push(known.marking.tlp);
             position = position.or((known.uuid.as_ref() == unit).then_some(number));

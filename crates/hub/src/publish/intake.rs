@@ -78,7 +78,8 @@ fn amend(
     if options.label.is_none() && options.distribution.is_none() && !normalised.lacks_timestamp {
         return Ok((normalised.document, Amendments::new()));
     }
-    let (mut edits, mut amendments) = (Vec::new(), Amendments::new());
+    let mut edits = Vec::new();
+    let mut amendments = Amendments::new();
     for event in format.summarise(&normalised.document)? {
         let uuid = event.uuid.ok_or(PublishError::Parse(cresset_interop::ParseError::NoUuid("event")))?;
         let label = options.label.filter(|label| event.takes_label(*label));

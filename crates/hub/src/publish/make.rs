@@ -135,7 +135,8 @@ fn tree_of<'p>(
     planned: &'p Planned,
     has_versions: bool,
 ) -> Result<AttributeTree<'p>, PublishError> {
-    let (object, seed) = (&planned.parsed.object, planned.seed.clone());
+    let object = &planned.parsed.object;
+    let seed = planned.seed.clone();
     if !has_versions {
         return Ok(AttributeTree::build(object, seed.map_or_else(|| random_bytes().map(AttributeSeed::new), Ok)?)?);
     }
@@ -306,7 +307,8 @@ fn own_object(
     let strictest = object.strictest_marking();
     let (share, full, verified) = match content {
         Content::Tree(tree) => {
-            let (share, full) = (content.share(object, strictest.clone()), tree.full_view());
+            let share = content.share(object, strictest.clone());
+            let full = tree.full_view();
             let verified = service.catalog.proven.note_digested(&full, &share);
             (share, Sent::View(full), verified)
         }
@@ -315,7 +317,8 @@ fn own_object(
         }
     };
     let name = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
-    let (full, mut payload) = (full.within_limit()?, service.store.objects.payload_writer(&name)?);
+    let full = full.within_limit()?;
+    let mut payload = service.store.objects.payload_writer(&name)?;
     let written = stored_view::write_front(&share.to_bytes(), full.payload_bytes(), &mut payload);
     written.and_then(|()| full.write_to(&mut payload)).map_err(StoreError::of_stream)?;
     let record = ObjectRecord {

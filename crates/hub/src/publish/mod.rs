@@ -309,8 +309,8 @@ fn plan_objects(
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         let events = plans.iter_mut().zip(format.summarise(native)?);
         for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
-            let (obstacle, is_matchable) =
-                (obstacle::of(planned, &event, order), matchable::is_asked(&planned.parsed.object, order));
+            let obstacle = obstacle::of(planned, &event, order);
+            let is_matchable = matchable::is_asked(&planned.parsed.object, order);
             // What is meant to stay at home needs no reviewer to ask about its distribution.
             planned.obstacle =
                 Some(Obstacle { distribution: obstacle.distribution.filter(|_| !is_matchable), ..obstacle });

@@ -38,7 +38,8 @@ fn of_release(
     units: &dyn Fn() -> Result<Option<Units>, StoreError>,
 ) -> Result<BTreeSet<HubId>, StoreError> {
     let Some(before) = release_table(catalog, old)? else { return Ok(BTreeSet::new()) };
-    let (given, given_now) = (classes_by_hub(&before), classes_by_hub(now));
+    let given = classes_by_hub(&before);
+    let given_now = classes_by_hub(now);
     let is_withheld = |hub: &HubId, class: &u32| given_now.get(hub).is_none_or(|classes| !classes.contains(class));
     let classes = (0u32..).take(now.classes.len());
     if !given.keys().any(|hub| classes.clone().any(|class| is_withheld(hub, &class))) {

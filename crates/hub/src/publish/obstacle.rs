@@ -77,7 +77,8 @@ pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Ob
         1 => !is_addressed && stated <= Some(Tlp::Green),
         _ => false,
     });
-    let (mut reasons, mut options) = (Vec::new(), Vec::new());
+    let mut reasons = Vec::new();
+    let mut options = Vec::new();
     let mut label = stated;
     match event.label {
         StatedLabel::Unreadable => {

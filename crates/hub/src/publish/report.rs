@@ -87,7 +87,8 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
 
 /// The response for a saved plan, with the current names of rules and hubs.
 pub fn drawn_answer(service: &Publisher, object: &PlannedObject) -> PublishedObject {
-    let (engine, snapshot) = (service.policy.current(), service.membership.snapshot());
+    let engine = service.policy.current();
+    let snapshot = service.membership.snapshot();
     let table = &object.table;
     let tlps: Vec<Tlp> = table
         .unit_classes()
@@ -139,7 +140,8 @@ fn hub_releases(
             Some(Carriage::Direct) => Carrier::Direct,
             None => Carrier::Nothing,
         };
-        let (country, domain) = (hub.country.to_string(), hub.domain.clone());
+        let country = hub.country.to_string();
+        let domain = hub.domain.clone();
         releases.push(HubRelease { country, domain, released, held, carrier });
     }
     releases

@@ -23,7 +23,8 @@ pub(crate) fn hold(
 ) -> Result<(), ServiceError> {
     let tables = || plan.objects.iter().map(|object| &object.table);
     let order = tables().next().map(|table| PublishOrder::of(table, None)).unwrap_or_default();
-    let (media_type, destroy_by) = (plan.media_type.clone(), tables().filter_map(destroy_by_of).min());
+    let media_type = plan.media_type.clone();
+    let destroy_by = tables().filter_map(destroy_by_of).min();
     let format = service.format(media_type.as_deref());
     let options = Options::of_plan(plan);
     let (native, amendments) = intake::take_in(service, format, document, options, held.publisher)?;
@@ -48,7 +49,8 @@ pub(crate) fn review_case(
     case: &OwnCase,
     document: Vec<u8>,
 ) -> Result<(), PublishError> {
-    let (format, overrides) = (service.format(case.order.media_type.as_deref()), case.overrides.unwrap_or_default());
+    let format = service.format(case.order.media_type.as_deref());
+    let overrides = case.overrides.unwrap_or_default();
     let options = Options {
         label: overrides.label,
         distribution: overrides.distribution.map(|(_, to)| to),

@@ -75,7 +75,8 @@ pub(crate) fn prepare(
     edit: impl Fn(&dyn Schema, &Unit) -> Edit,
 ) -> Result<Revised, ServiceError> {
     let (mut object, order) = current(service, uuid)?;
-    let (format, version) = (service.format(Some(&object.media_type)), object.version);
+    let format = service.format(Some(&object.media_type));
+    let version = object.version;
     let next =
         NextVersion { now: service.log.now(), is_numbered_here: intake::is_numbered_here(service, uuid, version)? };
     let edited = apply(format.schema(), &mut object, edit, Some(next))?;
@@ -175,7 +176,8 @@ impl Floors {
 impl Revised {
     /// Publishes it at once. A format that derives the UUID from the content gives it a new one.
     pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
-        let (native, terms) = (self.document.into(), Terms::Order(self.order));
+        let native = self.document.into();
+        let terms = Terms::Order(self.order);
         let request = Request { native, terms, publisher: user, hold_s: Some(0), keep_at_home: true };
         let published = submit::release(service, &request)?.objects.into_iter().next();
         let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
@@ -201,7 +203,8 @@ pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObje
         addressing.groups.extend(&release.table.situation.addressed_groups);
         addressing.only &= release.table.situation.only;
     }
-    let (media_type, destroy_by) = (Some(parsed.object.media_type.clone()), parsed.object.marking.destroy_by);
+    let media_type = Some(parsed.object.media_type.clone());
+    let destroy_by = parsed.object.marking.destroy_by;
     let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
     Ok((
         parsed.object,
@@ -217,8 +220,11 @@ fn apply(
     edit: impl Fn(&dyn Schema, &Unit) -> Edit,
     next: Option<NextVersion>,
 ) -> Result<Edited, ServiceError> {
-    let (mut edited, mut number, version) = (Edited::default(), 0, object.version);
-    let (mut is_dated, mut is_empty) = (false, false);
+    let mut edited = Edited::default();
+    let mut number = 0;
+    let version = object.version;
+    let mut is_dated = false;
+    let mut is_empty = false;
     object.units.change(|unit| {
         let edit = edit(schema, unit);
         match &edit {

@@ -43,7 +43,8 @@ pub fn execute(service: &Publisher, plans: Vec<Planned>, order: &PublishOrder) -
             // The seed of its attribute tree comes from the version before.
             rounds.wait_for_all();
         }
-        let (is_stuck, _prefetch) = (rounds.is_stuck, prefetch(service, &batch));
+        let is_stuck = rounds.is_stuck;
+        let _prefetch = prefetch(service, &batch);
         let batch = parallel::PUBLISH.map(batch, |(place, mut planned)| {
             let prepared = prepare(service, is_stuck, &mut planned, order, None);
             (place, planned, prepared)
@@ -66,7 +67,9 @@ fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
 fn batches(plans: Vec<Planned>) -> impl Iterator<Item = Vec<(usize, Planned)>> {
     let mut plans = plans.into_iter().enumerate().peekable();
     std::iter::from_fn(move || {
-        let (mut batch, mut uuids, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        let mut batch = Vec::new();
+        let mut uuids = BTreeSet::new();
+        let mut bytes = 0;
         while let Some(next) = plans.next_if(|(_, planned)| {
             bytes += planned.parsed.object.units.octets();
             let fits = uuids.insert(planned.plan.object) && batch.len() < BATCH_OBJECTS && bytes <= BATCH_BYTES;
@@ -153,7 +156,8 @@ fn prepare<'a>(
     let mut before = published_before(service, planned)?;
     let releases_nothing = planned.plan.releases_nothing();
     // Most objects of a feed are new, and each look at earlier versions is a seek in the store.
-    let (uuid, version) = (planned.plan.object, planned.plan.version);
+    let uuid = planned.plan.object;
+    let version = planned.plan.version;
     let records = service.store.catalog.object_records(&uuid)?;
     let has_versions = !records.is_empty();
     if records.iter().any(|record| record.origin == service.me) {
@@ -312,7 +316,8 @@ impl<'a> Rounds<'a> {
             return;
         }
         (self.next_leaves, self.next_bytes) = (0, 0);
-        let (mut round, mut appends) = (Vec::new(), Vec::new());
+        let mut round = Vec::new();
+        let mut appends = Vec::new();
         let turn = self.service.policy.turn();
         for (place, planned, Made { leaves, views, .. }) in self.next.drain(..) {
             if !turn.allows(&planned.plan.audit.bundles) {

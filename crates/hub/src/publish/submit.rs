@@ -112,7 +112,8 @@ impl Publisher {
         match terms {
             Terms::Order(order) if query.dry_run => self.plan_only(native, order, user, query).await,
             terms => {
-                let (native, hold_s) = (native.into(), query.hold_s);
+                let native = native.into();
+                let hold_s = query.hold_s;
                 let request = Request { native, terms, publisher: user, hold_s, keep_at_home: false };
                 self.release_for(request, Sender::Operator { confirms: query.confirm_withdrawals }).await
             }
@@ -226,9 +227,10 @@ impl Publisher {
         let media_type = query.media_type.clone();
         let time = |text| destroy_by::parse_time(text, self.log.now());
         let period = |class| destroy_by::period_of(&self.retention_classes, class);
-        let (destroy_by, retain_s) =
-            (query.destroy_by.as_deref().map(time).transpose()?, query.retention.as_deref().map(period).transpose()?);
-        let (urgent, derived_from) = (query.lane == Lane::Urgent, query.derived_from.clone().map(Box::new));
+        let destroy_by = query.destroy_by.as_deref().map(time).transpose()?;
+        let retain_s = query.retention.as_deref().map(period).transpose()?;
+        let urgent = query.lane == Lane::Urgent;
+        let derived_from = query.derived_from.clone().map(Box::new);
         Ok(PublishOrder {
             addressing,
             urgent,
@@ -438,7 +440,8 @@ fn at_once(
     }
     request.native.compress();
     let alone = plans.len() == 1;
-    let (mut objects, mut refused) = (Vec::new(), BTreeSet::new());
+    let mut objects = Vec::new();
+    let mut refused = BTreeSet::new();
     for outcome in publish::execute(service, plans, order) {
         objects.push(match outcome_answer(service, outcome) {
             Err((_, error)) if alone => return Err(error),

@@ -60,7 +60,8 @@ pub(super) fn examine(
         // A notice is a version, and only the origin makes those.
         return Ok(Succession { keep: planned.plan.releases_nothing() && !foreign.is_stored, ..Succession::default() });
     }
-    let (uuid, version) = (planned.plan.object, planned.plan.version);
+    let uuid = planned.plan.object;
+    let version = planned.plan.version;
     let records = own_versions(&service.catalog, &uuid)?;
     let newest = records.last().map(|record| record.object.version);
     let is_stored = newest == Some(version);

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn nobody_publishes_what_somebody_else_is_publishing() {
-        let (under_way, inside) = (UnderWay::default(), [const { AtomicUsize::new(0) }; 4]);
+        let under_way = UnderWay::default();
+        let inside = [const { AtomicUsize::new(0) }; 4];
         let publish = |first: usize| {
             for round in 0..200 {
                 let objects = [first, (first + round) % 4];

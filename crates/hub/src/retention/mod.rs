@@ -64,7 +64,8 @@ impl Retention {
 
     /// Schedules new versions and destroys what is due; returns whether there is more to do.
     fn pass(&self) -> Result<bool, ServiceError> {
-        let (store, now) = (&self.publisher.store, self.publisher.log.now());
+        let store = &self.publisher.store;
+        let now = self.publisher.log.now();
         let has_more = self.follower.advance(|changes| Ok(self.schedule_stored(changes)?))?;
         self.schedule_reviewed(now)?;
         let due = |limit| {
@@ -125,7 +126,8 @@ impl Retention {
         objects: &BTreeSet<ObjectUuid>,
         now: UnixSeconds,
     ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-        let (mut expired, mut again) = (Vec::new(), BTreeSet::new());
+        let mut expired = Vec::new();
+        let mut again = BTreeSet::new();
         for uuid in objects {
             let mut records = self.publisher.store.catalog.object_records(uuid)?;
             let with_earlier = match self.end_own(uuid, now) {
@@ -187,7 +189,8 @@ impl Retention {
         if !own_versions(&publisher.catalog, uuid)?.iter().any(outlives) {
             return Ok(false);
         }
-        let (reason, by) = ("its destroy-by time has passed".to_owned(), "retention".to_owned());
+        let reason = "its destroy-by time has passed".to_owned();
+        let by = "retention".to_owned();
         let order = Order { uuid: *uuid, class: Class::SourceProtection, reason, by };
         self.withdrawals.withdraw_up_to(&order, current.object.version)?;
         Ok(true)

@@ -63,7 +63,8 @@ pub fn answer(
     (native, parsed): (&[u8], &Parsed),
     answer: &Answer,
 ) -> Result<Answered, ServiceError> {
-    let (object, mut entry) = (&parsed.object, Entry::default());
+    let object = &parsed.object;
+    let mut entry = Entry::default();
     let corrected = match answer {
         Answer::Label(tlp) => {
             (entry.signs, entry.label) = (open_signs(parsed).to_vec(), Some(*tlp));
@@ -94,7 +95,8 @@ pub fn answer(
         }
         entry.version = least;
     }
-    let (version, mut remembered) = (ObjectVersion(entry.version), None);
+    let version = ObjectVersion(entry.version);
+    let mut remembered = None;
     if !entry.signs.is_empty() || !entry.roles.is_empty() || entry.stated_version.is_some() {
         let before = Remembered::load(&queue.store, &object.uuid)?;
         remembered = Some((before.clone(), Remembered([before.0, vec![entry]].concat())));

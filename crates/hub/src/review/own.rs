@@ -158,14 +158,16 @@ pub fn note(
     publisher: Option<u32>,
 ) -> Result<Settled, NoteError> {
     // By object: of two versions in one document the later one counts.
-    let (mut new, mut settled) = (BTreeMap::new(), Settled::default());
+    let mut new = BTreeMap::new();
+    let mut settled = Settled::default();
     let mut _prefetch;
     for (position, planned) in plans.iter().enumerate() {
         if position.is_multiple_of(PREFETCHED) {
             let uuids = plans.iter().skip(position).take(PREFETCHED).map(|planned| &planned.plan.object);
             _prefetch = queue.store.prefetch_cursors(uuids.flat_map(|uuid| [settled_key(uuid), open_key(uuid)]));
         }
-        let (uuid, version) = (planned.plan.object, planned.plan.version);
+        let uuid = planned.plan.object;
+        let version = planned.plan.version;
         if is_settled(queue, &uuid, version)? {
             continue;
         }
@@ -208,7 +210,8 @@ fn put(
     }
     // The publisher's document may hold other objects beside each.
     let texts = format.split(native).map_err(NoteError::Parse)?;
-    let (mut uuids, mut entries) = (Vec::new(), Vec::new());
+    let mut uuids = Vec::new();
+    let mut entries = Vec::new();
     for (uuid, (case, Decided { object, .. })) in new {
         let text = texts.get(&object.native_digest).ok_or(StoreError::Inconsistent { what: "document for review" })?;
         let document = queue.store.queues.new_document(Queue::Review, &[text])?;

@@ -43,7 +43,8 @@ pub async fn run(service: Arc<Sightings>) {
     let circles = Arc::new(Mutex::new(RecentAudiences::default()));
     loop {
         tick.tick().await;
-        let (work, circles) = (service.clone(), circles.clone());
+        let work = service.clone();
+        let circles = circles.clone();
         let told = move || tell(&work, &mut circles.lock());
         match tokio::task::spawn_blocking(told).await {
             Ok(Ok(())) => {}
@@ -86,7 +87,8 @@ pub(super) fn tell(service: &Sightings, circles: &mut RecentAudiences) -> Result
     service.publisher.first_contact.check(service.log.now())?;
     service.log.leaving.check()?;
     let mut letters = BTreeMap::<Audience, Vec<(SightingName, MarkedSighting)>>::new();
-    let (mut staying, mut told) = (Vec::new(), Ok(()));
+    let mut staying = Vec::new();
+    let mut told = Ok(());
     for names in due.chunk_by(|one, next| one.event == next.event) {
         let reach = match names.first().map(|name| Reach::of(service, &name.event)).transpose() {
             Ok(reach) => reach.unwrap_or_default(),

@@ -49,7 +49,8 @@ pub struct Sightings {
 impl Sightings {
     /// Builds the service from its dependencies.
     pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, publisher: Arc<Publisher>) -> Self {
-        let (store, membership) = (log.store.clone(), log.membership.clone());
+        let store = log.store.clone();
+        let membership = log.membership.clone();
         Self { me: log.me, store, membership, log, catalog, publisher, disputed: parking_lot::Mutex::default() }
     }
 }

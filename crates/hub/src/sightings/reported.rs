@@ -98,7 +98,8 @@ struct Row {
 impl Reported {
     pub(super) fn to_new(&self) -> NewSighting {
         let Sighting { uuid, event, attribute, seen, kind } = self.sighting;
-        let (stored, reporter) = (self.stored, self.reporter.clone());
+        let stored = self.stored;
+        let reporter = self.reporter.clone();
         let row = Row {
             uuid,
             event,

@@ -53,7 +53,8 @@ impl Sightings {
                 .or_insert_with(|| reader.decider.counts_sighting(hub, marking, reported.stored)),
         };
         for reported in &all {
-            let (stated, is_binding) = (reported.sighting.seen, binds(reported, reader.principal()));
+            let stated = reported.sighting.seen;
+            let is_binding = binds(reported, reader.principal());
             // Only an expiry can lie ahead: any other date in the future would outrank all later sightings.
             let past = compact(stated.min(reported.stored).0).max(1);
             let mut one = Sighted::default();

@@ -239,7 +239,8 @@ pub fn replicate(from: &Services, to: &Services) -> Vec<Disposition> {
 
 /// The same for the leaves from an index on.
 pub fn replicate_since(from: &Services, to: &Services, first: u64) -> Vec<Disposition> {
-    let (log, store) = (from.log.id, &from.log.store);
+    let log = from.log.id;
+    let store = &from.log.store;
     to.log.store.logs.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
     let mut dispositions = Vec::new();
     for (index, entry) in (first..).map(LeafIndex).zip(store.logs.entries(&log, first..u64::MAX).unwrap()) {
@@ -342,7 +343,8 @@ pub fn view_of(event: &[u8]) -> (Vec<u8>, Vec<u8>) {
 
 /// The same as the store keeps it.
 pub fn stored_view_of(event: &[u8]) -> Zeroizing<Vec<u8>> {
-    let ((share, payload), mut stored) = (view_of(event), Vec::new());
+    let (share, payload) = view_of(event);
+    let mut stored = Vec::new();
     stored_view::write_front(&share, payload.len() as u64, &mut stored).unwrap();
     stored.extend(payload);
     Zeroizing::new(stored)

@@ -110,8 +110,11 @@ async fn a_second_format_is_published_redacted_received_searched_and_read() {
     assert_eq!(serde_json::from_slice::<Value>(&received).unwrap(), expected, "it must not even arrive");
     assert_eq!(peer.catalog.summary(&record).unwrap().unwrap().title, "Beacons in the energy sector");
 
-    let (request, at_peer, at_origin) = (Arc::new(()), access(&peer), access(&origin.services));
-    let (at_peer, at_origin) = (reader(&at_peer, &request), reader(&at_origin, &request));
+    let request = Arc::new(());
+    let at_peer = access(&peer);
+    let at_origin = access(&origin.services);
+    let at_peer = reader(&at_peer, &request);
+    let at_origin = reader(&at_origin, &request);
     assert_eq!(read(&at_peer, &formats), Some(expected));
     assert_eq!(found(&at_peer, value(ADDRESS)), 1);
     assert_eq!(found(&at_peer, value("203.0.114.0/24")), 1);

@@ -150,7 +150,8 @@ impl Services {
     /// Opens everything and starts every task.
     pub async fn start(config: &HubConfig, setup: Setup) -> Result<Self, StartError> {
         self_test()?;
-        let (keys, data_dir) = (setup.keys.clone(), DataDir::on(&setup.backend, config));
+        let keys = setup.keys.clone();
+        let data_dir = DataDir::on(&setup.backend, config);
         let shared_keys = SharedKeys::restore(&setup.backend, config)?;
         if config.former_keys.is_some() {
             // What the former token wrapped is rewrapped under the new one. Signing keys change through the roster.
@@ -179,7 +180,8 @@ impl Services {
         let peers = network.handle;
         let (services, channels) = Self::build(config, setup, credentials, &manifest, store.clone(), peers.clone())?;
         let Self { log, policy, catalog, publisher, subjects, sightings, ingest, sync, lifecycle, .. } = &services;
-        let (recalls, Channels { writer_events, seen_notes, status }) = (&services.withdrawals, channels);
+        let recalls = &services.withdrawals;
+        let Channels { writer_events, seen_notes, status } = channels;
 
         log.state.begin(log.now());
         publisher.suppressions.load()?;
@@ -208,7 +210,8 @@ impl Services {
         tasks.essential("announcements", announce::run(sync.clone(), writer_events, services.sign_us.clone()));
         tasks.essential("heartbeat", HeartbeatWriter::resume(sync.clone()).run(changes));
         tasks.essential("data key check", unreadable::watch(store, config.erase_dir(), keys_checked));
-        let (relay_bytes, issuer) = (config.storage.relay_bytes, config.certificate.desk.clone());
+        let relay_bytes = config.storage.relay_bytes;
+        let issuer = config.certificate.desk.clone();
         tasks.restarting("housekeeping", on(log, move |log| housekeeping(log, relay_bytes)));
         tasks.restarting("policy", on(policy, move |policy| policy::run(policy, peers.clone())));
         tasks.restarting("holds", on(publisher, hold::run));
@@ -261,7 +264,8 @@ impl Services {
     pub fn read_only(config: &HubConfig, setup: Setup) -> Result<Self, StartError> {
         self_test()?;
         let credentials = Credentials::read(DataDir::on(&setup.backend, config), &*setup.keys, &setup.clock)?;
-        let (consortium, manifest) = (credentials.membership.snapshot().consortium(), credentials.data_dir.manifest()?);
+        let consortium = credentials.membership.snapshot().consortium();
+        let manifest = credentials.data_dir.manifest()?;
         let store = store::open(config, &setup.backend, &*setup.keys, consortium, &manifest)?;
         Ok(Self::build(config, setup, credentials, &manifest, store, NetworkHandle::stopped())?.0)
     }

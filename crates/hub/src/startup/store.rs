@@ -22,7 +22,9 @@ pub(super) fn open(
     consortium: ConsortiumId,
     manifest: &Canonical<LogManifest>,
 ) -> Result<Arc<Store>, StoreError> {
-    let (path, key_dir, wrapping) = (config.database_dir(), config.erase_dir(), wrapping_key()?);
+    let path = config.database_dir();
+    let key_dir = config.erase_dir();
+    let wrapping = wrapping_key()?;
     let store = match backend {
         Backend::Embedded => Store::create(&path, &StoreOptions::default())?,
         Backend::Writer(lease) => Store::create_postgres(lease, &path)?,

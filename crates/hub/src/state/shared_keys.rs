@@ -31,7 +31,8 @@ impl SharedKeys {
     /// Writes the previous writer's keys to this disk, and deletes none. `None` if the process is not a writer on PostgreSQL.
     pub fn restore(backend: &Backend, config: &HubConfig) -> Result<Option<Self>, DataDirError> {
         let Some(stamp) = Stamp::of(backend, config) else { return Ok(None) };
-        let (local, folder) = (SoftwareKeys::new(config), folder(backend, config));
+        let local = SoftwareKeys::new(config);
+        let folder = folder(backend, config);
         let stored = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?;
         // Copying a stale file gives it a new time. Only a change of token or a restore can leave the database behind this disk.
         let keep_newer = config.former_keys.is_some() || stamp.is_restored()?;

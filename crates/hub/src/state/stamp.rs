@@ -69,7 +69,8 @@ mod tests {
     fn a_restore_is_detected_and_a_failover_is_not() {
         let root = tempfile::tempdir().unwrap();
         let machine = |name| Stamp { database: root.path().into(), disk: Folder::from(&root.path().join(name)) };
-        let (first, second) = (machine("first"), machine("second"));
+        let first = machine("first");
+        let second = machine("second");
         first.raise(UnixSeconds(100)).unwrap();
         let backup = first.database.read(FILE, FILE_BYTES_MAX).unwrap();
         second.raise(UnixSeconds(50)).unwrap();

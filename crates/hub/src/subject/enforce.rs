@@ -61,7 +61,8 @@ impl Subjects {
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored && !needle.is_empty());
         for record in stored.map(|change| &change.record).filter(|it| it.standing == ObjectStatus::Admitted) {
             if let Some(outcome) = self.erase_copy(&record.object, &needle, false)? {
-                let (object, is_whole) = (record.object.uuid.hyphenated(), matches!(outcome, Outcome::Whole(_)));
+                let object = record.object.uuid.hyphenated();
+                let is_whole = matches!(outcome, Outcome::Whole(_));
                 tracing::warn!(object, is_whole, "a received object has a value that was erased here, and loses it");
             }
         }

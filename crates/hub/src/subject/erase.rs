@@ -39,7 +39,8 @@ impl Subjects {
         check_reason(&request.reason, &needle)?;
         let parse = |uuid: &String| ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"));
         let objects = request.objects.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-        let (mut erasure, is_correction) = (Erasure::default(), matches!(request.rest, Rest::Replace(_)));
+        let mut erasure = Erasure::default();
+        let is_correction = matches!(request.rest, Rest::Replace(_));
         if !is_correction {
             // First, so that its source cannot send it again meanwhile.
             let _intake = self.intake.lock();
@@ -104,7 +105,8 @@ impl Subjects {
                 // Nobody asked for it to be lost.
                 return Ok(erased);
             }
-            let (reason, by) = (request.reason.clone(), format!("user {by}"));
+            let reason = request.reason.clone();
+            let by = format!("user {by}");
             self.withdrawals.withdraw_up_to(&Order { uuid: *uuid, class: Class::PersonalData, reason, by }, newest)?;
             erased.withdrawn = true;
             let mut doomed = publisher.store.catalog.object_records(uuid)?;

@@ -39,7 +39,9 @@ pub(super) struct Hit {
 impl Subjects {
     /// One step of a search; continue at its `next`.
     pub fn find(&self, request: &FindRequest) -> Result<Findings, ServiceError> {
-        let (needle, store, started) = (Needle::new(&request.value)?, &self.publisher.store, Instant::now());
+        let needle = Needle::new(&request.value)?;
+        let store = &self.publisher.store;
+        let started = Instant::now();
         request.rest.check(&needle)?;
         let mut findings = Findings::default();
         let from = match &request.from {
@@ -81,7 +83,8 @@ impl Subjects {
     fn unsearched_attachments(&self) -> Result<Option<String>, ServiceError> {
         let records = self.publisher.manifests().all()?;
         let named = records.iter().take(ATTACHMENTS_NAMED_MAX).map(|record| record.object.uuid.hyphenated());
-        let (count, named) = (records.len(), Vec::from_iter(named).join(", "));
+        let count = records.len();
+        let named = Vec::from_iter(named).join(", ");
         let rest = if count > ATTACHMENTS_NAMED_MAX { ", and the others in `cresset attachment list`" } else { "" };
         Ok((count > 0).then(|| format!("the content of {count} attachment(s), which is not searched: {named}{rest}")))
     }
@@ -122,7 +125,8 @@ impl Subjects {
         let publisher = &*self.publisher;
         let own = || hits.iter().filter(|hit| hit.record.origin == publisher.me);
         let Some(Hit { record, .. }) = own().next().or(hits.first()) else { return Ok(None) };
-        let (uuid, snapshot) = (record.object.uuid, publisher.membership.snapshot());
+        let uuid = record.object.uuid;
+        let snapshot = publisher.membership.snapshot();
         let name = |id: &HubId| {
             snapshot.roster.hub(id).map_or_else(|| id.to_string(), |hub| format!("{} {}", hub.country, hub.domain))
         };

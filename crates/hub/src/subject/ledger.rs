@@ -34,7 +34,8 @@ pub(crate) struct Ledger {
 impl Ledger {
     /// Reads the file in the fence's directory. A missing one is empty. A writer on PostgreSQL merges it with its copy.
     pub(crate) fn open(folder: Folder, is_shared_writer: bool) -> Result<Self, DataDirError> {
-        let (listed, copied) = (read(&folder, FILE)?, read(&folder.directory().into(), COPY)?);
+        let listed = read(&folder, FILE)?;
+        let copied = read(&folder.directory().into(), COPY)?;
         let all = &listed | &copied;
         if is_shared_writer && listed != copied {
             let bytes = codec::encode(&all);

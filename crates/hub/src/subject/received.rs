@@ -40,7 +40,8 @@ impl Subjects {
         needle: &Needle,
         is_ordered: bool,
     ) -> Result<Option<Outcome>, ServiceError> {
-        let (mut is_unfinished, catalog) = (self.ledger.erasing.lock(), &self.publisher.catalog);
+        let mut is_unfinished = self.ledger.erasing.lock();
+        let catalog = &self.publisher.catalog;
         self.finish_interrupted(&mut is_unfinished)?;
         let Some(record) = catalog.store.objects.object(object)? else { return Ok(None) };
         let is_hit = |view: &VerifiedView| has_value(&catalog.formats, view, needle);
@@ -102,7 +103,8 @@ impl Subjects {
         view: &VerifiedView,
         needle: &Needle,
     ) -> Result<Option<Redacted>, ServiceError> {
-        let (catalog, uuid) = (&self.publisher.catalog, &record.object.uuid);
+        let catalog = &self.publisher.catalog;
+        let uuid = &record.object.uuid;
         if record.standing != ObjectStatus::Admitted
             || self.withdrawals.legal_hold(uuid)?.is_some()
             || self.was_pulled(uuid)?

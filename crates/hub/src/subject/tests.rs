@@ -92,7 +92,8 @@ fn files(name: &str) -> Vec<(&'static str, String)> {
 
 fn query(format: &str) -> PublishQuery {
     let title = ["list", "yara", "sigma", "file"].contains(&format).then(|| format!("a {format}"));
-    let (format, label) = (Some(format.to_owned()), Some("green".to_owned()));
+    let format = Some(format.to_owned());
+    let label = Some("green".to_owned());
     PublishQuery { format, title, label, hold_s: Some(0), ..PublishQuery::default() }
 }
 
@@ -111,7 +112,8 @@ async fn refusal(hub: &Services, format: &str, file: &str) -> String {
 }
 
 fn find(hub: &Services, value: &str) -> Findings {
-    let (mut objects, mut from) = (Vec::new(), None);
+    let mut objects = Vec::new();
+    let mut from = None;
     loop {
         let request = FindRequest { value: value.into(), rest: Rest::Republish, from };
         let step = block_in_place(|| hub.subjects.find(&request)).unwrap();
@@ -125,7 +127,8 @@ fn find(hub: &Services, value: &str) -> Findings {
 
 fn erase(hub: &Services, value: &str) -> Erasure {
     let found = find(hub, value);
-    let (objects, items) = (found.objects.into_iter().map(|one| one.uuid).collect(), found.items.into_iter().collect());
+    let objects = found.objects.into_iter().map(|one| one.uuid).collect();
+    let items = found.items.into_iter().collect();
     let request =
         EraseRequest { value: value.into(), rest: Rest::Republish, reason: "request 7".into(), objects, items };
     block_in_place(|| hub.subjects.erase(&request, 1_001)).unwrap()
@@ -162,7 +165,8 @@ async fn until(condition: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn in_every_format_the_rest_keeps_its_recipients_and_the_value_does_not_return() {
     let hub = TestHub::start(|_| ()).await;
-    let (owner, mut objects) = (&hub.services, Vec::new());
+    let owner = &hub.services;
+    let mut objects = Vec::new();
     for (format, file) in files(NAME) {
         let to_lu = PublishQuery { to: Some("LU".into()), only: true, ..query(format) };
         objects.push((format, publish_with(owner, &file, to_lu).await.unwrap().uuid));
@@ -223,11 +227,13 @@ async fn in_every_format_a_withdrawn_file_is_refused_and_a_corrected_one_is_not(
 #[tokio::test(flavor = "multi_thread")]
 async fn another_hub_refuses_the_echo_of_what_its_owner_erased() {
     let (hub, peer) = two_hubs().await;
-    let (owner, remark) = (&hub.services, format!("Registered by {NAME} in March"));
+    let owner = &hub.services;
+    let remark = format!("Registered by {NAME} in March");
     let stix = publish(owner, "stix", &bundle(1, &[indicator(1, "A beacon"), indicator(2, &remark)])).await;
     let misp = publish(owner, "misp", &event(1_780_000_000, "tlp:green", &remark)).await;
     replicate(owner, &peer);
-    let (read, converted) = (as_stix(&peer, &stix), as_stix(&peer, &misp));
+    let read = as_stix(&peer, &stix);
+    let converted = as_stix(&peer, &misp);
     hub.pass(5);
     erase(owner, NAME);
     replicate(owner, &peer);
@@ -249,7 +255,8 @@ async fn another_hub_refuses_the_echo_of_what_its_owner_erased() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_list_outlasts_the_loss_of_either_copy_and_has_no_value() {
     let mut hub = TestHub::start(|_| ()).await;
-    let (yara, list) = (files(NAME).remove(3).1, "withdrawn.example\n");
+    let yara = files(NAME).remove(3).1;
+    let list = "withdrawn.example\n";
     publish(&hub.services, "yara", &yara).await;
     withdraw(&hub.services, publish(&hub.services, "list", list).await, Class::PersonalData);
     erase(&hub.services, NAME);
@@ -274,7 +281,8 @@ async fn the_list_outlasts_the_loss_of_either_copy_and_has_no_value() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_received_batch_loses_only_the_person_also_when_it_arrives_later() {
     let (hub, peer) = two_hubs().await;
-    let (owner, address) = (&hub.services, "203.0.113.7");
+    let owner = &hub.services;
+    let address = "203.0.113.7";
     let first = publish(owner, "intelmq", &batch(200, &format!("Reported by {NAME}"))).await;
     replicate(owner, &peer);
     let events = |uuid| served(&peer, uuid).matches("source.ip").count();
@@ -297,7 +305,8 @@ async fn a_received_batch_loses_only_the_person_also_when_it_arrives_later() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
     let (hub, peer) = two_hubs().await;
-    let (subjects, needle) = (&peer.subjects, Needle::new("203.0.113.7").unwrap());
+    let subjects = &peer.subjects;
+    let needle = Needle::new("203.0.113.7").unwrap();
     for steps in 1..=3 {
         let uuid = publish(&hub.services, "intelmq", &batch(10, &format!("batch {steps}"))).await;
         replicate(&hub.services, &peer);
@@ -351,9 +360,11 @@ async fn a_second_erasure_that_a_legal_hold_delays_is_done_when_that_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_backup_learns_the_list_from_its_directory_without_the_fence() {
-    let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
+    let hub = TestHub::start(|_| ()).await;
+    let backups = tempfile::tempdir().unwrap();
     erase(&hub.services, NAME);
-    let (store, fence) = (hub.services.log.store.clone(), hub.config.fence_dir());
+    let store = hub.services.log.store.clone();
+    let fence = hub.config.fence_dir();
     copy_to_backups(&store, backups.path()).unwrap();
     let names = store.cursors.cursor_names("suppression/entry/").unwrap();
     store.cursors.change_cursors(names.iter().map(|name| (format!("suppression/entry/{name}"), None))).unwrap();
@@ -374,10 +385,13 @@ async fn a_sighting_counts_without_a_source_that_has_an_erased_value() {
     let uuid = publish(owner, "misp", &event(1_780_000_000, "tlp:green", "")).await;
     erase(owner, NAME);
     let seen = |number: u8, source: String| {
-        let (attribute, seen, kind) = (ObjectUuid([2; 16]), owner.log.now(), SightingKind::Seen);
+        let attribute = ObjectUuid([2; 16]);
+        let seen = owner.log.now();
+        let kind = SightingKind::Seen;
         (Sighting { uuid: ObjectUuid([number; 16]), event: uuid, attribute, seen, kind }, source)
     };
-    let (account, organisation) = (AccountId::generate().unwrap(), ObjectUuid([1; 16]));
+    let account = AccountId::generate().unwrap();
+    let organisation = ObjectUuid([1; 16]);
     let principal = Principal { account, organisation, client: Client::ORGANISATION, assets: None };
     let reported = vec![seen(3, format!("laptop of {NAME}")), seen(4, "sensor".to_owned())];
     assert_eq!(owner.sightings.report(&principal, reported).unwrap().len(), 2);
@@ -395,7 +409,8 @@ async fn a_waiting_batch_loses_only_the_person() {
     assert_eq!(kept, [("publish on hold", true), ("review case", true)]);
     assert!(find(owner, "203.0.113.7").items.is_empty());
     assert_eq!(find(owner, "203.0.113.8").items.len(), 2);
-    let (held, cases) = (owner.publisher.held().unwrap(), review::cases(&owner.review).unwrap());
+    let held = owner.publisher.held().unwrap();
+    let cases = review::cases(&owner.review).unwrap();
     assert_eq!((held.len(), held[0].1.hubs.len(), held[0].1.due.0 - owner.log.now().0, cases.len()), (1, 2, 600, 1));
 }
 

@@ -35,7 +35,8 @@ impl Journal {
                 return (Vec::new(), false);
             }
         };
-        let (mut decoder, mut entries) = (minicbor::Decoder::new(&bytes), Vec::new());
+        let mut decoder = minicbor::Decoder::new(&bytes);
+        let mut entries = Vec::new();
         while decoder.position() < bytes.len() {
             let Ok(entry) = decoder.decode() else {
                 tracing::warn!(path = %self.path().display(), "a copy of the suppression list is cut short or damaged");

@@ -74,7 +74,8 @@ impl Suppressions {
 
     /// Reads both copies of the list, and gives each what it lacks.
     pub(crate) fn load(&self) -> Result<(), StoreError> {
-        let (journal, mut list) = (self.journal.lock(), self.list.write());
+        let journal = self.journal.lock();
+        let mut list = self.list.write();
         let rows = self.catalog.store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
         list.extend(rows.into_iter().filter_map(|(_, row)| minicbor::decode(&row).ok()));
         let (mut copied, is_intact) = journal.read();

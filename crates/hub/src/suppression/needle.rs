@@ -160,7 +160,8 @@ impl Needle {
 
     /// A text with every occurrence replaced.
     pub(crate) fn replace<'t>(&self, text: &'t str, with: &str) -> Cow<'t, str> {
-        let (mut replaced, mut done) = (String::new(), 0);
+        let mut replaced = String::new();
+        let mut done = 0;
         for (found, _) in self.occurrences(text) {
             // An occurrence may overlap the one before.
             replaced.extend(text.get(done..found.start).into_iter().flat_map(|between| [between, with]));
@@ -171,7 +172,8 @@ impl Needle {
 
     /// The longest spelling at each token that starts one.
     fn occurrences(&self, text: &str) -> impl Iterator<Item = (Range<usize>, Digest)> {
-        let (mut rest, mut ahead) = (tokens(text), VecDeque::new());
+        let mut rest = tokens(text);
+        let mut ahead = VecDeque::new();
         let mut behind: [Option<Token>; 2] = [None, None];
         std::iter::from_fn(move || {
             loop {

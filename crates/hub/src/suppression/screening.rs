@@ -135,7 +135,8 @@ impl Screening<'_> {
 
     /// A value that the served version still has does not count: its next version may be what removes another one.
     fn unit_with_erased_value(&self, object: &CtiObject) -> Result<Option<usize>, StoreError> {
-        let (needle, catalog) = (self.service.values(), &self.service.catalog);
+        let needle = self.service.values();
+        let catalog = &self.service.catalog;
         if needle.is_empty() {
             return Ok(None);
         }
@@ -159,7 +160,8 @@ impl Screening<'_> {
         arrival: Arrival<'_>,
     ) -> Result<Option<(Cause, Option<usize>)>, StoreError> {
         let service = self.service;
-        let (list, schema) = (service.list.read(), service.catalog.formats.schema(&object.media_type));
+        let list = service.list.read();
+        let schema = service.catalog.formats.schema(&object.media_type);
         let hits = if list.has_withdrawn() { self.hits(&list, schema, object) } else { BTreeMap::new() };
         if hits.is_empty() {
             return Ok(None);
@@ -168,7 +170,8 @@ impl Screening<'_> {
         for (digest, hit) in &hits {
             list.holders(*digest).for_each(|position| by_version.entry(position).or_default().push((*digest, hit)));
         }
-        let (is_stated, mut details) = ((arrival.has_stated_version)()?, None);
+        let is_stated = (arrival.has_stated_version)()?;
+        let mut details = None;
         for (position, hits) in by_version.into_iter().rev() {
             let Some(withdrawn) = list.withdrawn(position) else { continue };
             if (arrival.may_return)(&withdrawn.object, withdrawn.version)? {
@@ -205,7 +208,8 @@ impl Screening<'_> {
     }
 
     fn hits(&self, list: &List, schema: &dyn Schema, object: &CtiObject) -> BTreeMap<Digest, Hit> {
-        let (key, mut hits) = (&self.service.key, BTreeMap::new());
+        let key = &self.service.key;
+        let mut hits = BTreeMap::new();
         let mut look_up = |digest, hit: Hit| {
             let is_wider = |known: &Hit| hit.tlp < known.tlp;
             if list.holders(digest).next().is_some() && hits.get(&digest).is_none_or(is_wider) {

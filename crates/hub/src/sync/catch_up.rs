@@ -40,7 +40,9 @@ async fn mirror(sync: &Replicator, patience: Duration, deadline: Instant) -> boo
     let others = snapshot.active().into_iter().map(|hub| hub.id);
     let mut unasked: BTreeSet<HubId> = others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect();
     let mut sizes: BTreeMap<LogId, u64> = BTreeMap::new();
-    let (mut first_answer, mut progress, mut missing) = (None, Instant::now(), 0);
+    let mut first_answer = None;
+    let mut progress = Instant::now();
+    let mut missing = 0;
     while Instant::now() < deadline.min(progress + patience) {
         let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited && unasked.contains(&peer.hub));
         let comparisons = peers.map(|peer| async move {

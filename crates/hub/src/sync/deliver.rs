@@ -40,7 +40,8 @@ const BACKOFF_S_MAX: u64 = 300;
 pub async fn run(sync: Arc<Replicator>) {
     let start = Instant::now();
     let mut connected = BTreeSet::new();
-    let (mut senders, mut tasks) = (BTreeMap::new(), JoinSet::new());
+    let mut senders = BTreeMap::new();
+    let mut tasks = JoinSet::new();
     // If a sender panics, the supervisor starts all of them again.
     while tasks.try_join_next().is_none() {
         let _ = tokio::time::timeout(OUTBOX_PERIOD, sync.log.outbox.notified()).await;
@@ -174,7 +175,8 @@ fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, Store
     let Some(envelope) = sync.store.envelopes.envelope(&digest)? else { return Ok(None) };
     let tree = sync.store.logs.tree(&log)?;
     let Ok(proof) = prove_inclusion(&tree, index, head.head.size) else { return Ok(None) };
-    let (header, note) = (queued.body.clone(), head.note);
+    let header = queued.body.clone();
+    let note = head.note;
     let head = DeliveryHead { log, index, leaf, header, note, proof, envelope_bytes: envelope.len() as u64 };
     Ok(Some(Delivery { head, envelope }))
 }
@@ -237,7 +239,9 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
     if mirrored.leaf != head.leaf {
         return Err(Refusal::DoesNotVerify);
     }
-    let (log, index, leaf) = (head.log, head.index, head.leaf);
+    let log = head.log;
+    let index = head.index;
+    let leaf = head.leaf;
     let Some(header) = header else {
         ingest::defer(&sync.ingest, &log, index, Retry::Delivery, "unknown envelope header")
             .map_err(|_| Refusal::Failed)?;

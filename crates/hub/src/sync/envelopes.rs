@@ -60,7 +60,8 @@ impl Envelopes {
         status: watch::Sender<ReplicationStatus>,
         has_inbox: bool,
     ) {
-        let ((answers, mut fetched), queue) = (mpsc::channel(ANSWERS_WAITING_MAX), EnvelopeQueue::default());
+        let (answers, mut fetched) = mpsc::channel(ANSWERS_WAITING_MAX);
+        let queue = EnvelopeQueue::default();
         let mut this = Self { sync, queue, answers, status, has_inbox, more_in_inbox: true, ticks: 0, opening: None };
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -170,7 +171,9 @@ impl Envelopes {
         let last = self.opening.as_ref().map(|(log, _)| *log);
         let turn = |received: &Received| (Some(received.log) <= last, received.log);
         let Some(received) = large.into_iter().min_by_key(turn) else { return };
-        let (sync, log, index) = (self.sync.clone(), received.log, received.index);
+        let sync = self.sync.clone();
+        let log = received.log;
+        let index = received.index;
         let open = move || {
             if let Err(error) = ingest::take_large(&sync.ingest, received) {
                 tracing::warn!(%log, %index, %error, "an envelope was not taken");
@@ -181,7 +184,8 @@ impl Envelopes {
 
     fn request(&mut self) {
         for request in self.queue.due_requests() {
-            let (sync, answers) = (self.sync.clone(), self.answers.clone());
+            let sync = self.sync.clone();
+            let answers = self.answers.clone();
             tokio::spawn(async move {
                 let bodies = fetch(&sync, &request).await.unwrap_or_else(|error| {
                     tracing::debug!(hub = %request.peer, %error, "envelopes were not given");

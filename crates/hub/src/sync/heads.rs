@@ -16,7 +16,8 @@ use super::Replicator;
 /// Asks a peer until all of its heads that are not this hub's are found.
 pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead>, CompareError> {
     let table = tokio::task::block_in_place(|| sync.store.logs.heads())?;
-    let (mut news, mut questions) = (Vec::new(), vec![Stretch::whole(&table)]);
+    let mut news = Vec::new();
+    let mut questions = vec![Stretch::whole(&table)];
     for _ in 0..QUESTIONS_PER_COMPARISON_MAX {
         let Some(question) = questions.pop() else { break };
         let follow_up = sync.network.compare_heads(hub, question).await?.follow_up(&table);

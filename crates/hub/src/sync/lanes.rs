@@ -57,18 +57,23 @@ impl Lanes {
 
     /// Takes what came inline with committed leaves, and has the rest fetched.
     pub(super) async fn committed(&self, commit: &Commit) {
-        let (sync, log) = (&self.sync, commit.log);
+        let sync = &self.sync;
+        let log = commit.log;
         if commit.entries.iter().any(|entry| entry.leaf().flags.urgent) {
             sync.log.urgency.note();
         }
-        let (mut inline, mut urgent, mut bulk) = (Vec::new(), Vec::new(), Vec::new());
+        let mut inline = Vec::new();
+        let mut urgent = Vec::new();
+        let mut bulk = Vec::new();
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
             let Some(header) = entry.header().filter(|header| may_fetch(&sync.log, header.terms().relay)) else {
                 continue;
             };
             let found = commit.inline.binary_search_by_key(&index, |envelope| envelope.index).ok();
             if let Some(envelope) = found.and_then(|at| commit.inline.get(at)) {
-                let (leaf, header, body) = (*entry.leaf(), header.clone(), envelope.bytes.clone().into());
+                let leaf = *entry.leaf();
+                let header = header.clone();
+                let body = envelope.bytes.clone().into();
                 inline.push(Received { log, index, leaf, header, body, arrival: Arrival::Inline });
             } else if let Some(wanted) = ingest::wanted(&sync.ingest, LeafPosition { log, index }, header) {
                 match route(entry.leaf(), header.terms().layout().body_bytes(), urgent.len()) {

@@ -237,7 +237,8 @@ impl Replication {
     }
 
     fn ask_heads(&self, hub: HubId) {
-        let (sync, arrived) = (self.sync.clone(), self.arrived.clone());
+        let sync = self.sync.clone();
+        let arrived = self.arrived.clone();
         tokio::spawn(async move {
             // Only an answer counts for the start-up gate; a mere connection says nothing about our log.
             if !sync.log.writer.status().gate_open {
@@ -252,7 +253,8 @@ impl Replication {
     }
 
     fn ask_notes(&self, hub: HubId, wanted: Vec<WantedNote>) {
-        let (network, arrived) = (self.sync.network.clone(), self.arrived.clone());
+        let network = self.sync.network.clone();
+        let arrived = self.arrived.clone();
         tokio::spawn(async move {
             match network.request_notes(hub, wanted).await {
                 Ok(notes) => {
@@ -265,7 +267,8 @@ impl Replication {
     }
 
     fn ask_path(&self, hub: HubId, request: PathRequest) {
-        let (network, arrived) = (self.sync.network.clone(), self.arrived.clone());
+        let network = self.sync.network.clone();
+        let arrived = self.arrived.clone();
         tokio::spawn(async move {
             let path = network.request_path(hub, request).await;
             let path = path.inspect_err(|error| tracing::debug!(%hub, %error, "a peer has another history")).ok();
@@ -274,7 +277,8 @@ impl Replication {
     }
 
     fn fetch_entries(&self, hub: HubId, log: LogId, from: LeafIndex, to: LeafIndex, head: TreeSize) {
-        let (network, arrived) = (self.sync.network.clone(), self.arrived.clone());
+        let network = self.sync.network.clone();
+        let arrived = self.arrived.clone();
         tokio::spawn(async move {
             let request = EntriesRequest { log, from, to, head };
             let fetched: Result<(), RequestError> = async {

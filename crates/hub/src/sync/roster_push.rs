@@ -78,7 +78,8 @@ impl RosterPusher {
 
     /// Exchanges what either side lacks, and returns whether both now have the same state.
     async fn tell(&mut self) -> Result<bool, RequestError> {
-        let (ours, snapshot) = (self.sync.membership.standing(), self.sync.membership.snapshot());
+        let ours = self.sync.membership.standing();
+        let snapshot = self.sync.membership.snapshot();
         self.told.retain(|one| snapshot.suspensions.contains(one));
         let new: Vec<_> = snapshot.suspensions.iter().filter(|one| !self.told.contains(one)).cloned().collect();
         // The roster goes first, since a suspension names the version that makes its signer an officer. Where both have the same, what is new
@@ -112,7 +113,8 @@ impl RosterPusher {
     /// Exchanges missing rosters, starting at the last version that both should have, so that a conflict there is
     /// found.
     async fn exchange_rosters(&self, theirs: RosterVersion) -> Result<(), RequestError> {
-        let (network, membership) = (&self.sync.network, &self.sync.membership);
+        let network = &self.sync.network;
+        let membership = &self.sync.membership;
         let ours = membership.snapshot().roster.version();
         let before = RosterVersion(theirs.min(ours).0.saturating_sub(1));
         // Conflicting rosters are stored above the version in force. A hub that refuses one has accepted those before

@@ -73,12 +73,14 @@ impl Withdrawals {
     /// One round; returns whether there may be more to do.
     pub(super) fn cascade(&self) -> Result<bool, ServiceError> {
         // Neither keeps the other waiting.
-        let (stored, withdrawn) = (self.examine_stored(), self.examine_queued());
+        let stored = self.examine_stored();
+        let withdrawn = self.examine_queued();
         Ok(stored? | withdrawn?)
     }
 
     fn examine_queued(&self) -> Result<bool, ServiceError> {
-        let (names, mut fault) = (self.store.cursors.cursor_names(QUEUED)?, None);
+        let names = self.store.cursors.cursor_names(QUEUED)?;
+        let mut fault = None;
         for name in names.iter().map(|name| format!("{QUEUED}{name}")) {
             let Some(input) = rows::get::<ObjectUuid>(&self.store, &name)? else { continue };
             match self.examine_dependents(&input) {
@@ -92,7 +94,8 @@ impl Withdrawals {
     /// A new version may restrict an input, or be a derived object that was waiting to be signed when its input was withdrawn.
     fn examine_stored(&self) -> Result<bool, ServiceError> {
         let catalog = &self.publisher.catalog;
-        let (after, head) = (self.feed_position(FEED)?.unwrap_or(Cursor::START), catalog.head()?);
+        let after = self.feed_position(FEED)?.unwrap_or(Cursor::START);
+        let head = catalog.head()?;
         if after == head {
             return Ok(false);
         }
@@ -132,7 +135,8 @@ impl Withdrawals {
         derived: &ObjectRecord,
         sources: impl IntoIterator<Item = Source>,
     ) -> Result<(), ServiceError> {
-        let (object, marking) = (derived.object, container_class(&self.publisher.catalog, derived)?);
+        let object = derived.object;
+        let marking = container_class(&self.publisher.catalog, derived)?;
         let mut strongest = Case::get(&self.store, &object.log, object.index)?.map(|case| case.class.0);
         let mut cause = None;
         for source in sources {

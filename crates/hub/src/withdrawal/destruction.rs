@@ -78,8 +78,11 @@ impl Withdrawals {
     ) -> Result<Vec<Destruction>, ServiceError> {
         self.publisher.suppressions.catch_up()?;
         let _destroying = self.destroying.lock();
-        let (now, mut update) = (self.log.now(), Update::default());
-        let (mut outcomes, mut own, mut envelopes) = (Vec::new(), Vec::new(), Vec::new());
+        let now = self.log.now();
+        let mut update = Update::default();
+        let mut outcomes = Vec::new();
+        let mut own = Vec::new();
+        let mut envelopes = Vec::new();
         for object in records.iter().map(|record| record.object) {
             let Some(record) = self.store.objects.object(&object)?.filter(|record| record.data_key.is_some()) else {
                 outcomes.push(Destruction::Destroyed);
@@ -96,7 +99,8 @@ impl Withdrawals {
             }
             update.cursors.push((stated, ground.as_ref().map(codec::encode)));
             if record.origin != self.log.me {
-                let (target, extent) = (self.leaf_of(&record)?, ErasedExtent::Payload);
+                let target = self.leaf_of(&record)?;
+                let extent = ErasedExtent::Payload;
                 let statement = Statement::Erase { target, extent, cause, at: now, kept_on: ground.clone() };
                 update.statements.push(codec::encode(&statement));
             }
@@ -170,8 +174,12 @@ impl Withdrawals {
 
     /// Does what is due in these cases, and returns the next deadline.
     pub(super) fn settle(&self, cases: Vec<Case>) -> Result<Option<UnixSeconds>, ServiceError> {
-        let (now, mut held) = (self.log.now(), Vec::new());
-        let (mut envelopes, mut due, mut closed, mut deadlines) = (Vec::new(), Vec::new(), Vec::new(), BTreeSet::new());
+        let now = self.log.now();
+        let mut held = Vec::new();
+        let mut envelopes = Vec::new();
+        let mut due = Vec::new();
+        let mut closed = Vec::new();
+        let mut deadlines = BTreeSet::new();
         for case in cases {
             let state = self.state(&case)?;
             let envelope = self.envelope_of(&case)?;

@@ -34,7 +34,8 @@ impl Withdrawals {
     /// Learns the direct views that were stored since the last call, own ones and those of earlier releases included. Returns whether
     /// there may be more.
     pub(super) fn learn_direct_views(&self) -> Result<bool, StoreError> {
-        let (catalog, mut update) = (&self.publisher.catalog, Update::default());
+        let catalog = &self.publisher.catalog;
+        let mut update = Update::default();
         let mut views: Vec<(LogId, LeafIndex)> = rows::all(&self.store, EXPECTED)?;
         let after = self.feed_position(FEED)?.unwrap_or(Cursor::START);
         let page = catalog.changes(after, FEED_PAGE)?;

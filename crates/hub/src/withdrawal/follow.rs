@@ -46,7 +46,8 @@ impl Withdrawals {
     /// is stored between the look for it and the note that it is withdrawn.
     pub(crate) fn follow(&self, intake: &CountedLock) -> Result<bool, StoreError> {
         let _following = self.following.lock();
-        let (mut more, mut fault) = (false, None);
+        let mut more = false;
+        let mut fault = None;
         let snapshot = self.log.membership.snapshot();
         // One damaged log must not keep the others from being obeyed.
         let mut note = |round: Result<bool, StoreError>| match round {
@@ -64,7 +65,8 @@ impl Withdrawals {
     }
 
     fn follow_log(&self, origin: &HubEntry, log: &LogId, intake: &CountedLock) -> Result<bool, StoreError> {
-        let (size, followed) = (self.store.logs.log_size(log)?.0, followed(&self.store, log)?);
+        let size = self.store.logs.log_size(log)?.0;
+        let followed = followed(&self.store, log)?;
         if followed >= size {
             return self.follow_again_from(log, LeafIndex(size)).map(|()| false);
         }
@@ -73,7 +75,8 @@ impl Withdrawals {
         let private =
             leaves.filter(|(_, leaf)| origin.id == self.log.me && leaf.kind == LeafKind::Private && leaf.flags.urgent);
         let own_targets = unshared::targets(&self.store, log, private, origin.logs.iter().map(|log| log.id))?;
-        let (mut found, mut reasons) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut reasons = Vec::new();
         for (index, entry) in (followed..).map(LeafIndex).zip(&entries) {
             if let Some(withdrawal) = self.withdrawal_in(origin, &entry.leaf, &own_targets)?
                 && !self.store.logs.is_behind_fork(log, index)?
@@ -141,7 +144,8 @@ impl Withdrawals {
         withdrawn: Vec<(Found, Option<ObjectRecord>)>,
     ) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
-        let (now, mut update) = (self.log.now(), Update::default());
+        let now = self.log.now();
+        let mut update = Update::default();
         // Own copies come one object at a time. All that a partner withdraws counts together, and apart from this hub's own objects.
         let first = withdrawn.first().and_then(|(_, copy)| copy.as_ref()).map(|copy| copy.object);
         let partner = self.partner_of(origin, first)?;
@@ -251,7 +255,8 @@ impl Withdrawals {
     }
 
     pub(super) fn leaf_of(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
-        let (log, index) = (record.object.log, record.object.index);
+        let log = record.object.log;
+        let index = record.object.index;
         Ok(LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() })
     }
 

@@ -199,7 +199,8 @@ impl Withdrawals {
 
     /// Applies withdrawals in the own log, each with its reason: normally done already, but not after a crash or a restore.
     pub(super) fn apply_own(&self, found: Vec<(Found, String)>) -> Result<(), StoreError> {
-        let (mut orders, mut unknown) = (BTreeMap::new(), Vec::new());
+        let mut orders = BTreeMap::new();
+        let mut unknown = Vec::new();
         for (found, reason) in found {
             let Some((uuid, _)) = version_at(&self.store, &found.log, found.index)? else {
                 // The envelope may still come back from a hub that has not heard of the withdrawal.

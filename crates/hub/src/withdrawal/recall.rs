@@ -149,8 +149,8 @@ impl Withdrawals {
         if new.is_empty() {
             return Ok(());
         }
-        let (Order { uuid, class, reason, by }, views) =
-            (order.clone(), before.map(|recall| recall.views).unwrap_or_default());
+        let Order { uuid, class, reason, by } = order.clone();
+        let views = before.map(|recall| recall.views).unwrap_or_default();
         let mut recall = Recall { uuid, class: WithdrawCode(class), reason, by, at, views, reports: BTreeMap::new() };
         recall.views.extend(new.iter().map(|view| (view.leaf.leaf, ((*view).clone(), WithdrawCode(class)))));
         self.store.envelopes.erase_envelopes(&new.iter().filter_map(|view| view.envelope).collect::<Vec<_>>())?;
@@ -173,7 +173,8 @@ impl Withdrawals {
     }
 
     fn save_recalls(&self, recalls: &[Recall]) -> Result<(), StoreError> {
-        let (snapshot, mut update) = (self.log.membership.snapshot(), Update::default());
+        let snapshot = self.log.membership.snapshot();
+        let mut update = Update::default();
         // A suspended hub is asked once it is reinstated.
         let may_answer = |hub: &&HubEntry| matches!(hub.status, HubStatus::Active | HubStatus::Suspended);
         let hubs = snapshot.roster.hubs().iter().filter(may_answer).map(|hub| hub.id);

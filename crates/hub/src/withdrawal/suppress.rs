@@ -20,7 +20,8 @@ impl Withdrawals {
     pub(crate) fn store_unless_withdrawn(&self, copy: NewObject) -> Result<bool, StoreError> {
         // No withdrawal is applied between the look and the write.
         let _following = self.following.lock();
-        let (log, index) = (copy.record.object.log, copy.record.object.index);
+        let log = copy.record.object.log;
+        let index = copy.record.object.index;
         if is_withdrawn(&self.store, &log, index)? {
             return Ok(false);
         }

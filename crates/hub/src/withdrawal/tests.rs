@@ -57,7 +57,8 @@ fn withdraw(hub: &Services, number: u8, class: Class) -> super::Withdrawn {
 
 /// The envelopes that a hub can get now, by fetching or as deliveries.
 fn envelopes(from: &Services, to: &Services) -> Vec<Received> {
-    let (log, store) = (from.log.id, &from.log.store);
+    let log = from.log.id;
+    let store = &from.log.store;
     let deliveries = store.queues.deliveries_to(&to.log.me, 1_000).unwrap();
     let envelope = |(index, entry): (LeafIndex, cresset_protocol::log::entry::Entry)| {
         let delivered = deliveries.iter().find(|(_, delivery)| delivery.index == Some(index));
@@ -73,7 +74,8 @@ fn envelopes(from: &Services, to: &Services) -> Vec<Received> {
 }
 
 fn mirror(from: &Services, to: &Services) {
-    let (log, store) = (from.log.id, &to.log.store);
+    let log = from.log.id;
+    let store = &to.log.store;
     store.logs.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
     let size = store.logs.log_size(&log).unwrap().0;
     let entries = from.log.store.logs.entries(&log, size..u64::MAX).unwrap();
@@ -242,7 +244,8 @@ async fn a_mass_withdrawal_stops_serving_and_deletes_nothing_without_a_person() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_red_withdrawal_is_recognised_by_its_recipient_alone_even_before_the_delivery() {
     let (hub, peer) = two_hubs().await;
-    let (owner, outsider) = (&hub.services, hub.start_peer("LU", Formats::default()).await);
+    let owner = &hub.services;
+    let outsider = hub.start_peer("LU", Formats::default()).await;
     publish(&hub, event(1, 100, "tlp:red", "tlp:red"), Some("EE")).await;
     replicate(owner, &peer);
     publish(&hub, event(2, 100, "tlp:red", "tlp:red"), Some("EE")).await;
@@ -314,11 +317,13 @@ async fn an_unknown_or_foreign_object_is_refused_and_nothing_is_logged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recipient_is_unreachable_then_overdue_until_it_complies() {
     let (hub, peer) = two_hubs().await;
-    let (service, ee) = (&hub.services.withdrawals, peer.log.me);
+    let service = &hub.services.withdrawals;
+    let ee = peer.log.me;
     green(&hub, 1, 100).await;
     withdraw(&hub.services, 1, Class::PersonalData);
     let outcome_after = |receipt: Option<Receipt>| {
-        let (asked, at) = (service.recall(&id(1)).unwrap().unwrap(), peer.log.now());
+        let asked = service.recall(&id(1)).unwrap().unwrap();
+        let at = peer.log.now();
         service.note_reports(ee, vec![(&asked, Report { receipt, at })]).unwrap();
         service.recall(&id(1)).unwrap().unwrap().outcome(&ee, at)
     };

@@ -77,7 +77,8 @@ impl Withdrawals {
     }
 
     fn examine(&self, new: &ObjectRecord, is_confirmed: bool) -> Result<(), ServiceError> {
-        let (uuid, version) = (new.object.uuid, new.object.version);
+        let uuid = new.object.uuid;
+        let version = new.object.version;
         let mut earlier = own_versions(&self.publisher.catalog, &uuid)?;
         earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
         let Some(previous) = earlier.last() else { return Ok(()) };

@@ -39,7 +39,8 @@ impl Alert {
     ///
     /// `None` for another format, an invalid document, and the empty version that tells of a superseded one.
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
-        let (alert, share) = (document_of::<Self>(view, ALERT_MEDIA_TYPE)?, view.share());
+        let alert = document_of::<Self>(view, ALERT_MEDIA_TYPE)?;
+        let share = view.share();
         let (tlp, exercise) = label_of(view)?;
         let alert = Self { id: share.uuid.hyphenated(), version: share.version.0, tlp, exercise, ..alert };
         alert.faults_as_received().0.is_empty().then_some(alert)
@@ -49,7 +50,8 @@ impl Alert {
 impl Message {
     /// What a view shows of a message, as [`Alert::from_view`].
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
-        let (message, (tlp, exercise)) = (document_of::<Self>(view, MESSAGE_MEDIA_TYPE)?, label_of(view)?);
+        let message = document_of::<Self>(view, MESSAGE_MEDIA_TYPE)?;
+        let (tlp, exercise) = label_of(view)?;
         let message = Self { id: view.share().uuid.hyphenated(), tlp, exercise, ..message };
         message.faults_as_received().0.is_empty().then_some(message)
     }

@@ -104,7 +104,9 @@ pub(super) fn canonical(text: &str) -> Result<String, String> {
 
 /// The fields of a CPE 2.3 name, in which a backslash quotes the next character.
 fn unquoted_fields(text: &str) -> Vec<String> {
-    let (mut fields, mut field, mut characters) = (Vec::new(), String::new(), text.chars());
+    let mut fields = Vec::new();
+    let mut field = String::new();
+    let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match character {
             '\\' => field.extend(characters.next()),

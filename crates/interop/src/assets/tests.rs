@@ -161,7 +161,8 @@ fn an_event_about_a_victim_is_shown_whole_or_not_at_all_also_in_a_notification()
     };
     let events =
         [infected("198.51.100.7", "dsl.provider.example", "alice"), infected("203.0.113.9", "vpn.bank.example", "bob")];
-    let (alice, bob) = (["198.51.100.7", "dsl.provider", "pc-of-alice"], ["203.0.113.9", "vpn.bank", "bob"]);
+    let alice = ["198.51.100.7", "dsl.provider", "pc-of-alice"];
+    let bob = ["203.0.113.9", "vpn.bank", "bob"];
     for notify in [None, Some("AT")] {
         let document = batch(notify, &events);
         check(&seen(&IntelMqFormat, &document, "198.51.100.0/24"), &alice, &bob);

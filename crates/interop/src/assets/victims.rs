@@ -63,7 +63,8 @@ impl VictimUnits {
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
         // Its events lack the victim's role, which would keep them from the victims' country.
         let is_notification = is_batch && container.as_deref().is_some_and(intelmq::is_notification);
-        let (mut numbers, mut found) = (HashMap::<Element, usize>::new(), Vec::new());
+        let mut numbers = HashMap::<Element, usize>::new();
+        let mut found = Vec::new();
         for (number, unit) in view.units().iter().enumerate() {
             let unit: &Unit = &unit;
             if !(is_all_protected || is_protected(unit) || (is_notification && intelmq::is_of_event(unit))) {
@@ -82,7 +83,8 @@ impl VictimUnits {
             if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
                 around.clear();
             }
-            let (identifiers, mut elements) = (identifiers(schema, &shown, is_batch), Vec::new());
+            let identifiers = identifiers(schema, &shown, is_batch);
+            let mut elements = Vec::new();
             if !identifiers.is_empty() {
                 for element in std::mem::take(&mut around) {
                     let next = numbers.len();

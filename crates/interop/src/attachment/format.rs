@@ -128,6 +128,7 @@ impl Format for AttachmentFormat {
 /// Reads exactly what [`Manifest::document`] writes.
 fn read(native: &[u8]) -> Option<Manifest> {
     let stated: Value = serde_json::from_slice(Some(native).filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?).ok()?;
-    let (manifest, key) = (Manifest::deserialize(&stated).ok()?, ContentKey::from_document(&stated)?);
+    let manifest = Manifest::deserialize(&stated).ok()?;
+    let key = ContentKey::from_document(&stated)?;
     (manifest.faults().0.is_empty() && manifest.document(&key) == stated).then_some(manifest)
 }

@@ -49,7 +49,8 @@ fn a_view_gives_the_manifest_and_the_key_back() {
 
 #[test]
 fn no_output_has_the_key() {
-    let (whole, formats) = (view(object(&manifest())), Formats::default());
+    let whole = view(object(&manifest()));
+    let formats = Formats::default();
     let rebuilt: Value = serde_json::from_slice(&formats.rebuild(&whole).unwrap()).unwrap();
     assert_eq!(rebuilt, serde_json::to_value(manifest()).unwrap());
     let event = to_misp(&formats, &whole).unwrap().unwrap();
@@ -63,7 +64,8 @@ fn no_output_has_the_key() {
 
 #[test]
 fn only_the_key_has_no_role_and_it_is_no_detail_of_the_content() {
-    let (object, schema) = (object(&manifest()), AttachmentFormat.schema());
+    let object = object(&manifest());
+    let schema = AttachmentFormat.schema();
     for unit in object.units.iter() {
         for field in &unit.attributes {
             assert_eq!(schema.roles(&unit, field).is_empty(), is_key(field), "{:?}", field.path);

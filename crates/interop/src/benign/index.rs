@@ -101,7 +101,9 @@ impl Index {
     }
 
     pub(super) fn add_network(&mut self, network: IpNet) {
-        let (first, last, category) = (network.network(), network.broadcast(), self.current());
+        let first = network.network();
+        let last = network.broadcast();
+        let category = self.current();
         self.networks.push(Network { first, last, prefix_len: network.prefix_len(), category });
     }
 
@@ -115,7 +117,8 @@ impl Index {
 
     /// Finds an entry that overlaps a network.
     pub(super) fn network(&self, network: IpNet) -> Option<Reason> {
-        let (first, last) = (network.network(), network.broadcast());
+        let first = network.network();
+        let last = network.broadcast();
         let before = self.networks.partition_point(|entry| entry.first <= last).checked_sub(1)?;
         let entry = self.networks.get(before).filter(|entry| entry.last >= first)?;
         let category = self.category(entry.category)?;

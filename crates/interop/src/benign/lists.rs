@@ -66,7 +66,8 @@ impl Kind {
 impl IndexedLists {
     /// Indexes lists.
     pub fn new(lists: WarningLists) -> Self {
-        let (mut index, mut digest) = (Index::default(), Sha256::new());
+        let mut index = Index::default();
+        let mut digest = Sha256::new();
         for list in lists.iter() {
             index.begin(Category::WarningList(list.name.as_str().into()));
             add(&mut index, list);
@@ -114,7 +115,8 @@ fn add(index: &mut Index, list: &WarningList) {
         ListKind::Hostname => Scope::Tree,
         _ => Scope::Host,
     };
-    let (has_networks, has_names) = (Kind::Network.is_in(list), Kind::Name.is_in(list));
+    let has_networks = Kind::Network.is_in(list);
+    let has_names = Kind::Name.is_in(list);
     list.networks().for_each(|network| index.add_network(network));
     for entry in list.texts() {
         if let Some(network) = network(entry) {

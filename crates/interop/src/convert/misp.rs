@@ -55,7 +55,8 @@ pub fn to_misp_for_server(formats: &Formats, view: &VerifiedView) -> Result<Opti
 
 fn convert(formats: &Formats, view: &VerifiedView, purpose: Purpose) -> Result<Option<MispEvent>, RebuildError> {
     let Some(Event { mut units, losses }) = Event::of(formats, view, purpose)? else { return Ok(None) };
-    let (share, format) = (view.share(), formats.get(&view.share().media_type)?.name());
+    let share = view.share();
+    let format = formats.get(&view.share().media_type)?.name();
     let uuid = match purpose {
         Purpose::Reading => derived_uuid(&share.uuid, "losses"),
         Purpose::Server => element_uuid(&share.uuid, "losses"),
@@ -84,10 +85,14 @@ pub(super) struct Event {
 impl Event {
     pub(super) fn of(formats: &Formats, view: &VerifiedView, purpose: Purpose) -> Result<Option<Self>, RebuildError> {
         let format = formats.get(&view.share().media_type)?;
-        let (schema, event, is_for_server) = (format.schema(), view.share().uuid, purpose == Purpose::Server);
+        let schema = format.schema();
+        let event = view.share().uuid;
+        let is_for_server = purpose == Purpose::Server;
         let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
-        let (mut units, tags) = (own_units(schema, view, &container.marking, format.name()), Tags::of(schema, view));
-        let (mut uuids, mut report) = (HashSet::new(), Report { has_texts: is_for_server, ..Report::default() });
+        let mut units = own_units(schema, view, &container.marking, format.name());
+        let tags = Tags::of(schema, view);
+        let mut uuids = HashSet::new();
+        let mut report = Report { has_texts: is_for_server, ..Report::default() };
         let identity = |one: &Indicator| match purpose {
             Purpose::Reading => one.uuid,
             Purpose::Server => element_uuid(&event, &format!("{} {}", one.type_name, one.value)),
@@ -106,8 +111,8 @@ impl Event {
             indicator.uuid = identity(&indicator);
             // Units without a UUID of their own may repeat a value.
             if (indicator.to_detect || !to_detect.contains(&indicator.uuid)) && uuids.insert(indicator.uuid) {
-                let (place, marking) =
-                    (member("Attribute", &indicator.uuid), indicator.marking.merge(&container.marking));
+                let place = member("Attribute", &indicator.uuid);
+                let marking = indicator.marking.merge(&container.marking);
                 indicator.marking = marking.clone();
                 units.push(attribute(indicator, &place, purpose));
                 units.extend(tags.around(&source).map(|(name, marking)| tag(name, marking, &place)));
@@ -174,7 +179,8 @@ fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, form
         let mut candidates = view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other));
         candidates.find_map(|unit| Some((texts(schema, &unit, role).next()?.into_owned(), unit.marking.clone())))
     };
-    let (uuid, event) = (view.share().uuid, [key("Event")]);
+    let uuid = view.share().uuid;
+    let event = [key("Event")];
     let fields = [("uuid", uuid.hyphenated().into()), ("analysis", "2".into())];
     let mut units = vec![Unit { uuid: Some(uuid), ..unit(UnitKind::Container, "event", container, &event, fields) }];
     let untitled = || (format!("Indicators ({format})"), container.clone());

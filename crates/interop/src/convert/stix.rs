@@ -70,7 +70,8 @@ pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, Re
 }
 
 fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
-    let (mut objects, mut colours) = (Vec::new(), BTreeMap::<String, Marking>::new());
+    let mut objects = Vec::new();
+    let mut colours = BTreeMap::<String, Marking>::new();
     let mut losses = each_object(view, Defaults::Written, |object, marking| {
         let text = |key| object.get(key).and_then(json::Value::text).map(String::from);
         let object_of = StixObject::new(text, marking, object.raw.to_owned());
@@ -97,7 +98,9 @@ fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, Rebuil
     let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
     let published = UnixSeconds(in_seconds(view.share().version.0));
     let portions = Portions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
-    let (mut converter, mut objects, mut last) = (EventConverter::default(), Vec::new(), None);
+    let mut converter = EventConverter::default();
+    let mut objects = Vec::new();
+    let mut last = None;
     losses.into_iter().for_each(|loss| converter.add_loss(loss.what));
     let marked = |object: &Value| StixObject::of_value(object, markings.of_object(object));
     for portion in portions.iter() {

@@ -24,7 +24,8 @@ pub(super) struct Texts {
 
 impl Texts {
     pub(super) fn of(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
-        let (mut all, mut bytes) = (Self::default(), 0);
+        let mut all = Self::default();
+        let mut bytes = 0;
         let is_prose = |kind| matches!(kind, UnitKind::Object | UnitKind::Other);
         for unit in units.iter().filter(|unit| is_prose(unit.kind) && schema.unit_role(unit) != UnitRole::Derived) {
             let prose = texts(schema, &unit, FieldRoles::BODY | FieldRoles::COMMENT);

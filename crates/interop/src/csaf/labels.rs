@@ -55,7 +55,8 @@ pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
             |line: &&str| is_condition(line) || !matches!(Label::of_tag(line), Label::Other | Label::Held(_));
         let (labels, terms): (Vec<&str>, Vec<&str>) = text.lines().partition(is_label);
         labels.into_iter().for_each(|label| reading.tag(label.trim()));
-        let (terms, mut stated) = (terms.join("\n"), Stated::default());
+        let terms = terms.join("\n");
+        let mut stated = Stated::default();
         if !terms.trim().is_empty() {
             stated.add_term(terms.trim());
             reading.add(&stated);

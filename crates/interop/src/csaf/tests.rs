@@ -44,7 +44,8 @@ fn below_red(document: &Value) -> String {
 fn the_mandatory_suite_of_oasis_gives_the_expected_verdicts() {
     let Some(folder) = data("corpus/csaf/suite20-mandatory") else { return };
     let cases: Value = serde_json::from_slice(&std::fs::read(folder.join("testcases.json")).unwrap()).unwrap();
-    let (mut wrong, mut count) = (Vec::new(), 0);
+    let mut wrong = Vec::new();
+    let mut count = 0;
     for test in cases["tests"].as_array().unwrap().iter().filter(|test| test["group"] == "mandatory") {
         for (key, fails) in [("failures", true), ("valid", false)] {
             for case in test[key].as_array().into_iter().flatten() {
@@ -63,7 +64,8 @@ fn the_mandatory_suite_of_oasis_gives_the_expected_verdicts() {
 #[test]
 fn every_valid_advisory_of_the_corpus_comes_out_equal_and_stays_valid_under_obligations() {
     let Some(folder) = data("corpus/csaf") else { return };
-    let (mut count, mut refused) = (0, Vec::new());
+    let mut count = 0;
+    let mut refused = Vec::new();
     for file in files_under(&folder) {
         let text = std::fs::read(&file).unwrap();
         let original: Value = serde_json::from_slice(&text).unwrap();

@@ -49,7 +49,8 @@ pub(super) fn parse(document: &Value<'_>) -> Result<Parsed, ParseError> {
     // By place, because the rule may be asked twice.
     let mut of_parts: BTreeMap<String, Vec<Warning>> = BTreeMap::new();
     let mut labelled = |path: &[Step<'_>], value: &Value<'_>| -> Result<Marking, ParseError> {
-        let (place, mut found) = (format!("part ({})", pointer(path)), Vec::new());
+        let place = format!("part ({})", pointer(path));
+        let mut found = Vec::new();
         let own = with_labels_in(value, &stated, &place, &mut found).marking()?;
         if !found.is_empty() && of_parts.len() < WARNED_PARTS_MAX {
             of_parts.insert(place, found);

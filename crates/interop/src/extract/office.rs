@@ -18,7 +18,9 @@ pub(super) fn read(sink: &mut Sink, file: &[u8], cells: Cells) -> Result<(), Unr
     let mut parts: Vec<(usize, String)> = names.enumerate().collect();
     // The manifest says whether the rest is encrypted, and cells refer to the shared strings.
     parts.sort_by_key(|(_, name)| !(name.ends_with("manifest.xml") || name.ends_with("sharedstrings.xml")));
-    let (mut strings, mut has_pictures, first_piece) = (SharedStrings::default(), false, sink.found.pieces.len());
+    let mut strings = SharedStrings::default();
+    let mut has_pictures = false;
+    let first_piece = sink.found.pieces.len();
     for (index, name) in &parts {
         let bytes = package.inflate(*index, &mut sink.inflated_left)?;
         match name.rsplit('.').next().unwrap_or_default() {

@@ -265,7 +265,8 @@ fn column_of(reference: &str) -> usize {
 
 /// `&C&"Arial,Bold"&12&KFF0000TLP:RED` reads `TLP:RED`.
 fn without_codes(margin: &str) -> String {
-    let (mut text, mut rest) = (String::new(), margin.chars().peekable());
+    let mut text = String::new();
+    let mut rest = margin.chars().peekable();
     while let Some(character) = rest.next() {
         match (character, rest.next_if(|_| character == '&')) {
             (_, Some('"')) => while rest.next().is_some_and(|next| next != '"') {},

@@ -13,7 +13,8 @@ const HEADING_BYTES_MAX: usize = 60;
 /// The signs in a file, and why some of it could not be read. Unclear signs in its running text are left out, because the hub
 /// reads that of every unit; those that only the file's structure or encoding shows are not.
 pub(super) fn inspect(file: &[u8], is_text: bool) -> (Signs, Option<Unread>) {
-    let (extracted, mut all) = (extract::read(file), Signs::default());
+    let extracted = extract::read(file);
+    let mut all = Signs::default();
     for (position, piece) in extracted.pieces.iter().enumerate() {
         all = all.and(match &piece.place {
             // Microsoft Purview's sensitivity label.
@@ -38,7 +39,8 @@ fn clear(signs: Signs) -> Signs {
 /// The signs that a cell gives because of the heading above it or the cell before it.
 fn in_tables(text: &str) -> Signs {
     // The delimiter and headings of the table so far. Only headings that mean something are kept.
-    let (mut all, mut table) = (Signs::default(), None::<(char, Vec<Option<&str>>)>);
+    let mut all = Signs::default();
+    let mut table = None::<(char, Vec<Option<&str>>)>;
     for line in text.lines().filter(|line| line.contains(char::is_alphanumeric)) {
         let cells = |delimiter: char| line.split(delimiter).take(COLUMNS_MAX).map(|cell| cell.trim_matches([' ', '"']));
         // Only spreadsheets leave out the last cells of a row.

@@ -44,7 +44,8 @@ impl Marked {
     /// Lints a file and reads its labels.
     pub(super) fn of(document: &Document) -> Result<Self, IntakeError> {
         let floor = document.title.as_deref().and_then(|title| signs::in_text(title).tlp);
-        let (parts, container) = (parts(document)?, Stated { floor, ..Stated::default() });
+        let parts = parts(document)?;
+        let container = Stated { floor, ..Stated::default() };
         let mut marked = Self { parts, container, stated: Vec::new(), has_question: false, warnings: Vec::new() };
         if let Some(label) = &document.tlp {
             let mut reading = Reading::new("file", &mut marked.warnings);

@@ -12,8 +12,8 @@ use crate::format::ParseError;
 
 /// Gives each rule the identifier role and the limits of the rules that it needs, directly or not.
 pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
-    let (mut markings, mut users) =
-        (BTreeMap::<ObjectUuid, Marking>::new(), BTreeMap::<ObjectUuid, Vec<ObjectUuid>>::new());
+    let mut markings = BTreeMap::<ObjectUuid, Marking>::new();
+    let mut users = BTreeMap::<ObjectUuid, Vec<ObjectUuid>>::new();
     for unit in units.iter() {
         let Some(uuid) = unit.uuid else { continue };
         markings.insert(uuid, unit.marking.clone());

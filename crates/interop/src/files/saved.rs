@@ -62,7 +62,8 @@ pub(super) fn without_fence(text: &str) -> &str {
 
 /// The kind of rules that a text is probably meant to hold, although no format recognises it.
 pub(crate) fn intended_kind(text: &[u8], file_name: Option<&str>) -> Option<FileKind> {
-    let (text, name) = (String::from_utf8_lossy(text), file_name.unwrap_or_default().to_lowercase());
+    let text = String::from_utf8_lossy(text);
+    let name = file_name.unwrap_or_default().to_lowercase();
     match name.rsplit('.').next() {
         _ if text.contains('\0') => None,
         Some("yar" | "yara") => Some(FileKind::Yara),

@@ -122,7 +122,8 @@ impl RuleSet {
         }
         let parts: Vec<&Part> = items.iter().map(|item| &item.part).collect();
         let reasons = with_dependents(&parts, parts.iter().map(|part| own_reason(part)).collect());
-        let (mut out, mut header) = (String::new(), "");
+        let mut out = String::new();
+        let mut header = "";
         for ((item, mut edits), reason) in items.iter().zip(edits).zip(reasons) {
             let part = &item.part;
             if part.kind == PartKind::Header {
@@ -211,7 +212,8 @@ impl RuleSet {
             edits.extend(is_rule(item).then(|| (item.name.clone(), name.clone())));
             edits.extend(item.global.clone().map(|keyword| (keyword, String::new())));
             if !is_early && !globals.is_empty() {
-                let (start, end) = (item.condition.start, item.condition.end);
+                let start = item.condition.start;
+                let end = item.condition.end;
                 edits.push((start..start, format!("{} and (", joined(&globals, " and "))));
                 edits.push((end..end, ")".to_owned()));
             }

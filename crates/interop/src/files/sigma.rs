@@ -64,7 +64,8 @@ pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
     if text.lines().filter(|line| is_separator(line)).count() > PARTS_MAX {
         return Err(too_many("rules", PARTS_MAX));
     }
-    let (mut start, mut references) = (header(text), 0);
+    let mut start = header(text);
+    let mut references = 0;
     let mut file = File { text, items: Vec::new(), budget: Budget::new(), template: None, previous: None };
     file.items.extend((start > 0).then(|| Item { part: Part::header(0..start), ..Item::default() }));
     for document in documents(text, start) {
@@ -133,7 +134,8 @@ impl File<'_> {
     }
 
     fn document(&mut self, item: &mut Item, mut root: Node) -> Result<(), Fault> {
-        let (position, at) = (self.items.len(), root.at);
+        let position = self.items.len();
+        let at = root.at;
         describe(&mut item.part, &root);
         lint::document(&root)?;
         let names = ["id", "name"].into_iter().filter_map(|key| root.get(key));
@@ -221,7 +223,9 @@ fn header(text: &str) -> usize {
 
 /// A document begins with the comments above its `---`.
 fn documents(text: &str, start: usize) -> Vec<Range<usize>> {
-    let (mut documents, mut begin, mut comments) = (Vec::new(), start, None);
+    let mut documents = Vec::new();
+    let mut begin = start;
+    let mut comments = None;
     for (at, line) in lines(text, start) {
         if is_separator(line) {
             let end = comments.take().unwrap_or(at);

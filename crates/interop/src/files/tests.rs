@@ -148,7 +148,9 @@ fn a_rule_has_its_own_label_and_those_of_the_rules_that_it_needs() {
 fn comments_restrict_and_the_publishers_label_never_widens() {
     use Tlp::{Amber, AmberStrict, Green, Red};
     let rule = |name: &str| format!("rule {name} {{ condition: true }}\n");
-    let (a, b, c) = (rule("a"), rule("b"), rule("c"));
+    let a = rule("a");
+    let b = rule("b");
+    let c = rule("c");
     assert_eq!(labels(&object(&format!("{a}// TLP:RED from here on\n{b}{c}"))), [Green, Green, Red, Red]);
     assert_eq!(labels(&object(&format!("// TLP:AMBER\n{a}{b}"))), [AmberStrict, Amber, AmberStrict]);
     assert_eq!(labels(&object(&format!("{a}{b}\n// TLP:RED\n"))), [Red; 3]);
@@ -259,7 +261,8 @@ fn an_invalid_yara_rule_fails_alone_with_those_that_need_it() {
 #[test]
 fn a_fault_that_could_restrict_other_rules_does_not_fail_alone() {
     let rule = |name: &str| format!("rule {name} {{ condition: true }}\n");
-    let (a, b) = (rule("a"), rule("b"));
+    let a = rule("a");
+    let b = rule("b");
     for text in
         [format!("{a}TLP:RED\n{b}"), format!("{a}global rule g {{ condition: $x }}"), format!("TLP:RED\n---\n{SIGMA}")]
     {
@@ -322,7 +325,8 @@ fn each_rule_file_of_the_corpus_comes_out_equal() {
     for kind in [FileKind::Sigma, FileKind::Yara] {
         let Some(corpus) = cresset_test_support::data(&format!("corpus/{}", kind.name())) else { continue };
         for path in cresset_test_support::files_under(&corpus) {
-            let (file, path) = (std::fs::read(&path).unwrap(), path.display());
+            let file = std::fs::read(&path).unwrap();
+            let path = path.display();
             let object = take_in(&file, None, Some(Tlp::Green)).unwrap_or_else(|error| panic!("{path}: {error}"));
             assert!(labels(&object).iter().all(|tlp| *tlp == Tlp::Green), "{path}");
             assert!(object.media_type == kind.media_type() && file_of(kind, &object.units) == file, "{path}");

@@ -100,8 +100,10 @@ fn field(place: &[PathStep], key: &str, text: &str) -> Attribute {
 
 /// The document that some units make, and how many rules it leaves out because they need one that is not among the units.
 pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(Document, usize), RebuildError> {
-    let (mut document, mut texts) = (Document::empty(kind), Vec::new());
-    let (mut users, mut references) = (BTreeMap::<Option<ObjectUuid>, Vec<Option<ObjectUuid>>>::new(), 0);
+    let mut document = Document::empty(kind);
+    let mut texts = Vec::new();
+    let mut users = BTreeMap::<Option<ObjectUuid>, Vec<Option<ObjectUuid>>>::new();
+    let mut references = 0;
     let object = units.first().and_then(|container| container.uuid);
     for unit in units.iter() {
         for attribute in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {

@@ -145,7 +145,8 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut Budget) -> Re
         let cause = format!("the rule has more than {SEPARATORS_MAX} lines and commas");
         return Err(Fault::new(within.start, cause, "split the rule"));
     }
-    let (mut source, mut first_fault) = (Cow::Borrowed(source), None);
+    let mut source = Cow::Borrowed(source);
+    let mut first_fault = None;
     for _ in 0..JOINS_MAX {
         let mut reader = Reader::new(&source, within.start, budget);
         let fault = match reader.document() {
@@ -234,7 +235,8 @@ impl<'t> Reader<'t> {
                 Ok((event, self.start + at))
             }
             Some(Err(error)) => {
-                let (at, cause) = (self.offset(error.marker()), error.info());
+                let at = self.offset(error.marker());
+                let cause = error.info();
                 self.misindented = cause.starts_with("invalid indentation").then_some((at, cause.contains("quoted")));
                 Err(invalid(self.start + at, &cause.escape_debug().to_string()))
             }
@@ -243,7 +245,8 @@ impl<'t> Reader<'t> {
     }
 
     fn offset(&mut self, marker: &Marker) -> usize {
-        let ((index, offset), wanted) = (self.last, marker.index());
+        let (index, offset) = self.last;
+        let wanted = marker.index();
         let (before, after) = self.source.split_at_checked(offset).unwrap_or_default();
         let offset = match wanted.checked_sub(index) {
             Some(ahead) => offset + after.chars().take(ahead).map(char::len_utf8).sum::<usize>(),
@@ -303,7 +306,8 @@ impl<'t> Reader<'t> {
 
     /// The values of the list or map that the last event began.
     fn children(&mut self, depth: usize) -> Result<Vec<Node>, Fault> {
-        let (mut children, was_in_flow) = (Vec::new(), self.is_in_flow);
+        let mut children = Vec::new();
+        let was_in_flow = self.is_in_flow;
         self.is_in_flow |= self.opens_flow;
         loop {
             match self.next()? {
@@ -319,7 +323,9 @@ impl<'t> Reader<'t> {
 
     /// What `<<` merges in comes first, so that the map's own members count.
     fn members(&mut self, depth: usize) -> Result<Vec<(Node, Node)>, Fault> {
-        let (mut children, mut merged, mut members) = (self.children(depth)?.into_iter(), Vec::new(), Vec::new());
+        let mut children = self.children(depth)?.into_iter();
+        let mut merged = Vec::new();
+        let mut members = Vec::new();
         while let (Some(key), Some(value)) = (children.next(), children.next()) {
             check_value(&value)?;
             let name = key.text().filter(|name| name.len() <= KEY_BYTES_MAX);

@@ -285,7 +285,8 @@ impl<'t> File<'t> {
                 return Err(Fault::new(at, cause, "rename one"));
             }
         }
-        let (mut unused, mut seen) = (defined.clone(), BTreeSet::new());
+        let mut unused = defined.clone();
+        let mut seen = BTreeSet::new();
         for token in condition.iter().filter(|token| token.kind == Kind::Pattern || token.text == "them") {
             let name = if token.kind == Kind::Pattern { token.text.get(1..).unwrap_or_default() } else { "*" };
             // `$` alone is the string of a loop.
@@ -311,7 +312,8 @@ impl<'t> File<'t> {
     /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
     fn resolve(&mut self, item: &mut Item, condition: &[Token<'_>]) -> Result<(), Fault> {
         let text_at = |at: usize| condition.get(at).map_or("", |token| token.text);
-        let (mut locals, mut modules) = (BTreeSet::new(), BTreeSet::new());
+        let mut locals = BTreeSet::new();
+        let mut modules = BTreeSet::new();
         for (at, token) in condition.iter().enumerate() {
             let name = token.text;
             // The parser takes a keyword for a name where it expects one.

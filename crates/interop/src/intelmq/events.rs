@@ -63,7 +63,8 @@ fn read_raw_events(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event
         }
         return Ok(());
     }
-    let (mut line, mut counted) = (1, 0);
+    let mut line = 1;
+    let mut counted = 0;
     let read = each_value(text, |value| {
         let offset = json::offset_in(text, value.raw);
         line += text.get(counted..offset).unwrap_or_default().iter().filter(|byte| **byte == b'\n').count();

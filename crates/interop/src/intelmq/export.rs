@@ -52,8 +52,8 @@ pub fn export_identified(
         hub.inspect(|hub| event.put_text(HUB, hub));
         emit(indicator, event.finish());
     };
-    let (schema, container) =
-        (formats.schema(&view.share().media_type), view.units().of_kind(UnitKind::Container).next());
+    let schema = formats.schema(&view.share().media_type);
+    let container = view.units().of_kind(UnitKind::Container).next();
     if view.share().media_type == INTELMQ_MEDIA_TYPE {
         let is_notification = container.as_deref().is_some_and(is_notification);
         let visit = |member: Member| {
@@ -64,7 +64,8 @@ pub fn export_identified(
     }
     // Only the container's: a title in a unit of its own can be stricter than the label that an event gets.
     let of_container = |schema: &dyn Schema, role| Some(texts(schema, container.as_ref()?, role).next()?.into_owned());
-    let (title, creator) = (of_container(schema, FieldRoles::TITLE), of_container(schema, FieldRoles::CREATOR_NAME));
+    let title = of_container(schema, FieldRoles::TITLE);
+    let creator = of_container(schema, FieldRoles::CREATOR_NAME);
     let mut skipped = 0;
     for indicator in indicators(schema, view) {
         let Some(mut event) = of_indicator(&indicator) else {
@@ -79,7 +80,8 @@ pub fn export_identified(
 }
 
 fn of_member(member: &Member, is_notification: bool) -> Result<Line, RebuildError> {
-    let (stored, mut event) = (json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?, Line::default());
+    let stored = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
+    let mut event = Line::default();
     for (key, value) in stored.fields() {
         // These are the hub's to write.
         if key != "tlp" && ![OBJECT, HUB].contains(&extra_key(key).as_str()) {
@@ -116,7 +118,8 @@ fn of_indicator(indicator: &Indicator) -> Option<Line> {
     if fields.is_empty() || !indicator.to_detect {
         return None;
     }
-    let (marking, mut event) = (&indicator.marking, Line::default());
+    let marking = &indicator.marking;
+    let mut event = Line::default();
     let classification = match fields.iter().all(|(key, _)| key.starts_with("malware.")) {
         _ if marking.exercise => "test",
         true => "malware",

@@ -51,7 +51,8 @@ impl Format for IntelMqFormat {
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        let (mut document, events) = (json::rebuild(view.units())?, [PathStep::Key(EVENTS.into())]);
+        let mut document = json::rebuild(view.units())?;
+        let events = [PathStep::Key(EVENTS.into())];
         if !document.contains(&events) {
             document.insert(&events, "[]")?;
         }
@@ -81,7 +82,8 @@ impl Format for IntelMqFormat {
         let mut summaries = Vec::new();
         each_batch(document, |whole, batch, events| {
             let digest = batch.timestamp.is_none().then(|| NATIVE.digest(&[whole.raw.as_bytes()]));
-            let (uuid, label) = (Some(batch.uuid), label_of(&batch, events));
+            let uuid = Some(batch.uuid);
+            let label = label_of(&batch, events);
             summaries.push(Summary { uuid, timestamp: batch.timestamp, digest, label, distribution: None });
             Ok(())
         })?;
@@ -89,10 +91,12 @@ impl Format for IntelMqFormat {
     }
 
     fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
-        let (mut amended, mut amendments) = (String::with_capacity(document.len()), amendments.iter());
+        let mut amended = String::with_capacity(document.len());
+        let mut amendments = amendments.iter();
         each_batch(&document, |whole, batch, events| {
             let Amendment { label, timestamp, .. } = amendments.next().copied().unwrap_or_default();
-            let (default_tlp, timestamp) = (batch.default_tlp.or(label), timestamp.or(batch.timestamp));
+            let default_tlp = batch.default_tlp.or(label);
+            let timestamp = timestamp.or(batch.timestamp);
             let batch = Batch { default_tlp, timestamp, ..batch };
             amended.extend([batch.write_with(inside(events), whole.get(SKIPPED).map(|list| list.raw)).as_str(), "\n"]);
             Ok(())
@@ -167,7 +171,8 @@ fn rewrite(
     events: &Value<'_>,
     mut change: impl FnMut(&Value<'_>) -> Result<Option<(&'static str, String)>, CorrectError>,
 ) -> Result<Option<String>, CorrectError> {
-    let (mut written, mut is_changed) = (Vec::new(), false);
+    let mut written = Vec::new();
+    let mut is_changed = false;
     for event in events.members() {
         let Some((changed, json)) = change(&event)? else {
             written.push(Cow::Borrowed(event.raw));

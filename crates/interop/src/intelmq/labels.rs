@@ -57,7 +57,9 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
 
 /// Reads one event per line.
 pub(crate) fn read_lines(native: &[u8]) -> Result<MarkedDocument, ParseError> {
-    let (mut markings, mut warnings, mut offset) = (Vec::new(), Vec::new(), 0);
+    let mut markings = Vec::new();
+    let mut warnings = Vec::new();
+    let mut offset = 0;
     for line in native.split(|byte| *byte == b'\n') {
         let within = |error: JsonError| JsonError { offset: offset + error.offset, ..error };
         if !line.trim_ascii().is_empty() {
@@ -144,7 +146,8 @@ mod tests {
     #[test]
     fn an_event_a_list_and_lines_are_read_alike() {
         let event = |tlp: &str| format!(r#"{{"source.ip":"192.0.2.1","tlp":{tlp}}}"#);
-        let (green, odd) = (event(r#""GREEN""#), event(r#""gr\u0435en""#));
+        let green = event(r#""GREEN""#);
+        let odd = event(r#""gr\u0435en""#);
         let one = read_labels(green.as_bytes()).unwrap();
         assert_eq!((one.marking, one.elements.len()), (Some(Marking::new(Tlp::Green)), 0));
         for several in [format!("[{green},{odd}]"), format!("{green}\n\n{odd}\n")] {

@@ -95,7 +95,8 @@ fn harmonised<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
         _ if is_empty(&value) => return unchanged(true),
         _ => field_type.check(&value).ok()?,
     }
-    let (text, name) = (value.text_or_number().unwrap_or_default(), key.rsplit('.').next().unwrap_or_default());
+    let text = value.text_or_number().unwrap_or_default();
+    let name = key.rsplit('.').next().unwrap_or_default();
     let respelled = |new: String| if new == text { Cow::Borrowed(json) } else { Cow::Owned(quoted(&new)) };
     match field_type {
         FieldType::Address => unchanged(text.parse::<IpAddr>().is_ok_and(|address| address != Ipv4Addr::UNSPECIFIED)),
@@ -191,7 +192,8 @@ mod tests {
     #[test]
     fn a_field_that_intelmq_refuses_is_respelled_or_moved() {
         for case in include_str!("../../../../testnet/fixtures/intelmq-fields.ndjson").lines() {
-            let (case, mut line) = (serde_json::from_str::<Value>(case).unwrap(), Line::default());
+            let case = serde_json::from_str::<Value>(case).unwrap();
+            let mut line = Line::default();
             for (key, value) in case["given"].as_object().unwrap() {
                 line.put(key, &value.to_string());
             }
@@ -203,7 +205,8 @@ mod tests {
 
     #[test]
     fn a_line_has_no_repeated_key_line_break_or_endless_number() {
-        let (mut line, digits) = (Line::default(), "1".repeat(DIGITS_MAX + 1));
+        let mut line = Line::default();
+        let digits = "1".repeat(DIGITS_MAX + 1);
         line.put("extra.a", "[1,\n2]");
         line.put("extra.A", "3");
         line.put("extra.b", &digits);

@@ -101,7 +101,8 @@ fn victims_and_red_events_are_units_that_stay() {
     let text = rebuilt(&shared).to_string();
     assert!(!text.contains("198.51.100") && !text.contains("red-canary") && !text.contains("infected"), "{text}");
     let found = indicators(IntelMqFormat.schema(), &shared).map(|it| (it.type_name, it.to_detect, it.marking.pap));
-    let (green, amber) = (Pap::Green, Pap::Amber);
+    let green = Pap::Green;
+    let amber = Pap::Amber;
     let expected = [
         ("domain", true, green),
         ("ip-dst", false, green),

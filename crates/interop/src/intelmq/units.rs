@@ -83,7 +83,8 @@ impl<'b> Marker<'b> {
 /// Parses one batch.
 pub(super) fn object_of(document: &Value<'_>) -> Result<Parsed, ParseError> {
     let (batch, events) = Batch::read(document)?;
-    let (mut marker, mut units) = (Marker::new(&batch)?, Units::default());
+    let mut marker = Marker::new(&batch)?;
+    let mut units = Units::default();
     let victim =
         Handling { pap: Pap::Clear, identifier_role: Some(IdentifierRole::Victim), ..Handling::new(Tlp::Clear) };
     let victim = Marking::stated(victim)?;
@@ -137,9 +138,11 @@ fn units_of_event(
     let subject = subject_type(event, source);
     let mut own = unit(UnitKind::Attribute, subject, marking);
     own.uuid = Some(uuid);
-    let (mut national, mut others) = (unit(UnitKind::Other, NATIONAL, marking), Vec::new());
+    let mut national = unit(UnitKind::Other, NATIONAL, marking);
+    let mut others = Vec::new();
     let stays_whole = marking.identifier_role == Some(IdentifierRole::Victim);
-    let (mut path, mut key_bytes) = (vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)], 0);
+    let mut path = vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)];
+    let mut key_bytes = 0;
     for (key, value) in event.fields() {
         path.push(PathStep::Key(key.into()));
         // Listed and not only mentioned, so that a victim's event which names the same server does not hold it back.
@@ -209,7 +212,8 @@ fn unit(kind: UnitKind, type_name: &str, marking: &Marking) -> Unit {
 }
 
 fn tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Result<Vec<Unit>, ParseError> {
-    let (mut units, mut key_bytes) = (Vec::new(), 0);
+    let mut units = Vec::new();
+    let mut key_bytes = 0;
     for (ordinal, tag) in (0..).zip(tags.members()) {
         let mut unit = unit(UnitKind::Tag, "tag", marking);
         path.push(PathStep::Ordinal(ordinal));

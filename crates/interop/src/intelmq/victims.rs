@@ -26,7 +26,8 @@ pub(crate) fn endpoint(unit: &Unit) -> Vec<Observable> {
     let has_source = unit.attributes.iter().any(|field| identifying(field, "source.").is_some());
     let side = if has_source { "source." } else { "destination." };
     let read = |field: &Attribute| {
-        let (name, written) = (identifying(field, side)?, text(field).filter(|_| field.coarser_of().is_none())?);
+        let name = identifying(field, side)?;
+        let written = text(field).filter(|_| field.coarser_of().is_none())?;
         match name {
             "asn" => u32::try_from(integer(&written)?).ok().map(Observable::AutonomousSystem),
             // A user name can look like a domain.

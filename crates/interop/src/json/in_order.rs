@@ -20,7 +20,8 @@ fn write(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
     let Some(first_step) = first.path.get(depth) else {
         return (fields.len() == 1 && is_token(&first.value)).then(|| out.push_str(&first.value));
     };
-    let (is_object, mut seen) = (matches!(first_step, PathStep::Key(_)), Vec::new());
+    let is_object = matches!(first_step, PathStep::Key(_));
+    let mut seen = Vec::new();
     out.push(if is_object { '{' } else { '[' });
     for member in fields.chunk_by(|one, other| one.path.get(depth) == other.path.get(depth)) {
         let step = member.first()?.path.get(depth).filter(|step| seen.len() < MEMBERS_MAX && !seen.contains(step))?;

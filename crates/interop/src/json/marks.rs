@@ -2,7 +2,8 @@
 
 /// The brackets, commas and colons of a JSON text that stand outside its strings. Checks nothing.
 pub fn marks(json: &[u8]) -> impl Iterator<Item = u8> {
-    let (mut is_text, mut is_escaped) = (false, false);
+    let mut is_text = false;
+    let mut is_escaped = false;
     json.iter().copied().filter(move |octet| {
         match octet {
             _ if is_escaped => is_escaped = false,

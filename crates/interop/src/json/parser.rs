@@ -264,7 +264,8 @@ impl<'a> Parser<'a> {
 
     fn array(&mut self, depth: usize) -> Result<Kind<'a>, JsonError> {
         self.open(depth)?;
-        let (start, mut members) = (self.at, Vec::new());
+        let start = self.at;
+        let mut members = Vec::new();
         self.skip_space();
         if self.take_if(b']') {
             return Ok(Kind::Array(members));
@@ -475,7 +476,8 @@ mod tests {
             [(VALUES_KEPT - 1, 0, true), (VALUES_KEPT, 0, false), (ARRAY_BYTES_KEPT, DOCUMENT_BYTES_KEPT, false)]
         {
             let text = format!("[{}]{}", vec!["7"; count].join(","), " ".repeat(padding));
-            let (before, value) = (bytes_parsed(), parse_large(text.as_bytes()).unwrap());
+            let before = bytes_parsed();
+            let value = parse_large(text.as_bytes()).unwrap();
             assert!(bytes_parsed() >= before + text.len() as u64);
             assert_eq!(matches!(value.kind, Kind::Array(_)), is_kept, "{count}");
             assert_eq!(value.members().filter(|member| member.raw == "7").count(), count);

@@ -56,7 +56,8 @@ pub fn each_member(
     let mut open = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
         let Some(step) = member_of(&unit, &list)? else { continue };
-        let (depth, is_last) = (list.len() + 1, last_units.get(step) == Some(&number));
+        let depth = list.len() + 1;
+        let is_last = last_units.get(step) == Some(&number);
         // Most members are one unit.
         if is_last
             && !open.contains_key(step)
@@ -67,7 +68,8 @@ pub fn each_member(
             continue;
         }
         let (mut document, mut member) = open.remove(step).unwrap_or_else(|| {
-            let (step, marking) = (step.clone(), unit.marking.clone());
+            let step = step.clone();
+            let marking = unit.marking.clone();
             (DocumentBuilder::default(), Member { step, json: String::new(), marking, generalised: Vec::new() })
         });
         for field in stated(&unit) {

@@ -176,7 +176,8 @@ impl Cutter<'_> {
 
     /// An array in which every member is a unit.
     fn list(&mut self, list: &Value<'_>, place: &[Step<'_>], around: Around<'_>) -> Result<(), ParseError> {
-        let (mut place, mut steps) = (place.to_vec(), Steps::default());
+        let mut place = place.to_vec();
+        let mut steps = Steps::default();
         for (index, member) in list.members().enumerate() {
             place.push(Step::Index(index));
             let part = (self.rule)(&place, &member)?;

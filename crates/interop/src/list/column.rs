@@ -194,7 +194,8 @@ pub(super) struct Column {
 
 impl Column {
     fn new(header: &str) -> Self {
-        let (meaning, words) = (Meaning::of(header), words(header));
+        let meaning = Meaning::of(header);
+        let words = words(header);
         Self {
             header: header.to_owned(),
             meaning: meaning.unwrap_or(Meaning::Ignore),

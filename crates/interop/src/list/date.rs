@@ -65,7 +65,9 @@ pub(super) fn end(cell: &str, time: Timestamp) -> Timestamp {
 
 fn day(cell: &str) -> Option<Date> {
     let mut parts = cell.split(['-', '/', '.', ',', ' ']).filter(|part| !part.is_empty());
-    let (a, b, c) = (parts.next()?, parts.next()?, parts.next()?);
+    let a = parts.next()?;
+    let b = parts.next()?;
+    let c = parts.next()?;
     let number = |part: &str| part.parse::<i8>().ok();
     let month = |part: &str| {
         let name = part.get(..3)?;

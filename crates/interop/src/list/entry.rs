@@ -135,7 +135,8 @@ impl Entry {
 
     fn of_name(written: &str, name: &DomainName, hint: Hint, is_defanged: bool) -> Option<Self> {
         let labels: Vec<&str> = name.as_str().split('.').collect();
-        let (first, ending) = (*labels.first()?, *labels.last()?);
+        let first = *labels.first()?;
+        let ending = *labels.last()?;
         let suffix = psl::suffix(name.as_str().as_bytes()).filter(psl::Suffix::is_known);
         let is_public = suffix.is_some() || is_in(SPECIAL_DOMAINS, ending);
         let suffix_labels = suffix.map_or(1, |suffix| suffix.as_bytes().split(|byte| *byte == b'.').count());

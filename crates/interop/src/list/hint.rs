@@ -112,7 +112,8 @@ const COMPOUNDS: [&str; 22] = [
 
 /// The words of a name, in small letters: `FileHash-SHA256` has three.
 pub(super) fn words(text: &str) -> Vec<String> {
-    let (mut spaced, mut small_letters) = (String::new(), 0);
+    let mut spaced = String::new();
+    let mut small_letters = 0;
     for c in text.nfkc().take(NAME_BYTES_MAX) {
         // One small letter is not enough: `IoCs`.
         if !c.is_alphanumeric() || c.is_uppercase() && small_letters > 1 {

@@ -36,7 +36,8 @@ pub(super) fn read(words: &[&str], hint: Hint) -> Option<(Vec<Entry>, usize)> {
 
 /// The range in two cells.
 pub(super) fn of_cells(from: &str, to: &str, hint: Hint) -> Option<Vec<Entry>> {
-    let (from, to) = (address(from)?, address(to)?);
+    let from = address(from)?;
+    let to = address(to)?;
     Some(entries(masked(from, to).or_else(|| between(from, to))?, hint))
 }
 
@@ -84,7 +85,8 @@ fn between(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
 fn near(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
     let is_range = match (from, to) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
-            let (from, to) = (from.to_bits(), to.to_bits());
+            let from = from.to_bits();
+            let to = to.to_bits();
             from >> 8 == to >> 8 || (from & 0xff, to & 0xff) == (0, 0xff)
         }
         _ => IpNet::new(from, 64).is_ok_and(|network| network.contains(&to)),

@@ -108,7 +108,8 @@ fn quoted(lines: &[&str], separator: char) -> Result<Record, Fault> {
     let mut record = Record { cells: Vec::new(), lines: 1 };
     let mut rest = *lines.first().unwrap_or(&"");
     loop {
-        let (mut cell, first_line) = (String::new(), record.lines);
+        let mut cell = String::new();
+        let first_line = record.lines;
         let is_last = record.cells.len() + 1 == COLUMNS_MAX;
         if let Some(mut inside) = rest.trim_start_matches(is_padding).strip_prefix('"').filter(|_| !is_last) {
             rest = loop {

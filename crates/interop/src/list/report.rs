@@ -178,9 +178,11 @@ impl Report {
         let runs =
             lines.chunk_by(|a, b| (a.0.sheet, a.1, a.2) == (b.0.sheet, b.1, b.2) && follows(a.0.number, b.0.number));
         let run = |run: &[(Line, LineOutcome, Labels)]| {
-            let ((first, outcome, labels), (last, ..)) = (run.first()?, run.last()?);
+            let (first, outcome, labels) = run.first()?;
+            let (last, ..) = run.last()?;
             let sheet = first.sheet.and_then(|sheet| self.sheets.get(sheet)).cloned();
-            let (first, last) = (first.number, last.number);
+            let first = first.number;
+            let last = last.number;
             Some(LineRun { sheet, first, last, outcome: *outcome, labels: labels.describe() })
         };
         runs.filter_map(run).collect()

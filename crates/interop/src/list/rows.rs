@@ -47,7 +47,9 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
         let rows = filled.map(|(line, text)| Row { line, cells: vec![text.trim().to_owned()] });
         return Ok(Rows { header: None, rows: rows.collect() });
     };
-    let (mut rows, mut done, width) = (Vec::new(), header.line, header.cells.len());
+    let mut rows = Vec::new();
+    let mut done = header.line;
+    let width = header.cells.len();
     while let Some(rest @ [first, ..]) = lines.get(done..) {
         let line = done + 1;
         if is_blank(first) {
@@ -92,7 +94,8 @@ fn find_header<'t>(
     lines: impl Iterator<Item = (usize, &'t str)>,
     is_heading: impl Fn(&str) -> bool,
 ) -> Option<(char, Row)> {
-    let (mut best, mut most) = (None, 0);
+    let mut best = None;
+    let mut most = 0;
     // Excel reads the separator from a line `sep=;`.
     for (line, text) in lines.filter(|(_, text)| !text.starts_with("sep=")).take(HEADER_LINES_MAX) {
         for separator in SEPARATORS {

@@ -60,7 +60,8 @@ impl Section {
 
     /// Takes in a heading, and says whether it understood a word of it.
     pub(super) fn title(&mut self, line: &str) -> bool {
-        let (words, depth) = (words(line), depth(line));
+        let words = words(line);
+        let depth = depth(line);
         let topic = Hint::topic(&words);
         // `MD5` below `JA3` or `Benign files` only adds to that heading.
         let is_subheading = !self.has_content || Hint::named(&words) == Some(Hint::Digest) && words.len() == 1;

@@ -201,7 +201,9 @@ impl Table {
         let has_category = self.columns.iter().any(|column| column.is_category);
         let source = category::of_row(&self.columns, cells, self.is_abuse_report)
             .filter(|source| *source != Source::Unknown || has_category || !section.is_of_attackers);
-        let (mut row, mut unread, mut victims) = (Row::default(), None, Vec::new());
+        let mut row = Row::default();
+        let mut unread = None;
+        let mut victims = Vec::new();
         let width = self.columns.iter().rposition(|column| !column.header.is_empty()).map_or(COLUMNS_MAX, |at| at + 1);
         // With an unquoted separator in a cell, every later cell is in the wrong column.
         let is_shifted = cells.iter().skip(width.max(self.columns.len())).any(|cell| !cell.is_empty());
@@ -215,7 +217,8 @@ impl Table {
         };
         let meaning = |at: usize| self.columns.get(at).map_or(Meaning::Ignore, |column| column.meaning);
         let stated = filled().find(|(at, _)| meaning(*at) == Meaning::Type).map_or("", |(_, cell)| cell);
-        let (stated, mut remarks) = (Stated::of(stated), Vec::new());
+        let stated = Stated::of(stated);
+        let mut remarks = Vec::new();
         for (at, cell) in filled() {
             let column = self.columns.get(at);
             let mut signs = match column {
@@ -375,7 +378,8 @@ impl Stated {
         if cell.is_empty() {
             return Self::default();
         }
-        let (exact, words) = (Hint::of_type(cell), words(cell));
+        let exact = Hint::of_type(cell);
+        let words = words(cell);
         Self { exact, topic: exact.or_else(|| Hint::topic(&words)), is_third_party: hint::is_third_party(&words) }
     }
 }

@@ -35,7 +35,8 @@ impl MatchMessage {
     /// Another format, an invalid message, and one whose share would tell an auditor another identity, kind, size or lifetime.
     pub fn from_view(view: &VerifiedView) -> Result<Self, RebuildError> {
         check_media_type(view, MATCH_MEDIA_TYPE)?;
-        let (share, units) = (view.share(), view.units());
+        let share = view.share();
+        let units = view.units();
         let unit = units.first().filter(|_| units.len() == 1).ok_or(RebuildError::Match("it is not one unit"))?;
         let message = read(&unit).map_err(RebuildError::Match)?;
         // The system leaves take as much room as the one region.
@@ -73,7 +74,8 @@ impl Format for MatchFormat {
         let units = json::cut(&json::parse(native)?, container, |_, _| Ok(None))?;
         let unit = units.into_iter().next().ok_or(invalid("it is empty"))?;
         let message = read(&unit).map_err(invalid)?;
-        let (uuid, marking) = (message.id, message.marking()?);
+        let uuid = message.id;
+        let marking = message.marking()?;
         let object = CtiObject {
             uuid,
             version: ObjectVersion(1),
@@ -128,7 +130,8 @@ fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
     let mut fields = Fields::of(unit)?;
     let id = fields.uuid("id").ok_or("`id` is no UUID")?;
     let at = fields.number("at").ok_or("`at` is no time in seconds")?;
-    let (no_query, no_elements) = ("`query` is no UUID", "`elements` are not 64 hexadecimal digits each");
+    let no_query = "`query` is no UUID";
+    let no_elements = "`elements` are not 64 hexadecimal digits each";
     let body = match fields.text("kind") {
         Some("offer") => Body::Offer {
             per_day: fields.number("per_day").ok_or("`per_day` is no number")?,

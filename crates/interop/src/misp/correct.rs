@@ -140,7 +140,8 @@ impl Edits<'_> {
 
     fn apply(mut self) -> Vec<u8> {
         self.edits.sort_by_key(|(start, end, _)| (*start, *end));
-        let (mut out, mut at) = (Vec::with_capacity(self.native.len() + 256), 0);
+        let mut out = Vec::with_capacity(self.native.len() + 256);
+        let mut at = 0;
         for (start, end, text) in &self.edits {
             out.extend_from_slice(self.native.get(at..*start).unwrap_or_default());
             out.extend_from_slice(text.as_bytes());

@@ -86,7 +86,8 @@ fn shared_by_clusters(galaxy: &Around<'_>) -> Result<Option<Stated>, ParseError>
 
 fn attribute_role(attribute: &Value<'_>, around: &Around<'_>) -> IdentifierRole {
     let text = |field: &str| attribute.get(field).and_then(Value::text).unwrap_or_default();
-    let (category, type_name) = (text("category"), text("type"));
+    let category = text("category");
+    let type_name = text("type");
     let by_type = if is_flagged_account(&category, &type_name, is_true(attribute.get("to_ids"))) {
         IdentifierRole::Attacker
     } else {

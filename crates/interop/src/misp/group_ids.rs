@@ -38,7 +38,8 @@ mod tests {
     #[test]
     fn a_group_is_found_by_the_uuid_that_misp_has_for_it() {
         let group = GroupId([0xf1; 16]);
-        let (id, mapped) = (ObjectUuid(group.0).hyphenated(), portable_uuid(&ObjectUuid(group.0)).hyphenated());
+        let id = ObjectUuid(group.0).hyphenated();
+        let mapped = portable_uuid(&ObjectUuid(group.0)).hyphenated();
         let text =
             |uuid: &str| format!(r#"{{"SharingGroup": {{"uuid" : "{uuid}"}}, "value": "{mapped}", "uuid":"x"}}"#);
         let mut document = text(&mapped).into_bytes();

@@ -300,7 +300,8 @@ fn document_of<'u>(
         let wrapper = is_wrapped.then(|| PathStep::Key(WRAPPER.into()));
         wrapper.into_iter().chain([PathStep::Key(field.into())]).collect::<Vec<_>>()
     };
-    let (mut document, share) = (DocumentBuilder::default(), view.share());
+    let mut document = DocumentBuilder::default();
+    let share = view.share();
     if !view.is_full() {
         // A redacted copy keeps the identity that the share states anyway, so that every reader can file it.
         document.insert(&path("uuid"), &format!("\"{}\"", share.uuid.hyphenated()))?;

@@ -60,10 +60,14 @@ impl Plan {
 
     pub(super) fn with_room(view: &VerifiedView, room: usize) -> Result<Self, RebuildError> {
         let is_wrapped = is_wrapped(view.units());
-        let (mut own, mut own_bytes, mut has_strange_number) = (Units::default(), 0, false);
-        let (mut elements, mut placed) = (Vec::<Element>::new(), Vec::new());
+        let mut own = Units::default();
+        let mut own_bytes = 0;
+        let mut has_strange_number = false;
+        let mut elements = Vec::<Element>::new();
+        let mut placed = Vec::new();
         // By digest: two elements of one list that share one come into the same portion, which does no harm.
-        let (mut known, digests) = (HashMap::<u64, u32>::new(), RandomState::new());
+        let mut known = HashMap::<u64, u32>::new();
+        let digests = RandomState::new();
         for (number, unit) in (0..).zip(view.units().iter()) {
             has_strange_number |= unit.attributes.iter().any(|attribute| is_strange_number(&attribute.value));
             let bytes = unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum::<usize>();
@@ -116,7 +120,8 @@ impl Plan {
 /// The portion of each element. Lists follow each other, and elements of one stay in their order.
 fn portions_of(elements: &[Element], room: usize) -> Vec<u32> {
     let mut portions = vec![0; elements.len()];
-    let (mut portion, mut held) = (0, 0);
+    let mut portion = 0;
+    let mut held = 0;
     for list in 0..CONTENT.len() {
         let of_list = elements.iter().zip(&mut portions).filter(|(element, _)| element.list == list);
         for (element, place) in of_list {

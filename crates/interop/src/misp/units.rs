@@ -77,7 +77,8 @@ struct Element<'e> {
 
 impl Walk {
     pub(super) fn finish(self) -> (Units, Vec<Warning>) {
-        let (mut open, mut done) = (self.open.into_iter(), self.done);
+        let mut open = self.open.into_iter();
+        let mut done = self.done;
         let container = open.next();
         done.extend(open);
         let units = match container {
@@ -137,7 +138,8 @@ impl Walk {
     }
 
     fn field(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
-        let (field, list) = (outer.model.field(key), Model::of_list(key));
+        let field = outer.model.field(key);
+        let list = Model::of_list(key);
         let is_group = key == "SharingGroup";
         // MISP fills `authors` with the login of the user, which is as private as the creator's address.
         if key == CREATOR_EMAIL || outer.model == Model::AnalystData && key == "authors" && member.raw.contains('@') {
@@ -220,7 +222,8 @@ impl Walk {
 
     /// An array in which every member is a unit.
     fn list(&mut self, list: &Value<'_>, key: &str, model: Model, outer: &Element<'_>) -> Result<(), ParseError> {
-        let (mut steps, kind) = (Steps::default(), unit_kind(model));
+        let mut steps = Steps::default();
+        let kind = unit_kind(model);
         let place = if kind == UnitKind::Other { key.to_lowercase() } else { model.name().to_owned() };
         for member in list.members() {
             let member = &*member;

@@ -58,7 +58,8 @@ impl Attacked {
     pub(super) fn role_of_attribute(&self, around: &Value<'_>, attribute: &Value<'_>) -> IdentifierRole {
         // It is read for each attribute, and no template has a long name.
         let object = around.get("name").filter(|name| name.raw.len() <= TEMPLATE_BYTES_MAX).and_then(Value::text);
-        let (object, relation) = (object.unwrap_or_default().into_owned(), text(attribute, "object_relation"));
+        let object = object.unwrap_or_default().into_owned();
+        let relation = text(attribute, "object_relation");
         let small = relation.to_ascii_lowercase();
         let type_name = text(attribute, "type");
         let names_host = matches!(type_name.as_str(), "domain" | "domain|ip" | "hostname|port");
@@ -143,7 +144,8 @@ mod tests {
         let check = |object: &str, relation: &str, expected| {
             let object = format!(r#"{{"name":"{object}"}}"#);
             let attribute = format!(r#"{{"type":"text","object_relation":"{relation}"}}"#);
-            let (around, inside) = (parse(object.as_bytes()).unwrap(), parse(attribute.as_bytes()).unwrap());
+            let around = parse(object.as_bytes()).unwrap();
+            let inside = parse(attribute.as_bytes()).unwrap();
             assert_eq!(Attacked::default().role_of_attribute(&around, &inside), expected, "{object} {attribute}");
         };
         check("ddos", "ip-dst", IdentifierRole::Victim);
@@ -172,7 +174,8 @@ mod tests {
             };
             (has("2"), has("3"))
         };
-        let (attacker, victim) = (IdentifierRole::Attacker, IdentifierRole::Victim);
+        let attacker = IdentifierRole::Attacker;
+        let victim = IdentifierRole::Victim;
         assert_eq!(attacked("targets"), (attacker, victim));
         assert_eq!(attacked("targeted-by"), (victim, attacker));
         assert_eq!(attacked("connected-to"), (attacker, attacker));

@@ -19,7 +19,9 @@ impl CveId {
     pub fn read(text: &str) -> Option<Self> {
         let is_dash = |c: char| matches!(c, '-' | '\u{2010}'..='\u{2015}' | '\u{2212}');
         let mut parts = text.split(is_dash);
-        let (prefix, year, number) = (parts.next()?, parts.next()?, parts.next()?);
+        let prefix = parts.next()?;
+        let year = parts.next()?;
+        let number = parts.next()?;
         let are_digits = |text: &str| text.bytes().all(|c| c.is_ascii_digit());
         let is_id = prefix.eq_ignore_ascii_case("cve")
             && year.len() == YEAR_DIGITS

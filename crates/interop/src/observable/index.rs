@@ -141,7 +141,8 @@ pub(super) fn around(network: &IpNet) -> Vec<IndexKey> {
 
 /// Starts of the keys of the addresses and networks in a network, except for the networks that [`around`] has.
 pub(super) fn inside(network: &IpNet) -> Vec<IndexKey> {
-    let (family, length) = (Family::of(network), network.prefix_len());
+    let family = Family::of(network);
+    let length = network.prefix_len();
     let levels: &[u8] = match length {
         _ if length + INNER_SPLIT_BITS >= family.inner => &[family.outer, family.inner],
         _ if length + OUTER_SPLIT_BITS >= family.outer => &[family.outer],

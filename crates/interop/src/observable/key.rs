@@ -45,7 +45,8 @@ pub(super) fn network_key(network: &IpNet) -> String {
 /// a digit's four bits.
 pub(super) fn inside(network: &IpNet) -> impl Iterator<Item = String> {
     let length = usize::from(network.prefix_len());
-    let (whole, rest) = (length / DIGIT_BITS, length % DIGIT_BITS);
+    let whole = length / DIGIT_BITS;
+    let rest = length % DIGIT_BITS;
     let digits = digits(network.addr());
     let head = digits.get(..whole).unwrap_or_default().to_owned();
     let first = digits.get(whole..=whole).and_then(|digit| u8::from_str_radix(digit, 16).ok()).unwrap_or(0);

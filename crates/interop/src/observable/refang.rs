@@ -90,7 +90,8 @@ fn replace_all<'t>(text: &'t str, find: impl Fn(&'t str) -> Option<(&'t str, usi
 fn without_brackets(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     // Noted on the way: looking back for every bracket would take the square of the length. Replacements keep their slashes.
-    let (mut has_scheme, mut has_path) = (false, false);
+    let mut has_scheme = false;
+    let mut has_path = false;
     for c in text.chars() {
         out.push(c);
         if !has_scheme && c == '/' && out.ends_with("://") {

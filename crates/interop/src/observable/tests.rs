@@ -197,7 +197,8 @@ fn a_network_finds_its_addresses_and_an_address_its_networks() {
 #[test]
 fn long_values_have_short_keys_of_their_own() {
     let url = |end: &str| format!("http://evil.example/{}{end}", "a".repeat(5_000));
-    let (one, two) = (Observable::read(&url("1")).key(), Observable::read(&url("2")).key());
+    let one = Observable::read(&url("1")).key();
+    let two = Observable::read(&url("2")).key();
     assert!(one.len() <= 300 && one != two);
     assert_eq!(Observable::read(&"(".repeat(100_000)).key().len(), 300);
 }

@@ -80,7 +80,9 @@ impl<'t> Tokens<'t> {
     fn address(&self, start: usize) -> Option<(IpAddr, usize)> {
         // Spares ordinary words the parser: the first group has at most four digits.
         self.characters(start).take(5).find(|(character, _)| *character == ':')?;
-        let (mut written, mut ends, mut at) = (String::new(), Vec::new(), start);
+        let mut written = String::new();
+        let mut ends = Vec::new();
+        let mut at = start;
         let mut characters = self.characters(start);
         while written.len() <= ADDRESS_CHARS_MAX {
             let next = characters.next();
@@ -137,7 +139,8 @@ impl Iterator for Tokens<'_> {
         if let Some(token) = self.pending.next() {
             return Some(token);
         }
-        let (start, mut characters) = (self.at, self.characters(self.at));
+        let start = self.at;
+        let mut characters = self.characters(self.at);
         let (first, mut end) = characters.next()?;
         if !self.is_decoded {
             match (first.is_ascii_hexdigit() || first == ':').then(|| self.address(start)).flatten() {

@@ -28,7 +28,8 @@ fn of_sigma(source: &str) -> Vec<(Place, &str)> {
 
 /// All that follows a key of the outermost mapping, up to the next one.
 fn yaml_value<'s>(source: &'s str, key: &str) -> &'s str {
-    let (mut start, mut end) = (None, 0);
+    let mut start = None;
+    let mut end = 0;
     for line in source.split_inclusive('\n') {
         if start.is_some() && line.starts_with(char::is_alphabetic) {
             break;

@@ -74,7 +74,8 @@ impl<'t> Context<'t> {
 
     /// Whether it is part of a longer name or path, as in `confidential.doc`.
     pub(super) fn is_glued(self) -> bool {
-        let (mut before, mut after) = (self.before.chars().rev(), self.after.chars());
+        let mut before = self.before.chars().rev();
+        let mut after = self.after.chars();
         let joins = |mark: Option<char>, next: Option<char>| {
             mark.is_some_and(|mark| "./\\@_-".contains(mark)) && next.is_some_and(is_letter)
         };

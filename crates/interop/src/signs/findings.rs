@@ -81,7 +81,9 @@ impl<'f> Reader<'f> {
 
     /// The findings in a unit, and the positions of its fields whose keys name a victim.
     pub(super) fn read(&mut self, unit: &Unit) -> (Vec<Finding>, Vec<usize>) {
-        let (mut findings, mut victims, element) = (Vec::new(), Vec::new(), element_of(unit));
+        let mut findings = Vec::new();
+        let mut victims = Vec::new();
+        let element = element_of(unit);
         let mut is_whole = None;
         for (at, field) in unit.attributes.iter().enumerate().filter(|(_, field)| !is_derived(field)) {
             let (name, key, is_under_victim) = self.key_of(field.path.get(element.len()..).unwrap_or_default());
@@ -95,7 +97,8 @@ impl<'f> Reader<'f> {
             if !key.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is(value, Cue::No) {
                 by_key = by_key.and(key.signs);
             }
-            let (by_sibling, by_text) = (named_by_sibling(unit, name, value), in_text(value));
+            let by_sibling = named_by_sibling(unit, name, value);
+            let by_text = in_text(value);
             let may_be_file =
                 value.len() >= FILE_BYTES_MIN && value.contains(|c| matches!(c, 'G'..='Z')) && !value.contains(' ');
             if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_file {
@@ -137,7 +140,9 @@ impl<'f> Reader<'f> {
 
     /// The last of a field's own keys, what they say together, and whether any of them names a victim.
     fn key_of<'p>(&mut self, path: &'p [PathStep]) -> (&'p str, Key, bool) {
-        let (mut name, mut last, mut is_under_victim) = ("", Key::default(), false);
+        let mut name = "";
+        let mut last = Key::default();
+        let mut is_under_victim = false;
         for step in path {
             let PathStep::Key(text) = step else { continue };
             let key = self.keys.get(text.as_str()).copied().unwrap_or_else(|| {
@@ -188,8 +193,8 @@ impl<'f> Reader<'f> {
 /// Without what a marking states already.
 fn beyond(signs: Signs, marking: &Marking) -> Signs {
     let known = Some(if marking.tlp_is_default { Tlp::Clear } else { marking.tlp });
-    let (tlp, suspected) =
-        (signs.tlp.filter(|_| signs.tlp > known), signs.suspected.filter(|_| signs.suspected > known));
+    let tlp = signs.tlp.filter(|_| signs.tlp > known);
+    let suspected = signs.suspected.filter(|_| signs.suspected > known);
     Signs {
         label: None,
         tlp,

@@ -37,7 +37,8 @@ pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: b
         return signs.map(|signs| Found { signs, end: scheme.end, defined: None, is_marking: true });
     };
     let context = Context::of(text, scheme.start..end);
-    let (subject, is_alone) = (context.subject(), context.begins_clause() && context.ends_clause());
+    let subject = context.subject();
+    let is_alone = context.begins_clause() && context.ends_clause();
     // A title or row that ends with a label, unlike a sentence.
     let ends_line = !context.after.contains(|c| is_letter(c) || ".?".contains(c));
     let is_marking = is_alone || subject.is_some();
@@ -130,7 +131,8 @@ fn is_enumerated(context: Context<'_>, colour: Tlp) -> bool {
 
 /// Whether a sentence says what a label means or when it applies, and neither points at this text nor names anybody.
 fn is_discussed(context: Context<'_>) -> bool {
-    let (before, after) = (context.sentence_before(), context.sentence_after());
+    let before = context.sentence_before();
+    let after = context.sentence_after();
     let points_here =
         words(after).any(|word| ["this", "below", "following"].iter().any(|it| it.eq_ignore_ascii_case(word)));
     let mut following = words(after);

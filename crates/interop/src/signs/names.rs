@@ -110,7 +110,8 @@ pub(super) fn of_value(kind: FieldKind, value: &str) -> Signs {
 /// What a flag says: `confidential = true`, `x_do_not_share: yes`, `shareable: false`.
 pub(super) fn of_flag(name: &str, value: &str) -> Signs {
     let value = value.trim_matches(|c| !is_letter(c));
-    let (is_set, is_cleared) = (is(value, Cue::Yes), is(value, Cue::No));
+    let is_set = is(value, Cue::Yes);
+    let is_cleared = is(value, Cue::No);
     let Some(spaced) = (is_set || is_cleared).then(|| spaced(name)).flatten() else { return Signs::default() };
     let starts = std::iter::successors(next_word(&spaced, 0), |word| next_word(&spaced, word.end));
     let mut last =

@@ -73,7 +73,8 @@ pub fn restrict(
     parsed: &mut Parsed,
     verdicts: &BTreeMap<Fingerprint, Verdict>,
 ) -> Result<(), ParseError> {
-    let (schema, mut reader) = (format.schema(), Reader::new(format));
+    let schema = format.schema();
+    let mut reader = Reader::new(format);
     let mut pass = Pass::new(verdicts);
     // A notification is about victims, and has its own limits.
     let names_victims = parsed.object.kind == ObjectKind::VictimNotification;
@@ -187,7 +188,9 @@ impl<'v> Pass<'v> {
         let mut limit = governing.limit.clone();
         for (finding, id, place) in std::mem::take(&mut governing.findings) {
             let Some(own) = self.decide(&finding, id, stated).map(Marking::stated).transpose()? else { continue };
-            let (sign, is_whole, is_held) = (describe(finding.signs), element.is_empty(), own.held.is_some());
+            let sign = describe(finding.signs);
+            let is_whole = element.is_empty();
+            let is_held = own.held.is_some();
             self.warn(Warning::Sign { place, sign, is_whole, is_held });
             limit = Some(limit.map_or(own.clone(), |limit| limit.merge(&own)));
         }
@@ -235,7 +238,8 @@ impl<'v> Pass<'v> {
     /// Moves the fields that stay at home into units of their own.
     fn cut_off(&mut self, number: usize, unit: &mut Unit) -> Result<Vec<Unit>, MarkingError> {
         let Some(apart) = self.apart.remove(&number) else { return Ok(Vec::new()) };
-        let (mut victims, mut unknown) = (Vec::new(), Vec::new());
+        let mut victims = Vec::new();
+        let mut unknown = Vec::new();
         for (at, field) in std::mem::take(&mut unit.attributes).into_iter().enumerate() {
             let Some(reason) = apart.get(&at) else {
                 unit.attributes.push(field);

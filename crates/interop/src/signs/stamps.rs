@@ -18,7 +18,8 @@ pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool, is_in_list:
     if context.is_in_url() || is_searched_for(context) || !is_phrase && (is_quoted || context.is_glued()) {
         return None;
     }
-    let (subject, ends) = (context.subject(), context.ends_clause());
+    let subject = context.subject();
+    let ends = context.ends_clause();
     let begins = words(context.clause_before()).all(|word| is(word, Cue::Lead));
     let continues = context.next_word().is_some_and(|word| is(word, Cue::Continuation) || is(word, Cue::This));
     let is_statement = subject.is_some() && (ends || continues);

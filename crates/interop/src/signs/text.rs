@@ -46,8 +46,10 @@ pub(crate) fn by_line_of_list(text: &str) -> BTreeMap<usize, Signs> {
 }
 
 fn lines_with_signs(text: &str, setting: Setting) -> BTreeMap<usize, Signs> {
-    let (text, mut lines) = (fold(text), BTreeMap::<usize, Signs>::new());
-    let (mut position, mut line) = (0, 0);
+    let text = fold(text);
+    let mut lines = BTreeMap::<usize, Signs>::new();
+    let mut position = 0;
+    let mut line = 0;
     scan(&text, setting, &mut |at, signs| {
         // What was set aside comes last, again from the start.
         if at < position {
@@ -84,7 +86,8 @@ pub fn in_field(name: &str, value: &str) -> Signs {
 
 /// Whether a text has no word that could be content: "TLP:RED", "Classification: confidential, do not share".
 pub(crate) fn is_only_signs(text: &str) -> bool {
-    let (text, mut at) = (fold(text), 0);
+    let text = fold(text);
+    let mut at = 0;
     while let Some(word) = next_word(&text, at) {
         let is_glue =
             || [Cue::Filler, Cue::Lead, Cue::Conjunction].iter().any(|cue| is(slice(&text, word.clone()), *cue));
@@ -142,7 +145,8 @@ impl Legend {
 
 /// Reports each sign in a folded text with its position.
 fn scan(text: &str, setting: Setting, report: &mut dyn FnMut(usize, Signs)) {
-    let (mut legend, mut at) = (Legend::default(), 0);
+    let mut legend = Legend::default();
+    let mut at = 0;
     while let Some(word) = next_word(text, at) {
         at = word.end;
         let Some((term, end)) = term_at(text, &word) else { continue };

@@ -287,7 +287,8 @@ fn look_up<'m, T>(map: &'m HashMap<Vec<u8>, T>, word: &[u8]) -> Option<&'m T> {
 
 /// The longest term that begins with this word of a folded text, and where it ends.
 pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Term, usize)> {
-    let (dictionary, first) = (&*DICTIONARY, text.as_bytes().get(word.clone())?);
+    let dictionary = &*DICTIONARY;
+    let first = text.as_bytes().get(word.clone())?;
     if dictionary.shapes.get(shape(first)) != Some(&true) {
         return None;
     }

@@ -36,7 +36,8 @@ pub(super) fn placeholder(object: &Value<'_>) -> Option<Placeholder> {
     if let Some(campaign) = name.strip_prefix("Identity (").and_then(|rest| rest.strip_suffix(')')) {
         return Some(Placeholder::Campaign(campaign.to_owned()));
     }
-    let (name, sectors) = (name.to_lowercase(), strings(object, "sectors").join(" ").to_lowercase());
+    let name = name.to_lowercase();
+    let sectors = strings(object, "sectors").join(" ").to_lowercase();
     let sectors: HashSet<&str> = words(&sectors).collect();
     let is_generic = words(&name).all(|word| PLACEHOLDER_WORDS.contains(&word) || sectors.contains(word));
     is_generic.then_some(Placeholder::Generic)

@@ -149,7 +149,8 @@ impl StixFormat {
 fn parse(value: &Value<'_>, stored: &Stored) -> Result<Parsed, ParseError> {
     let document = Document::of(value)?;
     let outside = Outside::of(&document, stored)?;
-    let (uuid, survey) = (document.uuid(intake::NO_SECRET), Survey::of(&document, &outside, &[])?);
+    let uuid = document.uuid(intake::NO_SECRET);
+    let survey = Survey::of(&document, &outside, &[])?;
     let (mut units, source) = units::cut(&document, uuid, &survey)?;
     restrict_through(&mut units, outside, &survey)?;
     let marking =

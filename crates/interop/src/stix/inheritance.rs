@@ -104,7 +104,8 @@ impl Graph {
             // A report lists everything in its bundle, and an unlabelled relationship says nothing about who may know its ends.
             let vouches =
                 link.relation == Relation::Creator || (node.has_own_label && link.relation != Relation::Member);
-            let (relation, restriction) = (link.relation, link.restriction);
+            let relation = link.relation;
+            let restriction = link.restriction;
             let edge = Edge { from: at, to, relation, restriction, vouches, is_foreign: node.is_foreign };
             if at != of_id {
                 self.replaced.push((of_id, Edge { vouches: false, ..edge }));
@@ -157,7 +158,8 @@ impl Graph {
     /// Passes the markings of containers to their members, and to the members of those.
     fn inherited(&self, intern: Intern<'_>) -> Result<Vec<Option<Rc<Stated>>>, ParseError> {
         let mut all: Vec<Rc<Stated>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();
-        let (mut queue, mut is_queued) = (VecDeque::from_iter(0..all.len()), vec![true; all.len()]);
+        let mut queue = VecDeque::from_iter(0..all.len());
+        let mut is_queued = vec![true; all.len()];
         let mut passes = 0;
         while let Some(from) = queue.pop_front() {
             let Some((source, flag)) = all.get(from).cloned().zip(is_queued.get_mut(from)) else { continue };

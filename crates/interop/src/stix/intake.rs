@@ -57,7 +57,8 @@ pub(super) fn summarise(file: &[u8]) -> Result<Vec<Summary>, IntakeError> {
     let mut summaries = Vec::new();
     each_document(file, |document| {
         let survey = survey(document, &document.header(NO_SECRET)).map_err(refusal)?;
-        let (widest, set_aside) = (&survey.widest, document.header_member(skipped::MEMBER).map_or("", |list| list.raw));
+        let widest = &survey.widest;
+        let set_aside = document.header_member(skipped::MEMBER).map_or("", |list| list.raw);
         summaries.push(Summary {
             uuid: Some(document.uuid(NO_SECRET)),
             timestamp: document.version(),
@@ -77,7 +78,8 @@ pub(super) fn summarise(file: &[u8]) -> Result<Vec<Summary>, IntakeError> {
 }
 
 pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
-    let (mut amended, mut amendments) = (Vec::with_capacity(file.len() + 128), amendments.iter());
+    let mut amended = Vec::with_capacity(file.len() + 128);
+    let mut amendments = amendments.iter();
     each_document(file, |document| {
         let Amendment { label, timestamp, .. } = amendments.next().copied().unwrap_or_default();
         let mut header = document.header(NO_SECRET);

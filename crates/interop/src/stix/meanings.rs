@@ -138,7 +138,8 @@ fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut Re
 fn read_statement(text: &str, reading: &mut Reading<'_>) {
     /// A label has fewer words, however it is mistyped.
     const SENTENCE_WORDS_MIN: usize = 4;
-    let (signs, is_sentence) = (signs::in_text(text), text.split_whitespace().nth(SENTENCE_WORDS_MIN - 1).is_some());
+    let signs = signs::in_text(text);
+    let is_sentence = text.split_whitespace().nth(SENTENCE_WORDS_MIN - 1).is_some();
     let is_prose = match Label::of_tag(text) {
         Label::Other => !text.starts_with("cresset:"),
         Label::Held(_) => is_sentence && signs.tlp.is_some(),

@@ -31,7 +31,8 @@ impl ObjectMarkings {
         for (stated, text) in granular.iter().flatten() {
             let selector = selector::parse(text).filter(|selector| selector::points_into(object, selector));
             if selector.is_none() {
-                let (selector, place) = (printable(text), name.to_owned());
+                let selector = printable(text);
+                let place = name.to_owned();
                 warnings.push(Warning::SelectorWithoutTarget { selector, place });
             }
             let part = parts.entry(selector.unwrap_or_default()).or_default();

@@ -80,7 +80,8 @@ struct Parser<'t> {
 impl<'t> Parser<'t> {
     /// Comparisons or observations, joined by operators.
     fn expression(&mut self, is_inside: bool, depth: usize) -> Option<bool> {
-        let (mut restricts, mut is_joined) = (false, false);
+        let mut restricts = false;
+        let mut is_joined = false;
         let mut conjunct = false;
         loop {
             let term = self.term(is_inside, depth)?;
@@ -202,7 +203,8 @@ impl<'t> Parser<'t> {
 
     /// A text whose opening quote stands here.
     fn quoted(&mut self) -> Option<String> {
-        let (mut text, mut chars) = (String::new(), self.rest.get(1..)?.chars());
+        let mut text = String::new();
+        let mut chars = self.rest.get(1..)?.chars();
         loop {
             self.rest = chars.as_str();
             match chars.next()? {

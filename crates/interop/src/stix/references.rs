@@ -34,8 +34,10 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
         return Ok(());
     }
     // The nodes are the units, and behind them one for each id.
-    let (mut markings, mut edges) = (Vec::with_capacity(units.len()), Vec::new());
-    let (mut versions, mut translations) = (HashMap::<Id, Vec<_>>::new(), Translations::default());
+    let mut markings = Vec::with_capacity(units.len());
+    let mut edges = Vec::new();
+    let mut versions = HashMap::<Id, Vec<_>>::new();
+    let mut translations = Translations::default();
     let mut object = None;
     for (number, unit) in units.iter().enumerate() {
         let member = unit.attributes.first().and_then(|field| field.path.get(..2));
@@ -110,8 +112,10 @@ impl Translations {
 
 /// Passes markings along sorted edges until nothing changes, and says whether anything did.
 fn spread(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, ParseError> {
-    let (mut queue, mut is_queued) = (VecDeque::from_iter(0..markings.len()), vec![true; markings.len()]);
-    let (mut passes, mut has_changed) = (0, false);
+    let mut queue = VecDeque::from_iter(0..markings.len());
+    let mut is_queued = vec![true; markings.len()];
+    let mut passes = 0;
+    let mut has_changed = false;
     while let Some(from) = queue.pop_front() {
         let Some((source, flag)) = markings.get(from).cloned().zip(is_queued.get_mut(from)) else { continue };
         *flag = false;

@@ -16,7 +16,8 @@ pub(super) struct StixSchema;
 
 impl Schema for StixSchema {
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
-        let (outermost, last) = (keys(field).next().unwrap_or_default(), keys(field).next_back().unwrap_or_default());
+        let outermost = keys(field).next().unwrap_or_default();
+        let last = keys(field).next_back().unwrap_or_default();
         if is_derived(field) {
             return of_derived(last);
         }
@@ -94,7 +95,8 @@ fn of_derived(key: &str) -> FieldRoles {
 
 pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles {
     let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
-    let (structure, type_name) = (FieldRoles::STRUCTURE | FieldRoles::VOCABULARY, unit.type_name.as_str());
+    let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
+    let type_name = unit.type_name.as_str();
     match property {
         "type" | "id" | "spec_version" | "object_marking_refs" | "granular_markings" => structure | identifier(),
         "created" | "revoked" => structure,

@@ -59,7 +59,8 @@ pub(crate) fn each_object(
 
 /// The document of a view: a complete copy exactly as it was published.
 pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-    let (mut objects, mut count) = (String::new(), 0);
+    let mut objects = String::new();
+    let mut count = 0;
     let mut push = |object: &str| {
         objects.extend([if count == 0 { "" } else { "," }, object]);
         count += 1;
@@ -183,7 +184,8 @@ fn reselected(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, 
 
 /// `object_marking_refs` with the TLP that applies, if the object's own markings say less.
 fn relabelled(object: &Value<'_>, type_name: &str, marking: &Marking, granular: &[String]) -> Option<String> {
-    let (tlp, mut ids) = (narrowest_tlp(marking, &super::SAYABLE), strings(object, "object_marking_refs"));
+    let tlp = narrowest_tlp(marking, &super::SAYABLE);
+    let mut ids = strings(object, "object_marking_refs");
     let whole = ids.iter().filter_map(|id| colour_of(id)).max();
     if whole.is_some() && whole.max(granular.iter().filter_map(|id| colour_of(id)).max()) >= Some(tlp) {
         return None;

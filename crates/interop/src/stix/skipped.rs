@@ -54,8 +54,11 @@ pub(super) fn set_aside(
     header: &mut Header,
     lines: &mut Lines<'_>,
 ) -> Result<Option<String>, Refusal> {
-    let (mut faults, mut edits, mut entries) = (Vec::<Refusal>::new(), BTreeMap::new(), Vec::new());
-    let (mut has_content, mut values) = (false, 0);
+    let mut faults = Vec::<Refusal>::new();
+    let mut edits = BTreeMap::new();
+    let mut entries = Vec::new();
+    let mut has_content = false;
+    let mut values = 0;
     for (at, object) in document.objects().enumerate() {
         let checked = count_values(&object).or_else(|invalid| {
             let repaired = with_utc_times(&object).ok_or(invalid)?;
@@ -72,7 +75,8 @@ pub(super) fn set_aside(
             continue;
         };
         let id = text(&object, "id").map(|id| format!(" ({})", printable(&id))).unwrap_or_default();
-        let (cause, (offset, line)) = (format!("invalid STIX object {}{id}: {invalid}", at + 1), lines.locate(&object));
+        let cause = format!("invalid STIX object {}{id}: {invalid}", at + 1);
+        let (offset, line) = lines.locate(&object);
         if faults.len() == SKIPPED_MAX {
             return Err((offset, format!("{cause}; more than {SKIPPED_MAX} objects are invalid")));
         }

@@ -71,7 +71,8 @@ impl<'a> Outside<'a> {
     pub(super) fn of(document: &Document<'_, 'a>, stored: &'a Stored) -> Result<Self, ParseError> {
         let mut outside = Self::of_header(document);
         for StoredObject { json, floor, has_publisher_label, is_foreign } in &stored.objects {
-            let (value, has_publisher_label) = (json::parse_large(json.as_bytes())?, *has_publisher_label);
+            let value = json::parse_large(json.as_bytes())?;
+            let has_publisher_label = *has_publisher_label;
             outside.objects.push(OutsideObject {
                 value,
                 floor: floor.as_ref(),

@@ -152,8 +152,8 @@ impl<'a> Survey<'a> {
         outside: &Outside<'a>,
         imposed: &[Marking],
     ) -> Result<Self, ParseError> {
-        let (mut definitions, mut warnings) =
-            (Definitions::new(outside.answers.clone(), outside.ignores_missing), Vec::new());
+        let mut definitions = Definitions::new(outside.answers.clone(), outside.ignores_missing);
+        let mut warnings = Vec::new();
         for object in document.objects().chain(outside.objects.iter().map(|it| Cow::Borrowed(&it.value))) {
             definitions.add(&object, &mut warnings);
             warnings.truncate(WARNINGS_MAX);
@@ -165,13 +165,15 @@ impl<'a> Survey<'a> {
         let around = around.fold(Stated::default(), |all, stated| stated.and(&all));
         let (markings, mentions, objects) = Default::default();
         let mut reader = Reader { definitions, markings, mentions, objects, marked_properties: 0, warnings };
-        let (labelled, mut imposed) = (HashSet::<Cow<'a, str>>::from_iter(document.labelled()), imposed.iter());
+        let labelled = HashSet::<Cow<'a, str>>::from_iter(document.labelled());
+        let mut imposed = imposed.iter();
         for object in document.objects() {
             let id = text(&object, "id").ok_or(not_stix("an object has no `id`"))?;
             split_id(&id).ok_or(not_stix("an object has an invalid `id`"))?;
             reader.add(&object, &around, labelled.contains(&id), false, imposed.next())?;
         }
-        let (own, unreadable) = (reader.objects.len(), reader.definitions.take_unreadable());
+        let own = reader.objects.len();
+        let unreadable = reader.definitions.take_unreadable();
         let mut warnings = std::mem::take(&mut reader.warnings);
         let nothing = Stated::default();
         for object in &outside.objects {
@@ -182,7 +184,9 @@ impl<'a> Survey<'a> {
         warnings.extend(reader.warnings.into_iter().filter(|it| matches!(it, Warning::MissingDefinition { .. })));
         let mut by_id = HashMap::<_, Vec<_>>::new();
         (0..).zip(&reader.objects).for_each(|(at, facts)| by_id.entry(facts.id.clone()).or_default().push(at));
-        let (widest, strictest, creators) = (Marking::unlabelled(), Marking::unlabelled(), BTreeMap::new());
+        let widest = Marking::unlabelled();
+        let strictest = Marking::unlabelled();
+        let creators = BTreeMap::new();
         let mut survey =
             Self { objects: reader.objects, own, by_id, creators, widest, strictest, unreadable, warnings };
         let versions = survey.versions(&HashSet::new());
@@ -363,7 +367,8 @@ impl<'a> Reader<'a> {
         is_foreign: bool,
         imposed: Option<&Marking>,
     ) -> Result<(), ParseError> {
-        let (id, type_name) = (text(object, "id").unwrap_or_default(), text(object, "type").unwrap_or_default());
+        let id = text(object, "id").unwrap_or_default();
+        let type_name = text(object, "type").unwrap_or_default();
         let stated = ObjectMarkings::of(object, &printable(&id), &mut self.definitions, &mut self.warnings);
         self.warnings.truncate(WARNINGS_MAX);
         let mut whole = stated.whole.and(around);

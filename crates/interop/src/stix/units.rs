@@ -53,7 +53,8 @@ pub(super) fn cut(
     members.push((OBJECTS.into(), objects));
 
     let rule = Rule { uuid, survey, objects: survey.own(), outline: Some(&outline) };
-    let (mut values, mut counted) = (0, None);
+    let mut values = 0;
+    let mut counted = None;
     let container = Part::new(UnitKind::Container, document.shape.name(), survey.widest.clone()).with_uuid(uuid);
     let root = Value { raw: "", kind: Kind::Object(members) };
     let units = json::cut(&root, container, |place, value| {
@@ -103,7 +104,9 @@ struct Creator {
 impl Outline {
     fn of(document: &Document<'_, '_>, survey: &Survey<'_>) -> Self {
         let only_creator = survey.creators.first_key_value().filter(|_| survey.creators.len() == 1);
-        let (mut titles, mut name, mut newest) = (None, None, HashMap::new());
+        let mut titles = None;
+        let mut name = None;
+        let mut newest = HashMap::new();
         for (at, (object, facts)) in document.objects().zip(survey.own()).enumerate() {
             let Some(own) = text(&object, "name").map(|name| (name, facts.covering(&key("name")))) else { continue };
             let is_creator = survey.creators.contains_key(&facts.id);
@@ -167,7 +170,8 @@ impl Rule<'_, '_> {
             part.derived = self.values(facts, object);
         }
         if let Some(name) = object.get("name").filter(|_| outline.title == Some(at)) {
-            let (marking, fields) = (facts.covering(&key("name")), vec![("title", name.raw.to_owned())]);
+            let marking = facts.covering(&key("name"));
+            let fields = vec![("title", name.raw.to_owned())];
             part.derived.push(Derived { kind: UnitKind::Other, type_name: TITLE.into(), uuid: None, marking, fields });
         }
         part
@@ -185,7 +189,8 @@ impl Rule<'_, '_> {
             "indicator" => &OF_INDICATOR,
             _ => &OF_OBSERVATION,
         };
-        let (copies, is_answered) = (Vec::from_iter(copied.iter().filter_map(copy)), stated_role(object).is_some());
+        let copies = Vec::from_iter(copied.iter().filter_map(copy));
+        let is_answered = stated_role(object).is_some();
         let mut markings = HashMap::new();
         let derive = |(number, found): (usize, Found)| {
             let of_property = markings.entry(found.property).or_insert_with_key(|it| facts.covering(&key(it)));

@@ -21,7 +21,8 @@ fn objects(format: &str, file: &[u8]) -> Vec<CtiObject> {
 }
 
 fn topics_of(objects: &[CtiObject]) -> BTreeSet<Topic> {
-    let (formats, mut found) = (Formats::default(), BTreeSet::new());
+    let formats = Formats::default();
+    let mut found = BTreeSet::new();
     for object in objects {
         found.extend(object.units.iter().flat_map(|unit| topics(formats.schema(&object.media_type), &unit)));
     }
@@ -34,7 +35,9 @@ fn keys_of(objects: &[CtiObject]) -> Vec<String> {
 
 /// What the first passage with a phrase is.
 fn place_of(objects: &[CtiObject], phrase: &str) -> Option<&'static str> {
-    let (formats, phrase, object) = (Formats::default(), Phrase::of(phrase).unwrap(), &objects[0]);
+    let formats = Formats::default();
+    let phrase = Phrase::of(phrase).unwrap();
+    let object = &objects[0];
     object.units.iter().find_map(|unit| {
         let all = passages(formats.schema(&object.media_type), &unit);
         all.iter().find(|passage| Words::of(&passage.text).contain(&phrase)).map(|passage| passage.place.name())
@@ -83,8 +86,8 @@ fn misp_and_stix_name_the_same_topics() {
         stix_object("vulnerability", 6, flaw),
         { "type": "software", "id": "software--0b1c2d3e-0000-4000-8000-000000000007", "name": "Outlook" },
     ]});
-    let (event, bundle) =
-        (objects("misp", event.to_string().as_bytes()), objects("stix", bundle.to_string().as_bytes()));
+    let event = objects("misp", event.to_string().as_bytes());
+    let bundle = objects("stix", bundle.to_string().as_bytes());
     let expected = [
         "actor:apt28",
         "campaign:nearestneighbor",

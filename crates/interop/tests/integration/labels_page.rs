@@ -159,7 +159,8 @@ fn written_table() -> String {
     let row = |tlp: Tlp| {
         let marking = Marking::new(tlp);
         let to_misp = |receiver| misp::write_labels(&marking, receiver).labels;
-        let (pulled, stored) = (to_misp(misp::Receiver::Pulls), to_misp(misp::Receiver::Stores));
+        let pulled = to_misp(misp::Receiver::Pulls);
+        let stored = to_misp(misp::Receiver::Stores);
         let definition =
             |version| stix::write_labels(&marking, version).labels.definitions[0]["name"].as_str().unwrap().to_owned();
         [

@@ -105,7 +105,8 @@ fn documents_of_our_own_are_marked_as_a_reader_would() {
 
 /// Compares every row whose file is there; says how many are not.
 fn check(folder: &Path, rows: &[Row]) -> usize {
-    let (mut absent, mut wrong) = (0, Vec::new());
+    let mut absent = 0;
+    let mut wrong = Vec::new();
     for (file, container, strictest, why) in rows {
         let Ok(bytes) = std::fs::read(folder.join(file)) else {
             absent += 1;

@@ -69,7 +69,10 @@ fn events_in(document: &Value) -> Vec<Value> {
 fn every_file_of_the_misp_corpus_rebuilds_equal_or_is_refused_precisely() {
     let Some(corpus) = cresset_test_support::data("corpus/misp") else { return };
     let files = cresset_test_support::files_under(&corpus);
-    let (mut parsed_files, mut events, mut units, mut refused) = (0, 0, 0, std::collections::BTreeMap::new());
+    let mut parsed_files = 0;
+    let mut events = 0;
+    let mut units = 0;
+    let mut refused = std::collections::BTreeMap::new();
     for file in &files {
         let bytes = std::fs::read(file).unwrap();
         let name = file.file_name().unwrap().to_string_lossy().into_owned();

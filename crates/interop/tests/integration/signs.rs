@@ -239,7 +239,8 @@ mod slow {
     #[test]
     fn public_files_have_no_sign() {
         let Some(corpus) = data("corpus") else { return };
-        let (mut count, mut found) = (0, Vec::new());
+        let mut count = 0;
+        let mut found = Vec::new();
         for folder in ["misp", "csaf", "intelmq", "sigma", "yara", "stix", "stix21"] {
             for file in files_under(&corpus.join(folder)) {
                 let Some(objects) = read(&std::fs::read(&file).unwrap(), &BTreeMap::new()) else { continue };

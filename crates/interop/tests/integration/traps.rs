@@ -89,7 +89,8 @@ fn a_group_inside_another_group_is_nobody() {
 /// MISP copies what an element refers to beside the reference, with its value and without its tags.
 #[test]
 fn a_reference_is_as_strict_as_what_it_refers_to() {
-    let (here, elsewhere) = ("0b1c2d3e-0000-4000-8000-000000000002", "0b1c2d3e-0000-4000-8000-00000000000f");
+    let here = "0b1c2d3e-0000-4000-8000-000000000002";
+    let elsewhere = "0b1c2d3e-0000-4000-8000-00000000000f";
     let copy = |uuid: &str| json!({ "uuid": uuid, "value": "x.example.org", "type": "domain", "distribution": "5" });
     let reference = |uuid: &str| json!({ "uuid": "0b1c2d3e-0000-4000-8000-000000000004", "referenced_uuid": uuid, "Attribute": copy(uuid) });
     let object = |reference: Value| json!({ "uuid": "0b1c2d3e-0000-4000-8000-000000000003", "name": "file", "ObjectReference": [reference] });

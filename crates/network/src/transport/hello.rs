@@ -221,7 +221,8 @@ impl HelloAgreed {
     /// The bytes that our authentication key signs.
     pub fn message_to_sign(&self) -> Vec<u8> {
         let s = &self.session;
-        let (own, peer) = ((&s.own_hub, &s.own_key), (&self.peer.hub, &s.peer_key));
+        let own = (&s.own_hub, &s.own_key);
+        let peer = (&self.peer.hub, &s.peer_key);
         s.message(s.role, own, peer, &sha256(&s.body))
     }
 
@@ -247,7 +248,8 @@ impl HelloAgreed {
             _ => return Err(HelloError::Proof),
         };
         let s = &self.session;
-        let (own, peer) = ((&s.own_hub, &s.own_key), (&self.peer.hub, &s.peer_key));
+        let own = (&s.own_hub, &s.own_key);
+        let peer = (&self.peer.hub, &s.peer_key);
         let message = s.message(s.role.peer(), peer, own, &self.peer_body_digest);
         if verifier.verify_ml_dsa_65(&self.peer.authentication_key, &message, &signature) {
             Ok(self.peer)

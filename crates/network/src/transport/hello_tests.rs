@@ -20,7 +20,8 @@ impl Pair {
     }
 
     fn start_over(&self, hub: usize, peer: usize, role: Role, exporter: [u8; EXPORTER_BYTES]) -> (Hello, Vec<u8>) {
-        let (own, other) = (&self.consortium.hubs[hub], &self.consortium.hubs[peer]);
+        let own = &self.consortium.hubs[hub];
+        let other = &self.consortium.hubs[peer];
         Hello::start(
             Arc::new(self.consortium.membership()),
             role,
@@ -74,7 +75,9 @@ fn every_wrong_body_is_refused_by_name() {
         let (listener, _) = pair.start(1, 0, Role::Listener);
         assert_eq!(listener.on_body(&body, NOW).map(drop).unwrap_err(), expected);
     };
-    let (own, other, stranger) = (pair.consortium.hubs[1].id, pair.consortium.hubs[2].id, HubId([0xee; 16]));
+    let own = pair.consortium.hubs[1].id;
+    let other = pair.consortium.hubs[2].id;
+    let stranger = HubId([0xee; 16]);
     check(
         body_with(&pair, |b| b.consortium.0[0] ^= 1),
         HelloError::Consortium {
@@ -118,7 +121,8 @@ fn a_replaced_authentication_key_ends() {
     pair.consortium.roster.version.0 += 1;
     pair.consortium.roster.hubs[0].authentication_key = before.hubs[2].authentication_key.clone();
     let membership = Arc::new(pair.consortium.membership().with_former_keys([&before, &pair.consortium.roster]));
-    let (own, other) = (&pair.consortium.hubs[1], &pair.consortium.hubs[0]);
+    let own = &pair.consortium.hubs[1];
+    let other = &pair.consortium.hubs[0];
     let listen = |now| {
         let shown = ShownCertificate::read(&other.chain[0]).unwrap();
         let (listener, _) = Hello::start(membership.clone(), Role::Listener, EXPORTER, own.id, own.key, shown);
@@ -220,7 +224,8 @@ fn none_of_2500_mutations_is_accepted() {
     assert!(pair.listen(&body, &proof).is_ok());
     let mut random = SplitMix(0x6372_6573_7365_7401);
     for round in 0..2_500 {
-        let (mut body_now, mut proof_now) = (body.clone(), proof.clone());
+        let mut body_now = body.clone();
+        let mut proof_now = proof.clone();
         // The body is far shorter than the proof, and all of it matters.
         let target = if round % 2 == 0 { &mut body_now } else { &mut proof_now };
         let original = target.clone();
@@ -266,12 +271,14 @@ fn a_hub_of_wire_version_1_is_limited_once_the_roster_raises_it() {
     let mut raised = before.clone();
     raised.versions = VersionRange { min: 2, max: 2 };
     let meet = |membership: &Membership, max: u16| {
-        let (own, other) = (&pair.consortium.hubs[1], &pair.consortium.hubs[0]);
+        let own = &pair.consortium.hubs[1];
+        let other = &pair.consortium.hubs[0];
         let shown = ShownCertificate::read(&other.chain[0]).unwrap();
         let (hello, _) = Hello::start(Arc::new(membership.clone()), Role::Listener, EXPORTER, own.id, own.key, shown);
         hello.on_body(&body_with(&pair, |b| b.versions.max = max), NOW).unwrap().peer
     };
-    let (old, new) = (meet(&before, 1), meet(&before, 2));
+    let old = meet(&before, 1);
+    let new = meet(&before, 2);
     assert_eq!((old.version, old.limited, new.version, new.limited), (1, false, 2, false));
     assert!(!old.stands(&raised) && new.stands(&raised));
     let again = meet(&raised, 1);

@@ -24,7 +24,8 @@ struct SecP384r1MlKem1024;
 
 impl SupportedKxGroup for SecP384r1MlKem1024 {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
-        let (ecdh, kem) = (SECP384R1.start()?, MLKEM1024.start()?);
+        let ecdh = SECP384R1.start()?;
+        let kem = MLKEM1024.start()?;
         let share = [ecdh.pub_key(), kem.pub_key()].concat();
         Ok(Box::new(Active { ecdh, kem, share }))
     }
@@ -62,7 +63,8 @@ struct Active {
 impl ActiveKeyExchange for Active {
     fn complete(self: Box<Self>, peer_share: &[u8]) -> Result<SharedSecret, Error> {
         let (point, ciphertext) = split(peer_share)?;
-        let (ecdh, kem) = (self.ecdh.complete(point)?, self.kem.complete(ciphertext)?);
+        let ecdh = self.ecdh.complete(point)?;
+        let kem = self.kem.complete(ciphertext)?;
         Ok(combine(&ecdh, &kem))
     }
 

@@ -85,7 +85,8 @@ struct PeerName {
 #[test]
 fn the_profile_judges_foreign_paths_as_expected() {
     let Some(suite) = suite() else { return };
-    let (mut accepted, mut refused) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
+    let mut accepted = Vec::new();
+    let mut refused = BTreeMap::<String, Vec<&str>>::new();
     for case in &suite.testcases {
         match (judge(case), case.expected_result.as_str()) {
             (Ok(()), "FAILURE") => accepted.push(case.id.as_str()),
@@ -135,7 +136,8 @@ fn judge(case: &Case) -> Result<(), String> {
         "CLIENT" => (KeyUsage::client_auth(), CLIENT_AUTH),
         _ => (KeyUsage::server_auth(), SERVER_AUTH),
     };
-    let (both, one) = ([SERVER_AUTH, CLIENT_AUTH], [purpose]);
+    let both = [SERVER_AUTH, CLIENT_AUTH];
+    let one = [purpose];
     let mut profile = Profile { algorithms: ALL_VERIFICATION_ALGS, is_key, is_name: &is_name, purposes: &both };
     if profile.check_leaf(&leaf, now) == Err(ProfileError::ExtendedKeyUsage) {
         profile.purposes = &one;

@@ -115,7 +115,8 @@ impl Membership {
                 let before = listed.insert(hub.id, &hub.authentication_key);
                 let replaced = before.filter(|before| **before != hub.authentication_key);
                 if let Some((before, member)) = replaced.zip(self.hubs.get_mut(&hub.id)) {
-                    let (replaced_by, replaced_at) = (roster.version, roster.issued);
+                    let replaced_by = roster.version;
+                    let replaced_at = roster.issued;
                     member.former_authentication_keys.push(FormerKey { key: before.clone(), replaced_by, replaced_at });
                 }
             }

@@ -85,7 +85,8 @@ pub(crate) fn build(
     verifier: Arc<dyn SignatureVerifier + Send + Sync>,
 ) -> Result<Built, TlsError> {
     let handshaker = Arc::new(Handshaker::new(identity, membership, clock, verifier)?);
-    let (greeter, own_key) = (handshaker.clone(), handshaker.presence().own_key);
+    let greeter = handshaker.clone();
+    let own_key = handshaker.presence().own_key;
     let sessions = Sessions::default();
     let places = connection_limit::HandshakeSlots::new();
     let table = sessions.clone();

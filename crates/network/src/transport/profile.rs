@@ -49,7 +49,8 @@ impl<'a> Profile<'a> {
     pub(crate) fn check_leaf(&self, leaf: &CertificateDer<'_>, now: UnixTime) -> Result<(), ProfileError> {
         let certificate = self.parse(leaf)?;
         let tbs = certificate.tbs_certificate();
-        let (from, until) = (tbs.validity().not_before, tbs.validity().not_after);
+        let from = tbs.validity().not_before;
+        let until = tbs.validity().not_after;
         if now.as_secs() < from.to_unix_duration().as_secs() || now.as_secs() > until.to_unix_duration().as_secs() {
             return Err(ProfileError::Validity);
         }
@@ -191,7 +192,8 @@ fn check_root(root: &Certificate) -> Result<(), ProfileError> {
     if tbs.issuer() != tbs.subject() {
         return Ok(());
     }
-    let (own, named) = (subject_key(root)?, authority_key(root)?);
+    let own = subject_key(root)?;
+    let named = authority_key(root)?;
     if named.is_none() || named == own { Ok(()) } else { Err(ProfileError::KeyIdentifier) }
 }
 

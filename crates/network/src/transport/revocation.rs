@@ -137,7 +137,8 @@ fn check_signature(
     issuer: &Certificate,
     algorithms: &[&dyn SignatureVerificationAlgorithm],
 ) -> Result<(), ListError> {
-    let (tbs, issuer) = (&list.tbs_cert_list, issuer.tbs_certificate());
+    let tbs = &list.tbs_cert_list;
+    let issuer = issuer.tbs_certificate();
     // An issuer without keyUsage may sign anything (RFC 5280 section 6.3.3 f).
     let may_sign = match issuer.get_extension::<KeyUsage>() {
         Ok(usage) => usage.is_none_or(|(_, usage)| usage.crl_sign()),
@@ -147,8 +148,8 @@ fn check_signature(
         return Err(ListError::Issuer);
     }
     let message = tbs.to_der().map_err(|_| ListError::Encoding)?;
-    let (key, signature) =
-        (issuer.subject_public_key_info().subject_public_key.raw_bytes(), list.signature.raw_bytes());
+    let key = issuer.subject_public_key_info().subject_public_key.raw_bytes();
+    let signature = list.signature.raw_bytes();
     let verifies =
         |algorithm: &&dyn SignatureVerificationAlgorithm| algorithm.verify_signature(key, &message, signature).is_ok();
     let is_signed = tbs.signature == list.signature_algorithm && algorithms.iter().any(verifies);

@@ -71,10 +71,11 @@ fn refused(outcome: Outcome) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hubs_authenticate_over_the_hybrid_group() {
     let consortium = Consortium::found(2);
-    let (dialer, listener) =
-        (consortium.handshaker(0, consortium.membership()), consortium.handshaker(1, consortium.membership()));
+    let dialer = consortium.handshaker(0, consortium.membership());
+    let listener = consortium.handshaker(1, consortium.membership());
     let (a, b) = meet(&dialer, &listener).await;
-    let ((peer_of_a, tls_a), (peer_of_b, tls_b)) = (a.unwrap(), b.unwrap());
+    let (peer_of_a, tls_a) = a.unwrap();
+    let (peer_of_b, tls_b) = b.unwrap();
     assert_eq!((peer_of_a.hub, peer_of_b.hub), (consortium.hubs[1].id, consortium.hubs[0].id));
     assert!(!peer_of_a.limited && !peer_of_b.limited);
     assert_eq!((group_of(&tls_a), group_of(&tls_b)), (kx::GROUP_CODE, kx::GROUP_CODE));
@@ -184,8 +185,8 @@ async fn every_departure_from_the_certificate_profile_is_refused() {
         spoil(&mut params);
         let point = consortium.hubs[0].keys.p384(&name("tls")).unwrap();
         consortium.hubs[0].chain[0] = consortium.issue(&params, point.as_bytes());
-        let (dialer, listener) =
-            (consortium.handshaker(0, consortium.membership()), consortium.handshaker(1, consortium.membership()));
+        let dialer = consortium.handshaker(0, consortium.membership());
+        let listener = consortium.handshaker(1, consortium.membership());
         let (_, listened) = meet(&dialer, &listener).await;
         let text = refused(listened);
         assert!(text.contains(expected), "`{expected}` not in `{text}`");
@@ -237,9 +238,11 @@ async fn hubs_meet_while_an_authentication_key_changes() {
     for (changing, other, key, limited) in
         [(new(), old(), &former, true), (old(), new(), &former, true), (new(), new(), &next, false)]
     {
-        let (dialer, listener) = (consortium.handshaker(0, changing), consortium.handshaker(1, other));
+        let dialer = consortium.handshaker(0, changing);
+        let listener = consortium.handshaker(1, other);
         let (a, b) = meet(&dialer, &listener).await;
-        let (a, b) = (a.unwrap().0, b.unwrap().0);
+        let a = a.unwrap().0;
+        let b = b.unwrap().0;
         assert_eq!((&b.authentication_key, a.limited, b.limited), (key, limited, limited));
         let newest = new();
         assert!(b.roster == RosterRelation::PeerAhead || b.stands(&newest));
@@ -255,8 +258,8 @@ async fn another_certificate_and_key_are_shown_from_the_next_handshake_on() {
     let leaf = consortium.issue(&hub_params("hub-0.example"), point.as_bytes());
     let shown = ShownCertificate::read(&leaf).unwrap();
     consortium.roster.hubs[0].tls_keys.push(shown.key);
-    let (dialer, listener) =
-        (consortium.handshaker(0, consortium.membership()), consortium.handshaker(1, consortium.membership()));
+    let dialer = consortium.handshaker(0, consortium.membership());
+    let listener = consortium.handshaker(1, consortium.membership());
     assert_eq!(meet(&dialer, &listener).await.1.unwrap().0.key, consortium.hubs[0].key);
     let mut identity = consortium.identity(0);
     identity.tls.chain[0] = leaf;
@@ -291,7 +294,8 @@ async fn a_revoked_certificate_gives_rosters_only_until_the_next_one() {
 
 #[test]
 fn every_departure_from_the_profile_of_revocation_lists_is_refused() {
-    let (consortium, other) = (Consortium::found(1), Consortium::found(0));
+    let consortium = Consortium::found(1);
+    let other = Consortium::found(0);
     let serial = rcgen::SerialNumber::from(77);
     let entry = rcgen::RevokedCertParams {
         serial_number: serial,
@@ -352,7 +356,8 @@ async fn a_stale_roster_gives_a_limited_session_on_both_sides() {
     consortium.roster.version = RosterVersion(6);
     let current = consortium.handshaker(1, consortium.membership());
     let (a, b) = meet(&stale, &current).await;
-    let (a, b) = (a.unwrap().0, b.unwrap().0);
+    let a = a.unwrap().0;
+    let b = b.unwrap().0;
     assert_eq!((a.roster, a.limited), (RosterRelation::PeerAhead, true));
     assert_eq!((b.roster, b.limited), (RosterRelation::PeerBehind, true));
 }
@@ -377,8 +382,8 @@ async fn a_silent_connection_takes_no_place_and_ends_soon() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_oversized_hello_frame_is_refused_before_it_is_read() {
     let consortium = Consortium::found(2);
-    let (dialer, listener) =
-        (consortium.handshaker(0, consortium.membership()), consortium.handshaker(1, consortium.membership()));
+    let dialer = consortium.handshaker(0, consortium.membership());
+    let listener = consortium.handshaker(1, consortium.membership());
     let (a, b) = wire();
     let dialling = async {
         let name = ServerName::try_from("hub.invalid").unwrap();

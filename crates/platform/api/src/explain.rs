@@ -33,7 +33,9 @@ pub struct ExplainQuery {
 impl ExplainQuery {
     /// How the document would be addressed.
     pub fn addressing(&self) -> PublishQuery {
-        let (media_type, group, to) = (self.media_type.clone(), self.group.clone(), self.to.clone());
+        let media_type = self.media_type.clone();
+        let group = self.group.clone();
+        let to = self.to.clone();
         PublishQuery { media_type, group, to, only: self.only, lane: self.lane, ..PublishQuery::default() }
     }
 

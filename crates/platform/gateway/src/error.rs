@@ -156,7 +156,8 @@ impl HttpError {
     /// The response to a request for `path`.
     pub(crate) fn render(&self, path: &str) -> Response {
         let message = || self.message.clone();
-        let (url, fields) = (path.to_owned(), self.fields.clone());
+        let url = path.to_owned();
+        let fields = self.fields.clone();
         let body = ErrorBody { name: message(), message: message(), errors: message(), url, fields };
         let mut response = (self.status, Json(body)).into_response();
         let location = self.location.as_ref().and_then(|location| HeaderValue::from_str(location).ok());

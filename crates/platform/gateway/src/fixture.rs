@@ -139,7 +139,8 @@ impl TestGateway {
 
     /// The files of the data directory that contain a text.
     pub fn files_containing(&self, text: &str) -> Vec<PathBuf> {
-        let (mut found, mut pending) = (Vec::new(), vec![self.data_dir()]);
+        let mut found = Vec::new();
+        let mut pending = vec![self.data_dir()];
         let has_text = |bytes: Vec<u8>| bytes.windows(text.len()).any(|window| window == text.as_bytes());
         while let Some(path) = pending.pop() {
             match std::fs::read_dir(&path) {
@@ -199,7 +200,8 @@ impl TestGateway {
 
     /// Publishes as the operator, at once and addressed to LU.
     pub async fn publish(&self, media_type: &str, document: impl Into<Vec<u8>>) -> PublishAnswer {
-        let (media_type, to) = (Some(media_type.to_owned()), Some("LU".to_owned()));
+        let media_type = Some(media_type.to_owned());
+        let to = Some("LU".to_owned());
         let query = PublishQuery { media_type, to, hold_s: Some(0), ..PublishQuery::default() };
         self.publish_with(document, query).await.unwrap()
     }

@@ -18,8 +18,10 @@ pub async fn read_as<T: Send + 'static>(
     work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let caller: Option<Caller> = caller.into();
-    let (permit, request) = (access.permit().await.map_err(|error| HttpError::internal(&error))?, Arc::new(()));
-    let (access, waiting) = (access.clone(), Arc::downgrade(&request));
+    let permit = access.permit().await.map_err(|error| HttpError::internal(&error))?;
+    let request = Arc::new(());
+    let access = access.clone();
+    let waiting = Arc::downgrade(&request);
     let work = move || {
         let _permit = permit;
         let principal = caller.as_ref().map_or_else(anybody, |caller| caller.principal());

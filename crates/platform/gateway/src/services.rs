@@ -79,7 +79,8 @@ impl GatewayContext {
     /// Narrows the services of a running hub.
     pub fn new(hub: &cresset_hub::startup::Services, accounts: Arc<Accounts>, default_pap: DefaultPap) -> Self {
         let sources = hub.publisher.detectors.sources.clone();
-        let (known, none) = (Arc::downgrade(&accounts), Arc::<[String]>::default());
+        let known = Arc::downgrade(&accounts);
+        let none = Arc::<[String]>::default();
         hub.publisher.benign.follow_constituents(move || {
             known.upgrade().map_or_else(|| none.clone(), |accounts| accounts.snapshot().own_names())
         });

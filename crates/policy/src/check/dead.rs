@@ -87,7 +87,8 @@ fn value(term: &Term) -> Option<(String, &Expr)> {
 
 /// Whether `wide` applies whenever `narrow` does, speaks before it, and asks for the same.
 fn covers(wide: &Apart<'_>, narrow: &Apart<'_>) -> bool {
-    let (one, other) = (wide.policy, narrow.policy);
+    let one = wide.policy;
+    let other = narrow.policy;
     let principals = one.principal_constraint();
     one.effect() == other.effect()
         && ["obligation", "tlp", "review"].into_iter().all(|name| one.annotation(name) == other.annotation(name))

@@ -76,8 +76,11 @@ impl<'a> Cutter<'a> {
     /// What restricts the unit as a whole, and the fields that can leave it instead.
     fn examine(&self, unit: &Unit, depth: usize) -> (Finding, Vec<(Range<usize>, Finding)>) {
         let schema = self.look.schema;
-        let (subject, answer, fields) = (identifier(schema, unit), self.answers.on(unit), fields(unit));
-        let (mut own, mut apart) = (Finding::default(), Vec::new());
+        let subject = identifier(schema, unit);
+        let answer = self.answers.on(unit);
+        let fields = fields(unit);
+        let mut own = Finding::default();
+        let mut apart = Vec::new();
         for field in &fields {
             let attributes = unit.attributes.get(field.clone()).unwrap_or_default();
             let seen = attributes.iter().map(|attribute| self.look.at(unit, attribute, subject)).max();

@@ -15,7 +15,8 @@ pub(super) fn addresses(text: &str) -> impl Iterator<Item = Ipv6Addr> {
 /// The longest address at each group of a word that is not part of another one.
 fn in_word(word: &str) -> Vec<Ipv6Addr> {
     let ends: Vec<usize> = word.match_indices(':').map(|(colon, _)| colon).chain([word.len()]).collect();
-    let (mut found, mut group) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut group = 0;
     while group < ends.len() {
         let start = group.checked_sub(1).and_then(|before| ends.get(before)).map_or(0, |colon| colon + 1);
         // `::` stands for one group or more, and is one too many at an end.

@@ -95,7 +95,8 @@ impl Detectors {
         }
         let known = known.detached();
         let mut cutter = Cutter::new(Look { schema, internal: &self.internal, known: &known }, &restricted, &answers);
-        let (mut report, mut positions) = (Repeats::default(), Vec::from_iter(0..unchanged as u32));
+        let mut report = Repeats::default();
+        let mut positions = Vec::from_iter(0..unchanged as u32);
         let mut units = take(&mut object.units).into_iter();
         object.units.extend(units.by_ref().take(unchanged));
         for unit in units {
@@ -103,7 +104,8 @@ impl Detectors {
             for Marked { mut unit, repeats } in cutter.cut(unit) {
                 match repeats {
                     Some((source, restriction)) if report.listed.len() < REPEATS_LISTED_MAX => {
-                        let (position, type_name) = (object.units.len() as u32, unit.type_name.clone());
+                        let position = object.units.len() as u32;
+                        let type_name = unit.type_name.clone();
                         let restriction = restriction.describe();
                         report.listed.push(Repeat { unit: position, type_name, source, restriction });
                     }

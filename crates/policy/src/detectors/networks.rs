@@ -80,7 +80,9 @@ fn containers(networks: &[(IpNet, Holder)]) -> Vec<Option<usize>> {
 
 fn read(line: &str) -> Option<(IpNet, Holder)> {
     let mut parts = line.split(',').map(str::trim);
-    let (network, number, country) = (parts.next()?, parts.next()?, parts.next()?);
+    let network = parts.next()?;
+    let number = parts.next()?;
+    let country = parts.next()?;
     let number = number.strip_prefix("AS").unwrap_or(number);
     let holder = Holder { autonomous_system: number.parse().ok()?, country: Country::parse(country).ok()? };
     parts.next().is_none().then_some((network.parse::<IpNet>().ok()?.trunc(), holder))

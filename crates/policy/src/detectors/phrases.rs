@@ -72,7 +72,8 @@ impl Endings {
             recent.truncate(WORDS_MAX - 1);
             recent.push_front(word);
             let Some(mut lengths) = self.lengths.get(&word.hash).copied() else { continue };
-            let (mut key, mut chars) = (FNV_OFFSET, 0);
+            let mut key = FNV_OFFSET;
+            let mut chars = 0;
             for word in &recent {
                 (key, chars) = (mix(key, word.hash), chars + word.chars);
                 if lengths & 1 == 1 && chars >= chars_min {
@@ -182,7 +183,9 @@ mod tests {
     use super::*;
 
     fn is_found(value: &str, text: &str) -> bool {
-        let (phrase, mut endings, mut found) = (Phrase::of(value).unwrap(), Endings::default(), false);
+        let phrase = Phrase::of(value).unwrap();
+        let mut endings = Endings::default();
+        let mut found = false;
         endings.add(&phrase);
         endings.scan(text.chars(), 0, &mut |key| found |= key == phrase.key);
         found

@@ -125,7 +125,8 @@ impl Restricted {
         else {
             return;
         };
-        let (mut listing, mut keys) = (listing.clone(), Vec::new());
+        let mut listing = listing.clone();
+        let mut keys = Vec::new();
         each_candidate(&self.endings, &value, 0, &mut |key| {
             // The attribute may itself be held for repeating another one.
             if let Some(subject) = self.subjects.get(&key) {

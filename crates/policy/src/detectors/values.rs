@@ -79,7 +79,8 @@ impl Values<'_> {
             ValueKind::Term => return self.of_prose(value, false),
             _ => {}
         }
-        let (is_name, is_composite) = (value_type.is_name, value_type.second.is_some());
+        let is_name = value_type.is_name;
+        let is_composite = value_type.second.is_some();
         for reading in readings(value) {
             for part in reading.split(|c| is_composite && c == '|').map(str::trim) {
                 self.chars_min = if is_name { NAME_CHARS_MIN } else { CHARS_MIN };
@@ -210,7 +211,8 @@ fn is_machine_name(label: &str) -> bool {
 /// A hash, a key or a case number: long, with letters and digits. Vulnerability ids and times are public.
 fn is_token(word: &str) -> bool {
     let count = |is_counted: fn(&u8) -> bool| word.bytes().filter(is_counted).count();
-    let (letters, digits) = (count(u8::is_ascii_alphabetic), count(u8::is_ascii_digit));
+    let letters = count(u8::is_ascii_alphabetic);
+    let digits = count(u8::is_ascii_digit);
     let is_cve = word.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("cve-"));
     letters > 2 && digits > 2 && letters + digits >= TOKEN_CHARS_MIN && !is_cve
 }

@@ -37,7 +37,8 @@ pub(super) fn impossible(policy: &Value) -> Option<Impossible> {
 
 /// An entity that no input has. Those of actions are Cedar's to check.
 fn entity(uid: &Value) -> Option<Impossible> {
-    let (kind, id) = (uid.get("type")?.as_str()?, uid.get("id")?.as_str()?);
+    let kind = uid.get("type")?.as_str()?;
+    let id = uid.get("id")?.as_str()?;
     let ids = match kind {
         "Hub" => Values::Hubs,
         "Carrier" => Values::Words(CarrierScope::WORDS),
@@ -54,13 +55,15 @@ fn entity(uid: &Value) -> Option<Impossible> {
 const COMPARISONS: [&str; 5] = ["==", "!=", "contains", "containsAll", "containsAny"];
 
 fn comparison(sides: &Value) -> Option<Impossible> {
-    let (left, right) = (sides.get("left")?, sides.get("right")?);
+    let left = sides.get("left")?;
+    let right = sides.get("right")?;
     compared(left, right).or_else(|| compared(right, left))
 }
 
 fn compared(attribute: &Value, literal: &Value) -> Option<Impossible> {
     let access = attribute.get(".")?;
-    let (of, name) = (access.get("left")?.get("Var")?.as_str()?, access.get("attr")?.as_str()?);
+    let of = access.get("left")?.get("Var")?.as_str()?;
+    let name = access.get("attr")?.as_str()?;
     let values = Values::of(of, name)?;
     let word = literals(literal).find(|word| !values.hold(word))?;
     Some(Impossible { attribute: format!("{of}.{name}"), word: word.to_owned(), known: values.to_string() })

@@ -143,7 +143,8 @@ impl Loading {
         }
         let json = policy.to_json().map_err(|e| text(bundle, e))?;
         if let Some(Impossible { attribute, word, known }) = literals::impossible(&json) {
-            let (bundle, policy) = (bundle.name.clone(), id.to_owned());
+            let bundle = bundle.name.clone();
+            let policy = id.to_owned();
             return Err(EngineError::Word { bundle, policy, attribute, word, known });
         }
         self.engine.clock_matters |= reads(&json, "context", "now") || reads(&json, "resource", "logged");
@@ -183,7 +184,8 @@ impl Loading {
     fn check_tightens(&self, bundle: &PolicyBundle, policy: &Policy, id: &str) -> Result<(), EngineError> {
         let touches = |action: &str| is_among(&policy.action_constraint(), &self.engine.vocabulary.action(action));
         let is_only = |actions: &[&str]| actions.iter().any(|action| self.is_only_about(policy, action));
-        let (bundle_name, id) = (bundle.name.clone(), id.to_owned());
+        let bundle_name = bundle.name.clone();
+        let id = id.to_owned();
         let may = match (bundle.layer, policy.effect()) {
             (Layer::Baseline, _) => true,
             (_, Effect::Forbid) if touches(OBLIGE) || touches(LABEL) => false,

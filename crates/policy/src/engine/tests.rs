@@ -143,7 +143,8 @@ fn an_input_has_one_encoding() {
 
 #[test]
 fn the_same_question_has_the_same_answer_and_a_refusal_its_reason() {
-    let (engine, again) = (Engine::baseline().unwrap(), Engine::baseline().unwrap());
+    let engine = Engine::baseline().unwrap();
+    let again = Engine::baseline().unwrap();
     for seed in 0..5_000 {
         let case = cases::case(seed);
         let decision = engine.decide(&case);

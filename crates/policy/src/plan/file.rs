@@ -164,7 +164,8 @@ impl PlannedObject {
     /// What changed, the most telling first.
     pub fn compare(&self, now: &ReleasePlan, native: &[u8; 32]) -> Result<(), Changed> {
         let (names, names_of_units) = names(now);
-        let (then, table) = (&self.table, now.audit.timeless());
+        let then = &self.table;
+        let table = now.audit.timeless();
         if content(native, &self.blinding, &names, &names_of_units) != self.content {
             return Err(Changed::Document);
         }
@@ -214,7 +215,8 @@ fn content(native: &[u8; 32], blinding: &[u8; 32], names: &[UnitName], runs: &[U
 
 /// Countries of the hubs that came, went or changed.
 fn different(then: &[HubPrincipal], now: &[HubPrincipal]) -> BTreeSet<Country> {
-    let (then, now): (BTreeSet<_>, BTreeSet<_>) = (then.iter().collect(), now.iter().collect());
+    let then: BTreeSet<_> = then.iter().collect();
+    let now: BTreeSet<_> = now.iter().collect();
     then.symmetric_difference(&now).map(|hub| hub.country).collect()
 }
 

@@ -17,7 +17,8 @@ impl ReleaseAudit {
         let plans = self.recipients.iter().enumerate().map(|(at, recipient)| {
             let answers: Vec<_> = (0..self.classes.len() as u32).map(|class| self.answer(class, at)).collect();
             let (released, held) = fates.entry(answers).or_insert_with(|| self.fate(engine, at)).clone();
-            let (hub, country) = (recipient.hub, recipient.country);
+            let hub = recipient.hub;
+            let country = recipient.country;
             HubPlan { hub, country, domain: domain(&hub), released, held, view: None }
         });
         plans.collect()
@@ -26,7 +27,9 @@ impl ReleaseAudit {
     /// The units that a recipient gets, and the others. Follows from its answers alone.
     fn fate(&self, engine: &Engine, recipient: usize) -> (Arc<[u32]>, Arc<[HeldUnit]>) {
         let classes: BTreeSet<u32> = self.released_classes(recipient);
-        let (mut released, mut held, mut reasons) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut released = Vec::new();
+        let mut held = Vec::new();
+        let mut reasons = BTreeMap::new();
         for (unit, class) in (0u32..).zip(self.unit_classes()) {
             if classes.contains(&class) {
                 released.push(unit);

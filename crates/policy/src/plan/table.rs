@@ -31,7 +31,8 @@ pub(super) fn decide(
         .iter()
         .zip(object.units.iter())
         .map(|(planned, unit)| {
-            let (class, next) = (MarkingClass::of_unit_in(schema, &unit, &planned.marking, &victims), distinct.len());
+            let class = MarkingClass::of_unit_in(schema, &unit, &planned.marking, &victims);
+            let next = distinct.len();
             *distinct.entry(class).or_insert(next)
         })
         .collect();
@@ -106,7 +107,8 @@ fn principals(
 
 /// The distinct items in the order of first use, and for each item its number among them.
 pub(super) fn number_distinct<T: Ord + Clone>(items: impl Iterator<Item = T>) -> (Vec<T>, Vec<u32>) {
-    let (mut distinct, mut known) = (Vec::new(), BTreeMap::<T, u32>::new());
+    let mut distinct = Vec::new();
+    let mut known = BTreeMap::<T, u32>::new();
     let numbers = items.map(|item| {
         *known.entry(item).or_insert_with_key(|item| {
             distinct.push(item.clone());

@@ -49,14 +49,17 @@ pub(crate) fn case(seed: u64, books: &[RuleBook]) -> Case<'_> {
     let mut dice = Dice(seed);
     let question = dice.of(&["release", "release", "release", "serve", "serve", "export"]);
     let book = &books[if dice.one_in(3) { dice.below(books.len()) } else { 0 }];
-    let (now, country, urgent) = (NOW + dice.below(3) as u64, dice.of(&COUNTRIES), dice.one_in(5));
+    let now = NOW + dice.below(3) as u64;
+    let country = dice.of(&COUNTRIES);
+    let urgent = dice.one_in(5);
     let (kind, kind_word) = match dice.below(12) {
         0 => (ObjectKind::Telemetry, "telemetry"),
         1 => (ObjectKind::VictimNotification, "victim-notification"),
         _ => (ObjectKind::Intelligence, "intelligence"),
     };
     let agreed = dice.rarely(|dice| dice.of(&[Tlp::Green, Tlp::Amber, Tlp::AmberStrict, Tlp::Red]));
-    let (container, unit) = (Statement::roll(&mut dice), Statement::roll(&mut dice));
+    let container = Statement::roll(&mut dice);
+    let unit = Statement::roll(&mut dice);
 
     let mut json = json!({
         "case": seed, "question": question, "now": now, "country": country, "urgent": urgent, "rules": book.json,
@@ -103,7 +106,9 @@ const SURFACES: [(Surface, &str); 9] = [
 ];
 
 fn recipient(dice: &mut Dice, situation: Situation, json: &mut Value) -> (HubPrincipal, Situation) {
-    let (id, country, tier) = (dice.below(3) as u8, dice.of(&COUNTRIES), dice.below(4));
+    let id = dice.below(3) as u8;
+    let country = dice.of(&COUNTRIES);
+    let tier = dice.below(4);
     let (status, status_word) = dice.of(&[
         (HubStatus::Active, "active"),
         (HubStatus::Active, "active"),
@@ -113,7 +118,9 @@ fn recipient(dice: &mut Dice, situation: Situation, json: &mut Value) -> (HubPri
         (HubStatus::Removed, "removed"),
         (HubStatus::Left, "left"),
     ]);
-    let (groups, to, addressed) = (dice.numbers(), dice.numbers(), dice.numbers());
+    let groups = dice.numbers();
+    let to = dice.numbers();
+    let addressed = dice.numbers();
     let only = dice.one_in(4);
     json["hub"] = json!({
         "id": hub_name(id), "country": country, "status": status_word, "groups": group_names(&groups), "contribution": tier,
@@ -142,7 +149,9 @@ fn client(dice: &mut Dice, json: &mut Value) -> Client {
         (ClientKind::Constituent, "constituent"),
         (ClientKind::Anyone, "anyone"),
     ]);
-    let (cleared, need_to_know, groups) = (dice.one_in(2), dice.one_in(2), dice.numbers());
+    let cleared = dice.one_in(2);
+    let need_to_know = dice.one_in(2);
+    let groups = dice.numbers();
     json["client"] =
         json!({ "kind": word, "cleared": cleared, "need_to_know": need_to_know, "groups": group_names(&groups) });
     Client { cleared, need_to_know, groups: group_ids(&groups), ..Client::new(kind) }

@@ -135,7 +135,9 @@ fn published_text_and_role_addresses_are_not_personal_data() {
         let of = |name| roles(&units).into_iter().find(|(known, _)| *known == name).map_or(ATTACKER, |(_, role)| role);
         [of("EventReport"), of("comment")]
     };
-    let (clear, green, unknown) = (Marking::new(Tlp::Clear), Marking::new(Tlp::Green), IdentifierRole::Unknown);
+    let clear = Marking::new(Tlp::Clear);
+    let green = Marking::new(Tlp::Green);
+    let unknown = IdentifierRole::Unknown;
     for harmless in
         ["Disable chacha20-poly1305@openssh.com.", "Ask techsupport@vendor.example.", "Hotline: +43 1 234 56 78"]
     {

@@ -121,7 +121,8 @@ fn cell(engine: &Engine, marking: &Marking, place: &Place) -> Cell {
 }
 
 fn page(engine: &Engine) -> String {
-    let (markings, places) = (markings(), places());
+    let markings = markings();
+    let places = places();
     let mut out = String::from(HEAD);
     let names: Vec<&str> = markings.iter().map(|(name, _)| *name).collect();
     let _ = writeln!(out, "| | {} |\n|---|{}", names.join(" | "), "---|".repeat(names.len()));

@@ -37,7 +37,8 @@ mod slow {
             Command::new("python3").arg(program).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut questions = BufWriter::new(child.stdin.take().unwrap());
         let answers = BufReader::new(child.stdout.take().unwrap());
-        let (asked, written) = (seeds.clone(), &books);
+        let asked = seeds.clone();
+        let written = &books;
         let goes = std::thread::scope(|scope| {
             // In a thread of its own: both pipes are bounded. If the program ends early, reading says so.
             scope.spawn(move || {

@@ -48,7 +48,8 @@ fn released_decisions_replay_as_logged() {
         for bundle in &encoded {
             bundles.insert(PolicyBundle::from_bytes(bundle).unwrap());
         }
-        let (mut decided, mut rules) = (0, BTreeSet::new());
+        let mut decided = 0;
+        let mut rules = BTreeSet::new();
         for table in &tables {
             let audit = ReleaseAudit::from_bytes(table).unwrap();
             assert_eq!(audit.engine, engine);
@@ -94,7 +95,8 @@ fn table(engine: &Engine, inputs: &[DecisionInput]) -> ReleaseAudit {
     let recipients: Vec<HubPrincipal> = hubs.map(|(n, hub)| HubPrincipal { hub: HubId([n; 16]), ..hub }).collect();
     let mut situation = inputs[0].situation.clone();
     situation.exercise = classes[0].exercise;
-    let (mut answers, mut decisions) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut decisions = Vec::new();
     for (class, hub) in classes.iter().flat_map(|class| recipients.iter().map(move |hub| (class, hub))) {
         let answer =
             Answer::from(&engine.evaluate(&DecisionInput::release(class.clone(), hub.clone(), situation.clone())));

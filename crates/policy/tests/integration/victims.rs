@@ -92,7 +92,8 @@ fn victims_stay_national_by_default() {
 /// The address leaves as its network; the user name has no coarser form and stays. An auditor comes to the same.
 #[test]
 fn a_national_rule_lets_them_leave_in_a_coarser_form() {
-    let (object, bundles) = (event(), bundles(GENERALISE));
+    let object = event();
+    let bundles = bundles(GENERALISE);
     let plan = plan(&object, &bundles, &[]);
     assert_eq!(plan.hubs[0].released[..], [0, 1, 2]);
     assert_eq!(held(&plan), [(3, "victim-stays-national")]);

@@ -149,7 +149,8 @@ mod tests {
     #[test]
     fn contents_round_trip_at_every_head_width() {
         for len in [0, 23, 24, 255, 256, 400, 401, 402, 1000, 65_535, 65_536, 100_000] {
-            let (opening, payload) = (opening(b"share"), vec![7; len]);
+            let opening = opening(b"share");
+            let payload = vec![7; len];
             let plaintext = plaintext(&opening, &payload);
             let first = &plaintext[..plaintext.len().min(65_536)];
             let (parsed, range) = parse_front(first, plaintext.len() as u64).unwrap();

@@ -114,7 +114,8 @@ impl BodyDigester {
     /// # Errors
     /// [`LayoutError::Length`] unless exactly the octets passed that the header implies.
     pub fn finish(self) -> Result<SegmentDigests, LayoutError> {
-        let (len, expected) = (self.passed, self.layout.body_bytes());
+        let len = self.passed;
+        let expected = self.layout.body_bytes();
         if len == expected { Ok(SegmentDigests(self.digests)) } else { Err(LayoutError::Length { len, expected }) }
     }
 }
@@ -268,7 +269,8 @@ mod tests {
         for wrong in [swapped, longer, digests.as_slice()[..1].to_vec(), Vec::new()] {
             assert_eq!(SegmentDigests::from_parts(&layout, wrong, &digests.root()), Err(LayoutError::Root));
         }
-        let (body, expected) = (body(&layout), layout.body_bytes());
+        let body = body(&layout);
+        let expected = layout.body_bytes();
         for (wrong, len) in [(&body[1..], expected - 1), (&[body.as_slice(), &[0, 0]].concat(), expected + 2)] {
             assert_eq!(SegmentDigests::of_body(&layout, wrong), Err(LayoutError::Length { len, expected }));
         }

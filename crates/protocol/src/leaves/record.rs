@@ -169,7 +169,8 @@ mod tests {
     }
 
     fn leaf() -> Leaf {
-        let (kind, flags) = (LeafKind::Policy, LeafFlags::default());
+        let kind = LeafKind::Policy;
+        let flags = LeafFlags::default();
         let commitment = opening().commitment(&CONSORTIUM, &LOG, kind, flags);
         Leaf { kind, flags, time: UnixSeconds(5), commitment, binding: Binding([0; 32]) }
     }
@@ -177,7 +178,8 @@ mod tests {
     #[test]
     fn an_opening_opens_its_leaf_and_nothing_else() {
         let check = |change: fn(&mut Opening, &mut Leaf), consortium, log, expected| {
-            let (mut opening, mut leaf) = (opening(), leaf());
+            let mut opening = opening();
+            let mut leaf = leaf();
             change(&mut opening, &mut leaf);
             assert_eq!(opening.check(&consortium, &log, &leaf), expected);
         };

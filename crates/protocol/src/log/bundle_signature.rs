@@ -40,7 +40,9 @@ impl Period {
     /// The leaves of the period, given the time of every leaf of a log: from the first that is not dated before it to the last that is
     /// not dated after it. A leaf between those two counts whatever its date, so a false date cannot take it out.
     pub fn leaves(&self, times: impl IntoIterator<Item = UnixSeconds>) -> Range<u64> {
-        let (mut start, mut end, mut size) = (None, 0, 0);
+        let mut start = None;
+        let mut end = 0;
+        let mut size = 0;
         for time in times {
             if self.since.is_none_or(|since| since <= time) {
                 start.get_or_insert(size);

@@ -3,7 +3,8 @@ use crate::ids::{Binding, Commitment};
 use crate::log::leaf::{LeafFlags, LeafKind};
 
 fn leaf(number: u64) -> Leaf {
-    let (kind, flags) = (LeafKind::Private, LeafFlags::default());
+    let kind = LeafKind::Private;
+    let flags = LeafFlags::default();
     Leaf { kind, flags, time: UnixSeconds(number), commitment: Commitment([1; 32]), binding: Binding([2; 32]) }
 }
 

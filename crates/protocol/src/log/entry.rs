@@ -187,7 +187,8 @@ mod tests {
     const WIRE: &[u8] = &[0xa1, 0x02, 0x18, 0x63];
 
     fn public() -> Entry {
-        let (kind, flags) = (LeafKind::Policy, LeafFlags::default());
+        let kind = LeafKind::Policy;
+        let flags = LeafFlags::default();
         let inner_mac = empty_audit(Blinding::new([4; 32])).inner_mac();
         let opening = Opening { r: Blinding::new([3; 32]), share: b"what".to_vec(), inner_mac };
         let commitment = opening.commitment(&CONSORTIUM, &LOG, kind, flags);

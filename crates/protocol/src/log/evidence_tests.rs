@@ -22,7 +22,8 @@ fn by_transcript(older: &MemoryTree, newer: &MemoryTree) -> EvidenceShare {
         true => Vec::new(),
         false => prove_explicit_consistency(newer, older.size(), newer.size()).unwrap(),
     };
-    let (older, newer) = (note(older, 100), note(newer, 200));
+    let older = note(older, 100);
+    let newer = note(newer, 200);
     EvidenceShare { kind: KindTag, suite: Suite::Hybrid2026, log: LogId([1; 32]), older, newer, transcript, fork: None }
 }
 
@@ -42,7 +43,8 @@ const FORKS: [(u64, u64, u64); 6] = [(5, 8, 8), (5, 8, 13), (0, 1, 2), (7, 8, 10
 #[test]
 fn two_histories_are_a_fork_at_any_sizes() {
     for (agree, old, new) in FORKS {
-        let (older, newer) = (tree("a", agree, old), tree("b", agree, new));
+        let older = tree("a", agree, old);
+        let newer = tree("b", agree, new);
         let fork = verify(&by_transcript(&older, &newer)).unwrap();
         assert_eq!((fork.older.checkpoint.size, fork.newer.checkpoint.size), (TreeSize(old), TreeSize(new)));
         assert_eq!(fork.common, None);
@@ -52,7 +54,8 @@ fn two_histories_are_a_fork_at_any_sizes() {
 #[test]
 fn a_fork_point_shows_how_much_both_histories_share() {
     for (agree, old, new) in FORKS {
-        let (older, newer) = (tree("a", agree, old), tree("b", agree, new));
+        let older = tree("a", agree, old);
+        let newer = tree("b", agree, new);
         let share = by_fork_point(&older, &newer, agree);
         let common = verify(&share).unwrap().common.unwrap();
         assert_eq!(common, *tree("a", agree, agree).frontier(), "{agree} of {old} and {new}");
@@ -63,7 +66,8 @@ fn a_fork_point_shows_how_much_both_histories_share() {
 #[test]
 fn one_history_is_no_fork() {
     for (old, new) in [(8, 8), (8, 13), (1, 1000)] {
-        let (older, newer) = (tree("a", 0, old), tree("a", 0, new));
+        let older = tree("a", 0, old);
+        let newer = tree("a", 0, new);
         assert_eq!(verify(&by_transcript(&older, &newer)), Err(EvidenceError::Consistent), "{old} {new}");
         assert_eq!(verify(&by_fork_point(&older, &newer, 0)), Err(EvidenceError::Consistent), "{old} {new}");
     }
@@ -71,7 +75,8 @@ fn one_history_is_no_fork() {
 
 #[test]
 fn every_wrong_transcript_is_refused_by_name() {
-    let (old, new) = (tree("a", 5, 8), tree("b", 5, 13));
+    let old = tree("a", 5, 8);
+    let new = tree("b", 5, 13);
     let check = |change: &dyn Fn(&mut EvidenceShare), expected: EvidenceError| {
         let mut share = by_transcript(&old, &new);
         change(&mut share);
@@ -91,7 +96,8 @@ fn every_wrong_transcript_is_refused_by_name() {
 
 #[test]
 fn every_wrong_fork_point_is_refused_by_name() {
-    let (old, new) = (tree("a", 5, 8), tree("b", 5, 13));
+    let old = tree("a", 5, 8);
+    let new = tree("b", 5, 13);
     let check = |change: &dyn Fn(&mut EvidenceShare, &mut ForkPoint), expected: EvidenceError| {
         let mut share = by_fork_point(&old, &new, 5);
         let mut fork = share.fork.take().unwrap();

@@ -12,12 +12,15 @@ const LOG: LogId = LogId([2; 32]);
 
 fn bare(number: u64) -> Entry {
     let binding = Binding([3; 32]);
-    let (kind, flags, commitment) = (LeafKind::Private, LeafFlags::default(), Commitment([4; 32]));
+    let kind = LeafKind::Private;
+    let flags = LeafFlags::default();
+    let commitment = Commitment([4; 32]);
     Entry::bare(Leaf { kind, flags, time: UnixSeconds(number), commitment, binding })
 }
 
 fn public(share: Vec<u8>) -> Entry {
-    let (kind, flags) = (LeafKind::Heads, LeafFlags::default());
+    let kind = LeafKind::Heads;
+    let flags = LeafFlags::default();
     let opening = Opening { r: Blinding::new([5; 32]), share, inner_mac: [6; 32] };
     let commitment = opening.commitment(&CONSORTIUM, &LOG, kind, flags);
     let leaf = Leaf { kind, flags, time: UnixSeconds(9), commitment, binding: Binding([7; 32]) };

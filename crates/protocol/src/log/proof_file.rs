@@ -118,7 +118,8 @@ mod tests {
     fn file(index: u64, size: u64) -> ProofFile {
         let tree: MemoryTree = (0..size).map(|n| leaf(n).hash()).collect();
         let path = prove_inclusion(&tree, LeafIndex(index), TreeSize(size)).unwrap();
-        let (origin, root) = (Origin::parse("hub.at.example/prov/1").unwrap(), root_of(&tree, TreeSize(size)).unwrap());
+        let origin = Origin::parse("hub.at.example/prov/1").unwrap();
+        let root = root_of(&tree, TreeSize(size)).unwrap();
         let note = sign(Checkpoint { origin, size: TreeSize(size), root }, 7, &keys(1)).to_note(&keys(1));
         ProofFile { leaf: leaf(index), index: LeafIndex(index), path, note }
     }

@@ -30,7 +30,8 @@ fn heads(logs: &[u8]) -> HeadsShare {
 }
 
 fn samples() -> Vec<PublicShare> {
-    let (roster_version, roster_digest) = (RosterVersion(3), RosterDigest([3; 32]));
+    let roster_version = RosterVersion(3);
+    let roster_digest = RosterDigest([3; 32]);
     let origin = Origin::parse("hub.at.example/prov/1").unwrap();
     vec![
         PublicShare::Genesis(genesis().1),

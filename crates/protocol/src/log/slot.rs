@@ -216,7 +216,8 @@ impl Slot {
 
     /// The share of the slot leaf.
     pub fn share(&self, suite: Suite) -> SlotShare {
-        let (root, padded_count) = (self.tree.root(), self.tree.size().0);
+        let root = self.tree.root();
+        let padded_count = self.tree.size().0;
         SlotShare { kind: KindTag, suite, start: self.start, root, padded_count }
     }
 

@@ -11,7 +11,8 @@ fn target(log: u8, index: u64) -> LeafRef {
 }
 
 fn statements() -> Vec<Statement> {
-    let (at, reason) = (UnixSeconds(1_790_000_100), Some("tlp".to_owned()));
+    let at = UnixSeconds(1_790_000_100);
+    let reason = Some("tlp".to_owned());
     vec![
         Statement::Receive { target: target(5, 1), outcome: Outcome::Admitted, at, reason: None },
         Statement::Receive { target: target(6, 9), outcome: Outcome::RefusedByPolicy, at, reason },
@@ -32,7 +33,8 @@ fn slot() -> Slot {
 }
 
 fn leaf_and_opening(slot: &Slot) -> (Leaf, Opening) {
-    let (kind, flags) = (LeafKind::Private, LeafFlags::default());
+    let kind = LeafKind::Private;
+    let flags = LeafFlags::default();
     let share = codec::encode(&slot.share(Suite::Hybrid2026));
     let inner_mac = empty_audit(Blinding::new([4; 32])).inner_mac();
     let opening = Opening { r: Blinding::new([5; 32]), share, inner_mac };

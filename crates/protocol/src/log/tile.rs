@@ -101,7 +101,8 @@ impl<F: Fn(TileId) -> Option<Vec<NodeHash>>> TileNodes<F> {
 
 impl<F: Fn(TileId) -> Option<Vec<NodeHash>>> NodeSource for TileNodes<F> {
     fn node(&self, level: u8, index: u64) -> Option<NodeHash> {
-        let (tile_level, height) = (level / TILE_HEIGHT, level % TILE_HEIGHT);
+        let tile_level = level / TILE_HEIGHT;
+        let height = level % TILE_HEIGHT;
         // The node covers 2^height neighbouring hashes of one tile.
         let first = index.checked_shl(u32::from(height)).filter(|first| first >> height == index)?;
         let hashes = (self.tile)(TileId { level: tile_level, index: first / TILE_WIDTH })?;
@@ -187,11 +188,13 @@ mod tests {
         };
         let nodes = TileNodes::new(tile);
         for index in [0, 255, 256, 65_535, 65_536, 69_999] {
-            let (a, b) = (LeafIndex(index), TreeSize(size));
+            let a = LeafIndex(index);
+            let b = TreeSize(size);
             assert_eq!(prove_inclusion(&nodes, a, b), prove_inclusion(&tree, a, b), "{index}");
         }
         for old in [1, 255, 256, 257, 65_536, 69_999, 70_000] {
-            let (a, b) = (TreeSize(old), TreeSize(size));
+            let a = TreeSize(old);
+            let b = TreeSize(size);
             assert_eq!(prove_consistency(&nodes, a, b), prove_consistency(&tree, a, b), "{old}");
         }
     }

@@ -200,7 +200,8 @@ impl CheckedAssociate {
     /// # Errors
     /// [`AssociateError::Taken`], or [`AssociateError::Entry`] for a key that serves somebody.
     pub fn check_against(&self, roster: &VerifiedRoster) -> Result<(), AssociateError> {
-        let (body, request) = (roster.body(), &self.request);
+        let body = roster.body();
+        let request = &self.request;
         let is_officer = body.officers.iter().any(|officer| officer.role == request.name);
         let known = body.associates.iter().find(|known| known.name == request.name);
         let is_other =

@@ -213,7 +213,8 @@ impl RosterChain {
     /// The versions that were in force one after the other, ascending: without twins, be they unresolved or set aside.
     pub fn in_force(&self) -> Vec<&Arc<VerifiedRoster>> {
         let mut all = Vec::with_capacity(self.later.len().saturating_add(1));
-        let (mut wanted, mut counts) = (self.newest_accepted().digest(), !self.is_disputed());
+        let mut wanted = self.newest_accepted().digest();
+        let mut counts = !self.is_disputed();
         for siblings in self.later.iter().rev() {
             let Some(roster) = siblings.iter().find(|roster| roster.digest() == wanted) else { break };
             if counts {
@@ -235,7 +236,8 @@ impl RosterChain {
         if !self.is_disputed() {
             return Vec::new();
         }
-        let (effective, twins) = (self.effective(), self.newest());
+        let effective = self.effective();
+        let twins = self.newest();
         let ids = effective.active_hubs().map(|hub| hub.id);
         ids.filter(|id| !twins.iter().all(|twin| twin.is_active(id))).collect()
     }

@@ -51,7 +51,8 @@ fn nothing_less_is_a_departure() {
     let left = close(Some(Destruction::Complete));
     check(proven_leaf(&roster, 1, &left, 1), LeafFault::NoDeparture);
     check(proven_leaf(&roster, 1, &close(None), 0), LeafFault::NoDeparture);
-    let (version, digest) = (RosterVersion(1), RosterDigest([0; 32]));
+    let version = RosterVersion(1);
+    let digest = RosterDigest([0; 32]);
     let other = RosterShare { kind: KindTag, suite: SUITE, version, digest, successor: None };
     check(proven_leaf(&roster, 1, &PublicShare::Roster(other), 0), LeafFault::NoDeparture);
     let unknown = ProvenLeaf { log: LogId([77; 32]), ..proven_leaf(&roster, 1, &left, 0) };

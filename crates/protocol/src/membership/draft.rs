@@ -16,7 +16,8 @@ impl RosterChain {
     /// While twins are unresolved it goes back to the version before them. Hubs that one of them took out are suspended until the officers
     /// have looked; hubs that only a twin lists are left out, and can be admitted again.
     pub fn draft(&self) -> RosterBody {
-        let (before, newest) = (self.effective(), self.newest());
+        let before = self.effective();
+        let newest = self.newest();
         let mut body = before.body().clone();
         body.version = RosterVersion(self.current().version().0.saturating_add(1));
         body.consortium = Some(before.consortium());

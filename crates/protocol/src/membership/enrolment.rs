@@ -222,7 +222,8 @@ impl CheckedRequest {
     /// # Errors
     /// [`EnrolmentError::Taken`], or that the country has an active hub.
     pub fn check_against(&self, roster: &VerifiedRoster) -> Result<(), EnrolmentError> {
-        let (body, log) = (&self.body, self.manifest());
+        let body = &self.body;
+        let log = self.manifest();
         let taken = |what| Err(EnrolmentError::Taken(what));
         if roster.hub(&body.hub).is_some() {
             return taken("hub id");

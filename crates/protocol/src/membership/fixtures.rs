@@ -285,15 +285,18 @@ pub(super) fn renewal(body: &RenewalBody, hub: &HubEntry) -> RenewalRequest {
 pub(super) fn proven_leaf(roster: &VerifiedRoster, hub: usize, share: &PublicShare, after: usize) -> ProvenLeaf {
     let log = &roster.hubs()[hub].logs[0];
     let opening = Opening { r: Blinding::new([1; 32]), share: share.to_bytes(), inner_mac: [2; 32] };
-    let (kind, flags) = (share.leaf_kind(), LeafFlags::default());
+    let kind = share.leaf_kind();
+    let flags = LeafFlags::default();
     let commitment = opening.commitment(&roster.consortium(), &log.id, kind, flags);
     let leaf = Leaf { kind, flags, time: NOW, commitment, binding: Binding([0; 32]) };
     let others = std::iter::repeat_n(NodeHash([9; 32]), after);
     let tree: MemoryTree = [NodeHash([7; 32]), NodeHash([8; 32]), leaf.hash()].into_iter().chain(others).collect();
-    let (index, size) = (LeafIndex(2), tree.size());
+    let index = LeafIndex(2);
+    let size = tree.size();
     let origin = Origin::parse(&log.origin).unwrap();
     let checkpoint = Checkpoint { origin, size, root: root_of(&tree, size).unwrap() };
-    let (keys, message) = (&log.keys[0].keys, checkpoint.bytes_to_sign(NOW));
+    let keys = &log.keys[0].keys;
+    let message = checkpoint.bytes_to_sign(NOW);
     let signatures = LogSignatures {
         p384: stretch(keys.p384.as_bytes(), message.as_bytes()).into(),
         ml_dsa_65: stretch(keys.ml_dsa_65.as_bytes(), message.as_bytes()).into(),

@@ -196,7 +196,8 @@ impl RenewalRequest {
         body: &RenewalBody,
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), RenewalError> {
-        let (message, possession) = (signing_bytes(&self.body), &self.possession);
+        let message = signing_bytes(&self.body);
+        let possession = &self.possession;
         let log = |next: &NextLogKeys, proof: &LogSignatures| next.keys.verify(verifier, &message, proof);
         let next_tls = |key: &P384PublicKey, proof: &P384Signature| verifier.verify_p384(key, &message, proof);
         let next_authentication =
@@ -273,7 +274,8 @@ impl CheckedRenewal {
 
     /// Whether a TLS key would end that was listed only after the request was made: the hub may be using it by now.
     pub fn ends_newer_key(&self, chain: &RosterChain) -> bool {
-        let (roster, stays) = (chain.effective(), self.tls_keys());
+        let roster = chain.effective();
+        let stays = self.tls_keys();
         let lists = |roster: &VerifiedRoster, key: &SpkiDigest| {
             roster.hub(&self.body.hub).is_some_and(|hub| hub.tls_keys.contains(key))
         };

@@ -28,7 +28,8 @@ fn listed_keys_take_over_at_their_time() {
     check_unsigned(&roster, &codec::encode(&body), later(199)).unwrap();
     let next = verify_next(&roster, &sign(&body, &OFFICERS[..2]), later(100), &FakeVerifier).unwrap();
     let log = next.hub(&hub.id).unwrap().current_log().unwrap();
-    let (before, after) = (&hub.logs[0].keys[0].keys, &asked.log.as_ref().unwrap().keys);
+    let before = &hub.logs[0].keys[0].keys;
+    let after = &asked.log.as_ref().unwrap().keys;
     assert_eq!([later(0), later(199), changeover].map(|at| log.keys_at(at)), [Some(before), Some(before), Some(after)]);
     assert_eq!(next.hub(&hub.id).unwrap().encryption_keys.len(), 3);
     // Who signs too late is told.
@@ -131,7 +132,8 @@ fn keys_of_connections_follow_each_other() {
     let first = roster();
     let hub = first.hubs()[0].clone();
     let plain = RenewalBody { log: None, encryption_keys: Vec::new(), ..renewal_body(first.consortium(), 1, &hub) };
-    let (next_tls_key, next_authentication_key) = ([7; 97].into(), [7; 1952].into());
+    let next_tls_key = [7; 97].into();
+    let next_authentication_key = [7; 1952].into();
     let asked = RenewalBody {
         next_tls_key: Some(next_tls_key),
         next_authentication_key: Some(next_authentication_key),
@@ -145,7 +147,8 @@ fn keys_of_connections_follow_each_other() {
     };
     let second = list(&first, &request);
     let listed = second.hub(&hub.id).unwrap();
-    let (old, new) = (asked.tls_key.clone(), asked.next_tls_key.clone().unwrap());
+    let old = asked.tls_key.clone();
+    let new = asked.next_tls_key.clone().unwrap();
     assert!([&old, &new].iter().all(|key| listed.tls_keys.contains(&p384_spki_digest(key))));
     assert_eq!(Some(&listed.authentication_key), asked.next_authentication_key.as_ref());
     assert_eq!((asked.certificate_key(&hub), asked.certificate_key(listed)), (&old, &new));
@@ -161,7 +164,8 @@ fn keys_of_connections_follow_each_other() {
 #[test]
 fn a_new_key_is_proven_and_nobodys() {
     let roster = roster();
-    let (hub, other) = (roster.hubs()[0].clone(), roster.hubs()[1].clone());
+    let hub = roster.hubs()[0].clone();
+    let other = roster.hubs()[1].clone();
     let body = RenewalBody { next_tls_key: Some([7; 97].into()), ..renewal_body(roster.consortium(), 1, &hub) };
     let check = |request: RenewalRequest| request.check(&roster, later(100), &FakeVerifier).unwrap_err();
     let mut unproven = renewal(&body, &hub);
@@ -180,10 +184,12 @@ fn a_request_that_another_overtook_ends_no_key() {
     let founding = founding();
     let mut chain = RosterChain::found(&founding.consortium(), founding.signed(), &FakeVerifier).unwrap();
     chain.accept(&sign(&with_hubs(&founding), &OFFICERS[..2]), NOW, &FakeVerifier).unwrap();
-    let (before, hub) = (chain.current(), chain.current().hubs()[0].clone());
+    let before = chain.current();
+    let hub = chain.current().hubs()[0].clone();
     let plain = RenewalBody { log: None, encryption_keys: Vec::new(), ..renewal_body(before.consortium(), 1, &hub) };
     let check = |body: &RenewalBody| renewal(body, &hub).check(&before, later(100), &FakeVerifier).unwrap();
-    let (first, second) = (check(&RenewalBody { next_tls_key: Some([7; 97].into()), ..plain.clone() }), check(&plain));
+    let first = check(&RenewalBody { next_tls_key: Some([7; 97].into()), ..plain.clone() });
+    let second = check(&plain);
     assert!(!second.ends_newer_key(&chain));
     let body = next_body(&before, |body| {
         body.issued = later(100);

@@ -72,7 +72,8 @@ impl Rescue {
             consent.agrees_to(before, digest, verifier)?;
         }
         // Each is of the one log that its hub writes, so there are as many hubs.
-        let (agreeing, active) = (self.consents.len(), before.active_hubs().count());
+        let agreeing = self.consents.len();
+        let active = before.active_hubs().count();
         if active < RESCUE_HUBS_MIN {
             return Err(RescueError::FewHubs(active));
         }

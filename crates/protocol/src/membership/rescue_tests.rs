@@ -69,7 +69,8 @@ fn rescued(before: &VerifiedRoster, body: &RosterBody) -> SignedRoster {
 
 #[test]
 fn hubs_and_root_key_together_seat_new_officers() {
-    let (founding, before) = (founding(), before());
+    let founding = founding();
+    let before = before();
     let rosters = vec![founding.signed().clone(), before.signed().clone(), rescued(&before, &new_officers(&before))];
     let file = RosterFile::from_bytes(&RosterFile { rosters }.to_bytes()).unwrap();
     let mut chain = RosterChain::verify_file(&founding.consortium(), &file, NOW, &FakeVerifier).unwrap();
@@ -158,12 +159,13 @@ fn neither_retired_keys_nor_an_earlier_time_agree() {
 /// Thieves of the old quorum sign the rescue's own body, a twin, and a version that would resolve both.
 #[test]
 fn a_stolen_quorum_does_not_set_a_rescue_aside() {
-    let (founding, before) = (founding(), before());
+    let founding = founding();
+    let before = before();
     let file = RosterFile { rosters: vec![founding.signed().clone(), before.signed().clone()] };
     let mut chain = RosterChain::verify_file(&founding.consortium(), &file, NOW, &FakeVerifier).unwrap();
     let mut accept = |signed: &SignedRoster| chain.accept(signed, NOW, &FakeVerifier);
-    let (rescue, theirs) =
-        (new_officers(&before), next_body(&before, |body| body.policy = Some(PolicyDigest([1; 32]))));
+    let rescue = new_officers(&before);
+    let theirs = next_body(&before, |body| body.policy = Some(PolicyDigest([1; 32])));
     assert!(matches!(accept(&sign(&rescue, &OFFICERS[..2])), Ok(Accepted::Newer(_))));
     assert!(matches!(accept(&sign(&theirs, &OFFICERS[..2])), Ok(Accepted::Twin(_))));
     assert!(matches!(accept(&rescued(&before, &rescue)), Ok(Accepted::Rescued(_))));
@@ -185,9 +187,12 @@ fn a_stolen_quorum_does_not_set_a_rescue_aside() {
 /// one of the two. Every hub ends up where one does that heard of the rescue first.
 #[test]
 fn a_rescue_that_comes_late_undoes_what_the_old_quorum_resolved() {
-    let (founding, before) = (founding(), before());
+    let founding = founding();
+    let before = before();
     let with = |number| next_body(&before, |body| body.policy = Some(PolicyDigest([number; 32])));
-    let (a, b, rescue) = (new_officers(&before), with(1), with(2));
+    let a = new_officers(&before);
+    let b = with(1);
+    let rescue = with(2);
     let resolution = next_body(&before, |body| {
         body.version.0 += 1;
         body.predecessors = vec![digest(&a), digest(&b)];

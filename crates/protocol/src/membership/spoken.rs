@@ -90,7 +90,8 @@ mod tests {
         // The example of the specification.
         assert_eq!(groups[..4].join(" "), "558922 211536 395270 358350");
         assert_eq!((groups.len(), groups[0].len()), (GROUPS, GROUP_DIGITS));
-        let (hex, upper) = (id().to_string(), id().to_string().to_uppercase());
+        let hex = id().to_string();
+        let upper = id().to_string().to_uppercase();
         for text in [groups.join(" "), groups.concat(), groups.join("-\n"), hex, upper] {
             assert_eq!(read_consortium_id(&text), Ok(id()), "{text}");
         }

@@ -69,7 +69,8 @@ fn one_officer_suspends_for_48_hours_once_in_30_days() {
 #[test]
 fn of_one_suspension_the_earliest_end_counts_in_any_order() {
     let chain = chain();
-    let (hub, later) = (HubId([1; 16]), UnixSeconds(NOW.0 + 3_600));
+    let hub = HubId([1; 16]);
+    let later = UnixSeconds(NOW.0 + 3_600);
     let accept = |signed: &SignedSuspension| signed.verify(&chain, later, &FakeVerifier).unwrap();
     let whole = suspension(|_| {});
     let lifted = suspension(|body| *body = body.clone().ending(later));
@@ -90,17 +91,16 @@ fn of_one_suspension_the_earliest_end_counts_in_any_order() {
 #[test]
 fn of_two_suspensions_by_one_officer_the_one_that_ends_first_counts() {
     let chain = chain();
-    let (hub, later) = (HubId([1; 16]), UnixSeconds(NOW.0 + 3_600));
+    let hub = HubId([1; 16]);
+    let later = UnixSeconds(NOW.0 + 3_600);
     let accept = |signed: &SignedSuspension| signed.verify(&chain, later, &FakeVerifier).unwrap();
     let first = suspension(|_| {});
     let again = |body: &mut SuspensionBody| (body.issued.0, body.until.0) = (body.issued.0 + 60, body.until.0 + 60);
-    let (second, lifted) = (
-        suspension(again),
-        suspension(|body| {
-            again(body);
-            *body = body.clone().ending(later);
-        }),
-    );
+    let second = suspension(again);
+    let lifted = suspension(|body| {
+        again(body);
+        *body = body.clone().ending(later);
+    });
     for order in [[&first, &second], [&second, &first]] {
         let mut suspensions = Suspensions::new();
         let outcomes = order.map(|signed| suspensions.accept(accept(signed)));
@@ -220,7 +220,8 @@ fn possession_of_every_signing_key_is_needed() {
     let body = enrolment_body(consortium);
     let mut changed = body.clone();
     changed.country = Country::parse("SE").unwrap();
-    let (good, other) = (possession(&body), possession(&changed));
+    let good = possession(&body);
+    let other = possession(&changed);
     let check = |possession: Possession, key: &'static str| {
         let refused = body.with_possession(possession).check(&consortium, NOW, &FakeVerifier);
         assert_eq!(refused.unwrap_err(), EnrolmentError::Possession(key));
@@ -424,7 +425,8 @@ fn the_examples_of_the_specification_hold() {
     body.quorum = 1;
     body.officers = vec![Officer { role: "officer-1".to_owned(), keys: keys.clone(), encryption: [3; 1665].into() }];
     let bytes = codec::encode(&body);
-    let (id, digest) = (consortium_id(&bytes), roster_digest(&bytes));
+    let id = consortium_id(&bytes);
+    let digest = roster_digest(&bytes);
     let signed = Sha256::digest(roster_signing_bytes(&id, body.version, &digest));
     let document = GroupDocument {
         id: GroupId([6; 16]),

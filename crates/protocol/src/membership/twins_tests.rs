@@ -70,7 +70,8 @@ fn resolution(
 fn twins_are_evidence_and_give_nobody_anything() {
     let mut chain = chain();
     let before = chain.current();
-    let (a, b) = (successor(&chain, policy(1)), successor(&chain, remove));
+    let a = successor(&chain, policy(1));
+    let b = successor(&chain, remove);
     assert!(matches!(accept(&mut chain, &a), Ok(Accepted::Newer(_))));
     assert!(chain.settled().is_ok());
     let Ok(Accepted::Twin(evidence)) = accept(&mut chain, &b) else { panic!("no twin") };
@@ -96,7 +97,8 @@ fn a_resolution_is_refused_while_its_twins_are_not_both_held() {
     let mut chain = chain();
     let before = chain.current();
     let new = ["officer-7", "officer-8", "officer-9"];
-    let (a, b) = (successor(&chain, |body| body.officers = new.map(officer).to_vec()), successor(&chain, policy(1)));
+    let a = successor(&chain, |body| body.officers = new.map(officer).to_vec());
+    let b = successor(&chain, policy(1));
     accept(&mut chain, &a).unwrap();
     let unknown = successor(&chain, policy(9));
     for other in [&unknown, &b] {
@@ -122,7 +124,8 @@ fn officers_go_on_from_the_version_before_the_twins() {
         body.hubs[0].endpoints.clear();
         body.officers = ["officer-7", "officer-8", "officer-9"].map(officer).to_vec();
     };
-    let (a, b) = (successor(&chain, remove), successor(&chain, admit));
+    let a = successor(&chain, remove);
+    let b = successor(&chain, admit);
     accept_all(&mut chain, &[&a, &b]);
     let draft = chain.draft();
     let statuses: Vec<_> = draft.hubs.iter().map(|hub| hub.status).collect();
@@ -158,7 +161,9 @@ fn any_two_of_many_twins_lead_to_the_same_resolution() {
     let before = chain().current();
     let twins: Vec<_> = (0..20).map(|number| successor(&chain(), policy(number))).collect();
     let end = resolution(&before, [&twins[0], &twins[1]], |_| {});
-    let (a, b, c) = (&twins[0], &twins[1], &twins[2]);
+    let a = &twins[0];
+    let b = &twins[1];
+    let c = &twins[2];
     let seen: [Vec<&SignedRoster>; 5] = [vec![a, b], vec![c, a], vec![b, c], vec![c], twins.iter().rev().collect()];
     for seen in seen {
         let mut chain = chain();
@@ -203,7 +208,8 @@ fn rival_resolutions_are_twins_and_are_resolved_by_the_next_version() {
 fn twins_that_were_set_aside_were_never_in_force() {
     let before = chain().current();
     let [a, b] = [1, 2].map(|number| successor(&chain(), policy(number)));
-    let (ours, theirs) = (resolution(&before, [&a, &b], |_| {}), resolution(&before, [&a, &b], remove));
+    let ours = resolution(&before, [&a, &b], |_| {});
+    let theirs = resolution(&before, [&a, &b], remove);
     let end = resolution(&before, [&ours, &theirs], |_| {});
     let mut chain = chain();
     let in_force = |chain: &RosterChain| chain.in_force().iter().map(|roster| roster.digest()).collect::<Vec<_>>();
@@ -220,7 +226,8 @@ fn twins_that_were_set_aside_were_never_in_force() {
 #[test]
 fn a_late_twin_of_an_older_version_is_evidence_and_changes_nothing() {
     let mut chain = chain();
-    let (a, late) = (successor(&chain, policy(1)), successor(&chain, remove));
+    let a = successor(&chain, policy(1));
+    let late = successor(&chain, remove);
     accept(&mut chain, &a).unwrap();
     let next = successor(&chain, |_| {});
     accept(&mut chain, &next).unwrap();

@@ -315,7 +315,8 @@ fn first_contact_needs_a_current_roster_and_a_majority_of_its_hubs() {
 
 #[test]
 fn a_chain_file_is_refused_at_its_first_bad_roster() {
-    let (founding, prev) = (founding(), with_three_hubs());
+    let founding = founding();
+    let prev = with_three_hubs();
     let verify = |rosters: Vec<SignedRoster>| {
         RosterChain::verify_file(&founding.consortium(), &RosterFile { rosters }, NOW, &FakeVerifier)
             .map(|chain| chain.current().version())

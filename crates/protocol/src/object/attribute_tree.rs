@@ -47,7 +47,8 @@ impl<'a> AttributeTree<'a> {
     /// # Errors
     /// As [`AttributeTree::build`].
     pub fn from_units(units: &'a Units, native_digest: [u8; 32], seed: AttributeSeed) -> Result<Self, ObjectError> {
-        let (layout, salts) = (Layout::of(units)?, Salts::new(&seed));
+        let layout = Layout::of(units)?;
+        let salts = Salts::new(&seed);
         let hash_frame = || frame(&layout, &salts, &native_digest);
         let (nodes, frame) = thread::scope(|scope| {
             let is_large = layout.leaves >= TWO_THREADS_LEAVES_MIN;
@@ -148,7 +149,8 @@ fn join(mut nodes: Vec<Node>, frame: &[Node]) -> Subtrees {
 
 /// Joins the system leaves and all padding.
 fn frame(layout: &Layout, salts: &Salts, native_digest: &[u8; 32]) -> Vec<Node> {
-    let (mut hasher, mut nodes) = (LeafHasher::default(), Subtrees::default());
+    let mut hasher = LeafHasher::default();
+    let mut nodes = Subtrees::default();
     let mut put =
         |index: u64, content: &LeafContent<'_>| nodes.push_leaf(index, hasher.hash(&salts.at(index), index, content));
     put(0, &LeafContent::Native(native_digest));

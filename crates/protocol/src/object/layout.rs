@@ -71,8 +71,10 @@ impl Layout {
         if leaves > ATTRIBUTES_MAX {
             return Err(ObjectError::TooManyAttributes { leaves });
         }
-        let (mut known, mut regions) = (MarkingNumbers::default(), Vec::new());
-        let (mut of_units, mut paths) = (Vec::with_capacity(units.len()), PathsOctets::default());
+        let mut known = MarkingNumbers::default();
+        let mut regions = Vec::new();
+        let mut of_units = Vec::with_capacity(units.len());
+        let mut paths = PathsOctets::default();
         for unit in units.iter() {
             check(&unit)?;
             let region = match known.get(&unit.marking) {
@@ -161,7 +163,8 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
 
 /// A digest of each path of a unit. What they begin with is hashed once.
 fn path_digests(unit: &Unit) -> impl Iterator<Item = u64> {
-    let (prefix, mut begun) = (unit.prefix(), DefaultHasher::new());
+    let prefix = unit.prefix();
+    let mut begun = DefaultHasher::new();
     prefix.iter().for_each(|step| step.hash(&mut begun));
     unit.attributes.iter().map(move |attribute| {
         let mut hasher = begun.clone();

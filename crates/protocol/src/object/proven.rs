@@ -261,7 +261,8 @@ mod tests {
     fn what_was_verified_is_recognised_and_the_same() {
         let units = units();
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let (proven, share) = (Proven::default(), share(&tree, Tlp::Red));
+        let proven = Proven::default();
+        let share = share(&tree, Tlp::Red);
         for payload in [tree.full_view(), tree.view(&|number, _| number == 0).unwrap()] {
             let bytes = payload.to_bytes();
             let first = proven.verify(&bytes, &share).unwrap();
@@ -275,7 +276,8 @@ mod tests {
     fn other_bytes_and_other_shares_are_verified_anew() {
         let units = units();
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let (proven, strict) = (Proven::default(), share(&tree, Tlp::Red));
+        let proven = Proven::default();
+        let strict = share(&tree, Tlp::Red);
         proven.note(&tree.full_view(), &strict);
         let bytes = tree.full_view().to_bytes();
         assert_eq!(known(&proven), 1);
@@ -293,7 +295,9 @@ mod tests {
     fn a_recorded_digest_covers_only_its_own_bytes_and_share() {
         let units = units();
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let (strict, weak, bytes) = (share(&tree, Tlp::Red), share(&tree, Tlp::Green), tree.full_view().to_bytes());
+        let strict = share(&tree, Tlp::Red);
+        let weak = share(&tree, Tlp::Green);
+        let bytes = tree.full_view().to_bytes();
         let (view, digest) = Proven::default().read_new_digested(&bytes[..], &strict).unwrap();
         assert_eq!(Proven::default().note_digested(&tree.full_view(), &strict), Some(digest));
         assert_eq!(Proven::default().note_digested(&tree.full_view(), &weak), None);
@@ -314,7 +318,8 @@ mod tests {
         let empty = Unit { attributes: Vec::new(), ..units.first().unwrap().into_owned() };
         units.extend(vec![empty; KEPT_UNITS_MIN]);
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let (proven, share) = (Proven::default(), share(&tree, Tlp::Red));
+        let proven = Proven::default();
+        let share = share(&tree, Tlp::Red);
         proven.note(&tree.full_view(), &share);
         for view in [tree.full_view(), tree.view(&|_, unit| unit.marking.tlp != Tlp::Red).unwrap()] {
             assert!(proven.lock().kept.is_some());
@@ -328,7 +333,9 @@ mod tests {
     fn a_known_payload_is_read_once_and_a_changing_one_is_verified() {
         let units = units();
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
-        let (proven, share, bytes) = (Proven::default(), share(&tree, Tlp::Red), tree.full_view().to_bytes());
+        let proven = Proven::default();
+        let share = share(&tree, Tlp::Red);
+        let bytes = tree.full_view().to_bytes();
         let mut forged = bytes.clone();
         forged[bytes.iter().position(|byte| *byte == b'x').unwrap()] = b'y';
         let passes = std::cell::Cell::new(0);

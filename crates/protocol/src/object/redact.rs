@@ -40,8 +40,11 @@ fn remove(
     share: &PublishShare,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<Vec<u8>, ViewError> {
-    let (mut openings, mut disclosed, mut gone) = (Openings::new(share.padded_count), Subtrees::default(), Vec::new());
-    let (mut kept, mut markings) = (Vec::new(), Vec::new());
+    let mut openings = Openings::new(share.padded_count);
+    let mut disclosed = Subtrees::default();
+    let mut gone = Vec::new();
+    let mut kept = Vec::new();
+    let mut markings = Vec::new();
     let claimed = Claimed::read(payload, |sent, table| {
         let marking = table.get(sent.marking as usize).ok_or(ViewError::MarkingTable)?;
         let unit = sent.clone().into_unit(marking.clone());

@@ -112,7 +112,8 @@ fn views_of_a_large_object_verify() {
         // As a format makes it: the container comes last, and stands first.
         let units = many().collect::<Units>().behind(unit(1, container, 2));
         let object = CtiObject { units, ..object(Vec::new()) };
-        let (tree, share) = (AttributeTree::build(&object, seed()).unwrap(), share_of(&object, Tlp::Red));
+        let tree = AttributeTree::build(&object, seed()).unwrap();
+        let share = share_of(&object, Tlp::Red);
         let full = tree.full_view();
         assert_eq!(full.bytes(), full.to_bytes().len() as u64);
         assert_eq!(*view::verify(&full.to_bytes(), &share).unwrap().units(), object.units);
@@ -162,7 +163,8 @@ fn redaction_of_any_view_gives_the_same_bytes_as_the_origin_would() {
     let share = share_of(&object, Tlp::Red);
     let clear = tree.view(&|_, unit| unit.marking.tlp == Tlp::Clear).unwrap().to_bytes();
     let keep_clear = |unit: &Unit| unit.marking.tlp == Tlp::Clear;
-    let (full, green) = (tree.full_view().to_bytes(), codec::encode(&green_view(&object)));
+    let full = tree.full_view().to_bytes();
+    let green = codec::encode(&green_view(&object));
     assert_eq!(redact(&full, &share, &keep_clear).unwrap(), clear);
     assert_eq!(redact(&green, &share, &keep_clear).unwrap(), clear);
     assert_eq!(redact(&full, &share, &|_| true).unwrap(), full);
@@ -359,7 +361,8 @@ fn a_view_of_another_object_or_version_is_refused() {
 
 #[test]
 fn a_payload_that_is_cut_anywhere_is_refused() {
-    let (bytes, share) = (codec::encode(&green_view(&sample())), share_of(&sample(), Tlp::Green));
+    let bytes = codec::encode(&green_view(&sample()));
+    let share = share_of(&sample(), Tlp::Green);
     for len in 0..bytes.len() {
         assert!(view::verify(&bytes[..len], &share).is_err(), "{len} bytes");
     }
@@ -418,7 +421,8 @@ fn the_example_of_the_specification_is_true() {
     container.type_name = "event".into();
     container.uuid = None;
     container.attributes = vec![Attribute { path: vec![PathStep::Key("info".into())], value: "\"x\"".into() }];
-    let (marking, units) = (codec::encode(&container.marking), Units::from(vec![container]));
+    let marking = codec::encode(&container.marking);
+    let units = Units::from(vec![container]);
     let tree = AttributeTree::from_units(&units, [9; 32], seed()).unwrap();
     let salts = Salts::new(&seed());
     let own = LeafContent::Unit {
@@ -485,7 +489,8 @@ proptest! {
 
 #[test]
 fn a_unit_beyond_its_limits_is_refused_wherever_it_stands() {
-    let (full, overfull) = (UNIT_ATTRIBUTES_MAX as u32, UNIT_ATTRIBUTES_MAX as u32 + 1);
+    let full = UNIT_ATTRIBUTES_MAX as u32;
+    let overfull = UNIT_ATTRIBUTES_MAX as u32 + 1;
     let object = object(vec![unit(1, Tlp::Clear, full), unit(2, Tlp::Clear, overfull), unit(3, Tlp::Clear, 1)]);
     let refusal = AttributeTree::build(&object, seed()).unwrap_err();
     assert!(
@@ -498,7 +503,8 @@ fn a_unit_beyond_its_limits_is_refused_wherever_it_stands() {
 #[test]
 fn a_short_view_makes_no_long_work() {
     let refusal = |change: &dyn Fn(&mut ViewPayload)| {
-        let (object, mut payload) = (sample(), green_view(&sample()));
+        let object = sample();
+        let mut payload = green_view(&sample());
         let leaf = payload.units[0].leaves[0].clone();
         payload.units[0].leaves.resize(UNIT_ATTRIBUTES_MAX, leaf);
         change(&mut payload);

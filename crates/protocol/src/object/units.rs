@@ -115,8 +115,10 @@ impl Units {
 
     /// Those with some numbers, which ascend. Pages that hold none of them stay packed.
     pub fn at<'u>(&'u self, numbers: impl Iterator<Item = usize> + 'u) -> impl Iterator<Item = UnitRef<'u>> + 'u {
-        let (mut pages, mut open) = (self.pages.iter(), None);
-        let (mut next, mut end) = (0, self.ready.len());
+        let mut pages = self.pages.iter();
+        let mut open = None;
+        let mut next = 0;
+        let mut end = self.ready.len();
         numbers.map_while(move |number| {
             while end <= number {
                 let page = pages.next()?;

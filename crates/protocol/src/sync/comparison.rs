@@ -160,7 +160,9 @@ mod tests {
 
     /// Compares until there is nothing more to ask; gives the news, the questions and the octets both ways.
     fn compare(asker: &HeadsTable, asked: &HeadsTable) -> (Vec<LogHead>, usize, usize) {
-        let (mut news, mut octets, mut count) = (Vec::new(), 0, 0);
+        let mut news = Vec::new();
+        let mut octets = 0;
+        let mut count = 0;
         let mut questions = vec![Stretch::whole(asker)];
         while let Some(question) = questions.pop() {
             let answer = Comparison::answer(asked, &question);
@@ -186,7 +188,8 @@ mod tests {
 
     #[test]
     fn one_difference_among_thousands_is_found_for_little() {
-        let (asker, mut asked) = (table(8_192, 7), table(8_192, 7));
+        let asker = table(8_192, 7);
+        let mut asked = table(8_192, 7);
         asked.advance(head(4_711, 8));
         let (news, questions, octets) = compare(&asker, &asked);
         assert_eq!(news, [head(4_711, 8)]);
@@ -196,7 +199,8 @@ mod tests {
     #[test]
     fn whatever_differs_is_told() {
         for (logs, grown) in [(3, 1), (27, 27), (256, 40), (1_000, 1_000)] {
-            let (asker, mut asked) = (table(logs, 7), table(logs, 7));
+            let asker = table(logs, 7);
+            let mut asked = table(logs, 7);
             (0..grown).for_each(|n| assert!(asked.advance(head(n, 9))));
             let mut expected: Vec<LogHead> = (0..grown).map(|n| head(n, 9)).collect();
             expected.sort();
@@ -215,7 +219,8 @@ mod tests {
 
     #[test]
     fn an_answer_to_another_question_is_none() {
-        let (small, large) = (table(3, 1), table(1_000, 1));
+        let small = table(3, 1);
+        let large = table(1_000, 1);
         let whole = Stretch::whole(&HeadsTable::new());
         let Comparison::Heads(heads) = Comparison::answer(&small, &whole) else { panic!() };
         let Comparison::Parts(parts) = Comparison::answer(&large, &whole) else { panic!() };

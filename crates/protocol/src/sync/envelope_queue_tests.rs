@@ -109,7 +109,9 @@ fn an_envelope_that_nobody_may_relay_is_asked_of_its_origin_only() {
 /// The origin is away, and one of the two others never answers.
 #[test]
 fn a_slow_peer_keeps_nothing_from_the_others() {
-    let (slow, quick, away) = (A, B, HubId([3; 16]));
+    let slow = A;
+    let quick = B;
+    let away = HubId([3; 16]);
     let mut queue = queue(&[slow, quick]);
     let mut asked_quick = 0;
     for n in 0..100 {

@@ -9,7 +9,8 @@ use serde_json::Value;
 #[test]
 fn appendix_a_is_split_as_the_profile_says() {
     let Some(cases) = load("appendix_a.json") else { return };
-    let (mut accepted, mut refused) = (0, 0);
+    let mut accepted = 0;
+    let mut refused = 0;
     for case in cases.as_array().unwrap() {
         let text = case["hex"].as_str().unwrap();
         let bytes = hex(text);

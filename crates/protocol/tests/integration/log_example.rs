@@ -28,7 +28,8 @@ fn every_value_of_the_example_is_in_the_chapter() {
     };
     let inner_mac = empty_audit(Blinding::new([8; 32])).inner_mac();
     let opening = Opening { r: Blinding::new([7; 32]), share: codec::encode(&share), inner_mac };
-    let (kind, flags) = (LeafKind::Policy, LeafFlags::default());
+    let kind = LeafKind::Policy;
+    let flags = LeafFlags::default();
     let commitment = opening.commitment(&CONSORTIUM, &LOG, kind, flags);
     let time = UnixSeconds(1_790_000_000);
     let leaf = Leaf { kind, flags, time, commitment, binding: Binding([0; 32]) };
@@ -41,7 +42,8 @@ fn every_value_of_the_example_is_in_the_chapter() {
     }
     let origin = Origin::parse("hub.at.example/prov/1").unwrap();
     let hint = |long_id, key: &[u8]| KeyHint::of(origin.as_str(), long_id, key).0;
-    let (p384, ml_dsa) = (hint(LONG_ID_P384, &[3; 97]), hint(LONG_ID_ML_DSA_65, &[4; 1952]));
+    let p384 = hint(LONG_ID_P384, &[3; 97]);
+    let ml_dsa = hint(LONG_ID_ML_DSA_65, &[4; 1952]);
     let checkpoint = Checkpoint { origin, size: TreeSize(3), root: frontier.root() };
     let head = |log: u8, size| LogHead { log: LogId([log; 32]), size: TreeSize(size), root: NodeHash([log; 32]) };
     let heads: HeadsTable = [head(3, 10), head(4, 20)].into_iter().collect();

@@ -162,8 +162,8 @@ fn entry(n: u64) -> Entry {
         chunk.copy_from_slice(&(word ^ (word >> 27)).to_le_bytes());
     }
     let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };
-    let (commitment, binding) =
-        (Commitment(noise[..32].try_into().unwrap()), Binding(noise[32..64].try_into().unwrap()));
+    let commitment = Commitment(noise[..32].try_into().unwrap());
+    let binding = Binding(noise[32..64].try_into().unwrap());
     let leaf = Leaf { kind: LeafKind::Publish, flags, time: UnixSeconds(1_790_000_000 + n / 100), commitment, binding };
     Entry { leaf, header: Some(noise[64..64 + HEADER_BYTES].to_vec()), opening: None }
 }

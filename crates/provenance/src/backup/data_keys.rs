@@ -36,7 +36,8 @@ pub(super) fn update(directory: &Path, backup: &str, keys: &Path) -> Result<(Str
     }
     let copy = directory.join(COPIES).join(&name);
     create_private(&copy)?;
-    let (mut reference, mut written) = (name, 0);
+    let mut reference = name;
+    let mut written = 0;
     for (number, path) in segments::list(keys)? {
         let content = fs::read(&path).map_err(StoreError::io(&path))?;
         let target = segments::path(&copy, number);
@@ -123,7 +124,8 @@ pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
 }
 
 fn supersedes(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<Option<Vec<u8>>>) -> Result<bool> {
-    let (mut compared, mut damaged) = (false, false);
+    let mut compared = false;
+    let mut damaged = false;
     for (number, path) in segments::list(older)? {
         let Some(old) = read_older(&path)? else {
             damaged = true;

@@ -147,7 +147,8 @@ impl Staged {
         let mut staged = Self { manifest, data_dir: data_dir.to_owned(), staging, faulty_key_files: Vec::new() };
         for file in &staged.manifest.files {
             let damaged = || RestoreError::Damaged { file: file.name.clone() };
-            let (from, to) = (file.path(directory, &directory.join(&name)), staged.staging.join(&file.name));
+            let from = file.path(directory, &directory.join(&name));
+            let to = staged.staging.join(&file.name);
             let folder = to.parent().filter(|_| is_restored(&file.name) && from.is_file()).ok_or_else(damaged)?;
             create_private(folder)?;
             copy_synced(&from, &to)?;
@@ -204,7 +205,8 @@ impl Staged {
 
     /// Keys that survived on the disk are preferred: they know what was erased since the backup.
     fn place_data_keys(&self, restored: &mut Restored) -> Result<(), StoreError> {
-        let (staged, live) = (self.folder("erase"), self.data_dir.join("erase"));
+        let staged = self.folder("erase");
+        let live = self.data_dir.join("erase");
         if !self.manifest.has_data_keys() {
             return Ok(());
         }
@@ -233,7 +235,8 @@ impl Staged {
     }
 
     fn add_missing(&self, name: &str) -> Result<(), StoreError> {
-        let (files, folder) = (files_in(&self.folder(name))?, self.data_dir.join(name));
+        let files = files_in(&self.folder(name))?;
+        let folder = self.data_dir.join(name);
         if files.is_empty() {
             return Ok(());
         }
@@ -245,7 +248,8 @@ impl Staged {
     }
 
     fn move_in(&self, name: &str) -> Result<(), StoreError> {
-        let (staged, target) = (self.folder(name), self.data_dir.join(name));
+        let staged = self.folder(name);
+        let target = self.data_dir.join(name);
         sync_folder(&staged)?;
         fs::rename(&staged, &target).map_err(StoreError::io(&target))?;
         sync_folder(&self.data_dir)

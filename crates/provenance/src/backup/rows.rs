@@ -23,7 +23,9 @@ const FILE_BYTES_MAX: usize = 16 << 20;
 /// Gives `keep` the name and content of each file.
 pub(super) fn export(snapshot: &Snapshot<'_>, mut keep: impl FnMut(String, &[u8]) -> Result<()>) -> Result<()> {
     for cf in Cf::ALL {
-        let (mut rows, mut content, mut number) = (snapshot.rows(*cf).peekable(), Vec::new(), 0_u64);
+        let mut rows = snapshot.rows(*cf).peekable();
+        let mut content = Vec::new();
+        let mut number = 0_u64;
         while let Some((key, value)) = rows.next().transpose()? {
             for part in [&key, &value] {
                 let length = u32::try_from(part.len()).map_err(|_| StoreError::Inconsistent { what: cf.name() })?;

@@ -77,7 +77,8 @@ impl Catalog {
     ) -> Result<Vec<(ObjectUuid, Current)>> {
         let rows = self.db.ranges(Cf::Object, &[(from.0.to_vec(), range_end(&to.0))], limit)?;
         let mut records = self.decode_records(rows.iter().flatten())?.into_iter().peekable();
-        let (is_cut, mut found) = (records.len() == limit, Vec::new());
+        let is_cut = records.len() == limit;
+        let mut found = Vec::new();
         while let Some(uuid) = records.peek().map(|record| record.object.uuid) {
             let among_these = Current::among(std::iter::from_fn(|| records.next_if(|it| it.object.uuid == uuid)));
             found.push((uuid, if is_cut && records.len() == 0 { self.current(&uuid)? } else { among_these }));

@@ -124,7 +124,8 @@ impl Details {
 
     /// Moves the plaintext out of a record.
     pub(crate) fn take(record: &mut ObjectRecord) -> Self {
-        let (title, observables) = (std::mem::take(&mut record.title), std::mem::take(&mut record.observables));
+        let title = std::mem::take(&mut record.title);
+        let observables = std::mem::take(&mut record.observables);
         Self { title, observables, summary: None }
     }
 }
@@ -224,7 +225,8 @@ pub(crate) fn delete(batch: &mut Batch<'_>, key: &Key) -> Result<()> {
 
 /// Takes a version out of its runs, and deletes its single postings except those in `kept`. These name only the uuid, so those of other versions stay, too.
 fn delete_postings(batch: &mut Batch<'_>, key: &Key, kept: &[u8]) -> Result<()> {
-    let (db, own) = (batch.db(), row_key(TERMS_ROW, key));
+    let db = batch.db();
+    let own = row_key(TERMS_ROW, key);
     let Some(row) = db.get(Cf::Summary, &own)? else { return Ok(()) };
     if let Some(id) = split_terms(&row).1.filter(|_| !batch.deleted_entries.contains(own.as_ref())) {
         runs::remove(batch, key, id, decode_terms(&row))?;
@@ -328,7 +330,8 @@ impl Catalog {
         let keys = additions.iter().map(|(record, _)| self.logs.object_key(&record.object));
         let keys = keys.collect::<Result<Vec<_>>>()?;
         let _commit = self.db.lock_commit();
-        let (stored, mut batch) = (self.db.get_many(Cf::Object, &keys)?, self.db.batch());
+        let stored = self.db.get_many(Cf::Object, &keys)?;
+        let mut batch = self.db.batch();
         for (((record, entry), key), stored) in additions.iter().zip(&keys).zip(stored) {
             let stored = stored.map(|row| decode_row::<ObjectRecord>(Cf::Object, &row)).transpose()?;
             if stored.is_none_or(|stored| stored.data_key != record.data_key) {
@@ -473,7 +476,8 @@ mod tests {
         let object = reception(record(1, 1), Some(entry(&store, &["value"]))).object.unwrap();
         let mut queued = store.objects.encrypt_objects(vec![object]).unwrap().remove(0);
         queued.entry.as_mut().unwrap().revision = None;
-        let (mut batch, object) = (store.db.batch(), queued.record.object);
+        let mut batch = store.db.batch();
+        let object = queued.record.object;
         put_objects(&mut batch, &[(store.logs.number(&LOG).unwrap(), object.index, &queued)]).unwrap();
         batch.commit().unwrap();
         assert!(find(&store, &[&["word"]]) == [1] && store.catalog.is_unindexed(&object).unwrap());

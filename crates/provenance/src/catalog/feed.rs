@@ -95,7 +95,8 @@ impl Entry {
     }
 
     fn kind(&self) -> Result<ChangeKind> {
-        let ([kind, ..], kinds) = (self.bytes, [ChangeKind::Stored, ChangeKind::Withdrawn, ChangeKind::Erased]);
+        let [kind, ..] = self.bytes;
+        let kinds = [ChangeKind::Stored, ChangeKind::Withdrawn, ChangeKind::Erased];
         kinds.get(usize::from(kind)).copied().ok_or(INVALID)
     }
 
@@ -114,7 +115,8 @@ const INVALID: StoreError = StoreError::Inconsistent { what: "change" };
 /// Appends changes, each with the time at which its version was stored. The caller holds the commit lock until the batch is committed.
 pub(crate) fn append(batch: &mut Batch<'_>, changes: &[(ChangeKind, &Key, UnixSeconds)]) -> Result<()> {
     for run in changes.chunks(ROW_ENTRIES_MAX) {
-        let (mut last, mut row) = (batch.last_change.map_or_else(|| head(batch.db()), Ok)?, Key::default());
+        let mut last = batch.last_change.map_or_else(|| head(batch.db()), Ok)?;
+        let mut row = Key::default();
         for (kind, key, stored) in run {
             last = Position { number: last.number + 1, time: last.time.max(stored.0) };
             row = row.then_byte(*kind as u8).then_number(last.time).then(key.as_ref());
@@ -169,7 +171,8 @@ impl Catalog {
         limit: usize,
         continue_at: fn(u64) -> Cursor,
     ) -> Result<Page<Change>> {
-        let (mut entries, mut items) = (entries.fuse(), Vec::new());
+        let mut entries = entries.fuse();
+        let mut items = Vec::new();
         while items.len() < limit {
             let chunk = entries.by_ref().take(RECORDS_AT_ONCE.min(limit - items.len())).collect::<Result<Vec<_>>>()?;
             let Some(last) = chunk.last() else { break };
@@ -200,7 +203,8 @@ impl Catalog {
 
     /// The last position that precedes every version stored at or after a time.
     pub fn cursor_at(&self, time: UnixSeconds) -> Result<Cursor> {
-        let (mut low, mut high) = (0, head(&self.db)?.number);
+        let mut low = 0;
+        let mut high = head(&self.db)?.number;
         while low < high {
             let middle = low + (high - low).div_ceil(2);
             match entries_from(&self.db, middle).next().transpose()? {

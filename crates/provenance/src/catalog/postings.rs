@@ -79,7 +79,8 @@ pub(super) struct Group {
 impl Group {
     pub(super) fn of_terms(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
         let terms = with_markers(terms);
-        let (mut group, mut has_range) = (Self::new(Cf::Index), false);
+        let mut group = Self::new(Cf::Index);
+        let mut has_range = false;
         for terms in terms.chunks(TERMS_AT_ONCE) {
             for (term, Postings { uuids, rest, .. }) in terms.iter().zip(catalog.read_terms(terms, FIRST_ROWS)?) {
                 group.collected.extend(uuids);
@@ -101,7 +102,8 @@ impl Group {
 
     /// For a scan in another order than that of uuids, which no posting helps until all are read: see [`Self::into_uuids`].
     pub(super) fn unordered(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
-        let (terms, mut group) = (with_markers(terms), Self::new(Cf::Index));
+        let terms = with_markers(terms);
+        let mut group = Self::new(Cf::Index);
         for terms in terms.chunks(TERMS_AT_ONCE) {
             for Postings { uuids, rest, .. } in catalog.read_terms(terms, FIRST_ROWS)? {
                 group.collected.extend(uuids);
@@ -129,7 +131,8 @@ impl Group {
     }
 
     fn new(cf: Cf) -> Self {
-        let (lists, heads) = (Vec::new(), BinaryHeap::new());
+        let lists = Vec::new();
+        let heads = BinaryHeap::new();
         Self { cf, terms: Vec::new(), collected: Vec::new(), unread: Vec::new(), debt: 0, lists, heads }
     }
 
@@ -208,7 +211,8 @@ impl Catalog {
         for (number, terms) in groups.iter().enumerate() {
             terms.iter().for_each(|term| users.entry(*term).or_default().push(number));
         }
-        let (mut found, mut room) = (vec![Some(BTreeSet::new()); groups.len()], COLLECTED_MAX);
+        let mut found = vec![Some(BTreeSet::new()); groups.len()];
+        let mut room = COLLECTED_MAX;
         let (terms, users): (Vec<_>, Vec<_>) = users.into_iter().unzip();
         for (terms, users) in terms.chunks(TERMS_AT_ONCE).zip(users.chunks(TERMS_AT_ONCE)) {
             for (Postings { mut uuids, mut rest, .. }, users) in
@@ -248,7 +252,8 @@ impl Catalog {
 
     /// The single terms within a range that any object has. It costs one seek for each, however many objects have it.
     pub fn terms_within(&self, range: Term) -> Result<Vec<Term>> {
-        let (mut found, mut keys) = (Vec::new(), keys_of(range));
+        let mut found = Vec::new();
+        let mut keys = keys_of(range);
         while let Some((key, _)) = self.db.ranges(Cf::Index, std::slice::from_ref(&keys), 1)?.concat().pop() {
             let term = key.first_chunk().ok_or(StoreError::Inconsistent { what: "index" })?;
             found.push(Term { first: u64::from_be_bytes(*term), last: u64::from_be_bytes(*term) });

@@ -21,7 +21,8 @@ pub(crate) fn lacks_entry(db: &Db, key: &Key) -> Result<bool> {
 /// Writes the time index and the postings anew. A version without an entry becomes unindexed.
 pub(crate) fn indexes(db: &Db) -> Result<()> {
     // The old rows stay: a surplus posting only costs time, while an interrupted repair must not lose any.
-    let (mut batch, mut progress) = (db.batch(), Progress::new("registering objects in the catalog"));
+    let mut batch = db.batch();
+    let mut progress = Progress::new("registering objects in the catalog");
     for row in db.scan(Cf::Object, &[], None) {
         let (key, value) = row?;
         // `fsck` reports a record that cannot be read.
@@ -54,7 +55,8 @@ pub(crate) fn clear_feed(batch: &mut Batch<'_>) {
 /// Fills an emptied feed with the state of every version, in the order of storing. Continues where it was interrupted.
 pub(crate) fn resume_feed(db: &Db) -> Result<()> {
     let Some(done) = db.get(Cf::Meta, FEED_PROGRESS)? else { return Ok(()) };
-    let (mut batch, mut progress) = (db.batch(), Progress::new("writing the change feed"));
+    let mut batch = db.batch();
+    let mut progress = Progress::new("writing the change feed");
     for row in db.scan(Cf::ObjectByTime, &[], Some(&[done.as_slice(), &[0]].concat())) {
         let (by_time, _) = row?;
         let key = Key::bytes(object_key(&by_time));

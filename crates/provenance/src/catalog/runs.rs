@@ -31,7 +31,8 @@ pub(super) struct Runs {
 impl Runs {
     /// From the key and the common terms of each object. The id is a digest of the keys, so a repeated batch writes the same rows.
     pub(super) fn new<'k>(objects: impl Iterator<Item = (&'k Key, impl Iterator<Item = u64>)>) -> Self {
-        let (mut hash, mut uuids) = (Context::new(&SHA256), BTreeMap::<u64, Vec<u8>>::new());
+        let mut hash = Context::new(&SHA256);
+        let mut uuids = BTreeMap::<u64, Vec<u8>>::new();
         for (key, terms) in objects {
             hash.update(key.as_ref());
             terms.for_each(|term| uuids.entry(term).or_default().extend(uuid_of(key)));

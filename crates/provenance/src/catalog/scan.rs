@@ -143,7 +143,8 @@ impl Scan<'_> {
 
     fn read_batch(&mut self, from: ObjectUuid) -> Result<()> {
         let (candidates, next) = self.candidates(from)?;
-        let (count, mut records) = (candidates.len(), Vec::new());
+        let count = candidates.len();
+        let mut records = Vec::new();
         self.catalog.count_catalog_rows(count);
         for record in candidates.into_iter().filter_map(Current::live) {
             records.extend(self.catalog.accepts(&self.query, &record)?.then_some(record));
@@ -165,7 +166,8 @@ impl Scan<'_> {
             let next = found.last().and_then(|(last, _)| self.after(last));
             return Ok((found.into_iter().map(|(_, current)| current).collect(), next));
         }
-        let (mut uuids, mut next) = (Vec::new(), Some(from));
+        let mut uuids = Vec::new();
+        let mut next = Some(from);
         while uuids.len() < self.batch
             && let Some(from) = next.take()
             && let Some(uuid) = self.intersect(from)?

@@ -52,7 +52,8 @@ impl TermHasher<'_> {
     /// The term for a value in a hierarchy, such as an address in its networks. Each level contributes the given number of bytes of
     /// its hash. With fewer than [`TERM_HASH_BYTES`] in all, the term matches everything below the last level.
     pub fn nested(&self, kind: u8, levels: &[(&[u8], usize)]) -> Term {
-        let (mut key, mut filled) = (u64::from(kind.saturating_add(FIRST_CALLER_KIND)), 0);
+        let mut key = u64::from(kind.saturating_add(FIRST_CALLER_KIND));
+        let mut filled = 0;
         for (value, width) in levels {
             let mut mac = hmac::Context::with_key(self.0);
             mac.update(&[kind, filled]);

@@ -22,7 +22,8 @@ use crate::{NewPayload, Reception, Store, StoreOptions};
 pub(crate) const LOG: LogId = LogId([2; 32]);
 
 pub(crate) fn attach_keys(store: &Store, dir: &Path) {
-    let (keys, wrap) = (FileKeyStore::open(dir.join("keys")).unwrap(), KeyName::new("wrap").unwrap());
+    let keys = FileKeyStore::open(dir.join("keys")).unwrap();
+    let wrap = KeyName::new("wrap").unwrap();
     let _ = keys.generate_wrapping(&wrap);
     store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &keys, &wrap).unwrap());
 }
@@ -362,7 +363,8 @@ fn dropping_a_case_and_leaving_destroy_every_entry() {
         put(&store, record(0, version), &["canary-shared"]);
     }
     let held = ObjectRecord { standing: ObjectStatus::Held, ..record(1, 1) };
-    let (object, review) = (held.object, Some(b"canary-case".to_vec()));
+    let object = held.object;
+    let review = Some(b"canary-case".to_vec());
     store.receive(vec![Reception { review, ..reception(held, Some(entry(&store, &["canary-held"]))) }]).unwrap();
     store.queues.rule_on(QueueNumber(0), &object, Ruling::Drop, b"").unwrap();
     assert_eq!(store.catalog.candidates(&[vec![term(&store, "canary-held")]]).unwrap(), [Some([].into())]);
@@ -380,8 +382,8 @@ fn the_feed_is_read_from_any_position_within_a_run() {
     let store = open(dir.path());
     store.receive((0..90).map(|n| reception(record(n, 1), None)).collect()).unwrap();
     assert_eq!(store.db.scan(Cf::Change, &[], None).count(), 3);
-    let (catalog, times) =
-        (&store.catalog, |page: Page<Change>| Vec::from_iter(page.items.iter().map(|it| it.record.stored.0)));
+    let catalog = &store.catalog;
+    let times = |page: Page<Change>| Vec::from_iter(page.items.iter().map(|it| it.record.stored.0));
     for n in 0..=90 {
         let cursor = catalog.cursor_at(UnixSeconds(n)).unwrap();
         assert_eq!(times(catalog.changes(cursor, 45).unwrap()), Vec::from_iter((n..90).take(45)));

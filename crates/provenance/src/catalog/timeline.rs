@@ -112,7 +112,8 @@ impl TimeScan<'_> {
     pub fn next_batch(&mut self, limit: usize) -> Result<Option<Vec<ObjectRecord>>> {
         self.choose_plan()?;
         let Some(positions) = self.next_positions(limit.max(1))? else { return Ok(None) };
-        let (catalog, mut records) = (self.catalog, Vec::new());
+        let catalog = self.catalog;
+        let mut records = Vec::new();
         for (position, current) in positions.iter().zip(self.currents(positions.iter().map(|it| it.uuid))?) {
             // The time index also has older versions.
             if let Some(record) = current.live().filter(|record| Position::of(record) == *position)
@@ -166,7 +167,9 @@ impl TimeScan<'_> {
                 return Ok((!positions.is_empty()).then_some(positions));
             }
         };
-        let (mut positions, mut keys, mut has_ended) = (Vec::new(), 0, false);
+        let mut positions = Vec::new();
+        let mut keys = 0;
+        let mut has_ended = false;
         while positions.len() < limit && keys < KEYS_AT_ONCE {
             let position = match rows.next().transpose()? {
                 Some((key, _)) => Some(Position::of_key(&key).ok_or(StoreError::Inconsistent { what: "time index" })?),
@@ -228,7 +231,8 @@ mod tests {
     }
 
     fn scan(store: &Store, query: Query, direction: Direction, after: Option<Position>, limit: usize) -> Vec<Position> {
-        let (mut scan, mut found) = (store.catalog.scan_by_time(query, direction, after).unwrap(), Vec::new());
+        let mut scan = store.catalog.scan_by_time(query, direction, after).unwrap();
+        let mut found = Vec::new();
         while found.len() < limit
             && let Some(batch) = scan.next_batch(20).unwrap()
         {

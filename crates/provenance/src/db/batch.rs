@@ -148,7 +148,8 @@ impl<'a> Batch<'a> {
     }
 
     fn write(self, commit: Commit) -> Result<()> {
-        let (rows, bytes) = (self.rows, self.bytes());
+        let rows = self.rows;
+        let bytes = self.bytes();
         let Self { db, writes, named, deletes_pieces, last_change, .. } = self;
         let name_pieces = || named.iter().for_each(|pieces| pieces.is_being_named());
         let written = match writes {

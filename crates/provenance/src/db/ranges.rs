@@ -38,7 +38,9 @@ impl Db {
             Backend::Embedded(rocks) => rocks,
             Backend::Postgres(databases) => return Ok(databases.main.ranges(cf.name(), ranges, limit)?),
         };
-        let (mut filtered, mut unfiltered, mut found) = (None, None, Vec::with_capacity(ranges.len()));
+        let mut filtered = None;
+        let mut unfiltered = None;
+        let mut found = Vec::with_capacity(ranges.len());
         for (from, end) in ranges {
             let is_prefix = cf.filtered_prefix_bytes() == Some(from.len()) && *end == range_end(from);
             let cursor = if is_prefix { &mut filtered } else { &mut unfiltered };

@@ -46,7 +46,8 @@ impl Envelopes {
         let digests: Vec<HeaderDigest> = envelopes.iter().map(|envelope| envelope.digest).collect();
         let with_bytes = envelopes.iter().filter(|envelope| envelope.source.is_none());
         batch.prepare_to_hold(Cf::Envelope, with_bytes.map(|envelope| envelope.digest))?;
-        let (mut run, mut run_expires) = (Vec::new(), 0);
+        let mut run = Vec::new();
+        let mut run_expires = 0;
         for (envelope, row) in envelopes.into_iter().zip(self.db.get_many(Cf::EnvelopeMeta, &digests)?) {
             let Relayed { digest, expires, bytes, source } = envelope;
             let row = row.map(|row| decode_row::<StatusRow>(Cf::EnvelopeMeta, &row)).transpose()?;
@@ -101,7 +102,8 @@ impl Envelopes {
         let id = self.db.get_row::<ObjectRecord>(Cf::Object, &row_key)?.and_then(|record| record.data_key);
         let Some((id, ciphertext)) = id.zip(self.db.get(Cf::Payload, &row_key)?) else { return Ok(None) };
         let cipher = self.keys.data_keys()?.stored_piece_cipher(id, &payload_context(&object))?;
-        let (key, stored) = (cipher.open_envelope_key(&source.key.sealed)?, cipher.open_whole(ciphertext)?);
+        let key = cipher.open_envelope_key(&source.key.sealed)?;
+        let stored = cipher.open_whole(ciphertext)?;
         let payload = stored.len().checked_sub(source.key.payload_bytes as usize).and_then(|start| stored.get(start..));
         Ok(payload.and_then(|payload| reencrypt(&header, &key, &opening, payload)))
     }

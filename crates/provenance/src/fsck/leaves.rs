@@ -156,7 +156,8 @@ impl Check<'_> {
             self.report.leaves += 1;
             let opening = openings.get(&index);
             self.report.openings += u64::from(opening.is_some());
-            let (leaf, is_public) = (row.leaf, row.leaf.kind.opening_is_public());
+            let leaf = row.leaf;
+            let is_public = row.leaf.kind.opening_is_public();
             if let Some(opening) = opening.filter(|_| !is_public)
                 && opening.check(&self.plan.consortium, &self.record.id, &leaf).is_err()
             {
@@ -220,7 +221,8 @@ impl Check<'_> {
         let mut wrong_tiles = false;
         for hash in hashes {
             self.frontier.append(hash);
-            let (store, number) = (self.store, self.number);
+            let store = self.store;
+            let number = self.number;
             self.edges.push(hash, &mut |level, tile, hashes| {
                 let stored = stored_tile(&store.db, number, level, tile);
                 wrong_tiles |= !stored.is_ok_and(|stored| stored.is_some_and(|stored| stored == hashes));

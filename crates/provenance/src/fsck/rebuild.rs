@@ -45,7 +45,8 @@ impl Store {
 
     /// Drops the leaves from `size` on. Openings stay: they are the same when the leaves come back.
     pub(super) fn cut_back(&self, log: LocalLog, size: TreeSize) -> Result<()> {
-        let (prefix, bundle) = (Key::log(log), size.0 / BUNDLE_LEAVES);
+        let prefix = Key::log(log);
+        let bundle = size.0 / BUNDLE_LEAVES;
         let kept = self.logs.stored_rows(log, bundle * BUNDLE_LEAVES..size.0)?;
         let from = Key::log(log).then_number(bundle);
         let mut batch = self.db.batch();
@@ -133,7 +134,8 @@ impl Store {
     /// The own log's pending head, with what its leaves took: the one that is there, if it fits the tree.
     pub(super) fn compute_pending(&self, log: LocalLog, signed: TreeSize) -> Result<()> {
         let edges = self.logs.edges(log)?;
-        let (size, first) = (edges.size(), LeafIndex(signed.0));
+        let size = edges.size();
+        let first = LeafIndex(signed.0);
         let mut batch = self.db.batch();
         if signed < size {
             let head = Head { size, root: edges.frontier()?.root() };
@@ -158,7 +160,8 @@ impl Store {
             tracing::warn!(%error, "leaves that were never signed cannot be queued again");
         });
         let lost = signed.0..self.leaves_there(log)?.max(signed.0);
-        let (prefix, first) = (Key::log(log), LeafIndex(signed.0));
+        let prefix = Key::log(log);
+        let first = LeafIndex(signed.0);
         let mut batch = self.db.batch();
         for key in self.taken_since(log, first)?.into_values().filter_map(|taken| taken.publish_key) {
             batch.delete(Cf::PublishKey, key.0);
@@ -178,7 +181,8 @@ impl Store {
         batch.delete_from(Cf::LeafByHash, &[], &[]);
         batch.delete_from(Cf::LeafByHeader, &[], &[]);
         for record in self.logs.logs()? {
-            let (log, size) = (LocalLog(record.number), self.logs.log_size(&record.id)?.0);
+            let log = LocalLog(record.number);
+            let size = self.logs.log_size(&record.id)?.0;
             for bundle in 0..size.div_ceil(BUNDLE_LEAVES) {
                 let range = bundle * BUNDLE_LEAVES..size.min((bundle + 1) * BUNDLE_LEAVES);
                 self.index_bundle(&mut batch, log, &range)?;

@@ -112,7 +112,8 @@ impl Store {
 
     /// Returns what is lost for good by it.
     fn apply(&self, plan: &Fsck<'_>, findings: &[Finding], holes: &[Hole]) -> Result<Vec<Finding>> {
-        let (mut changed, mut lost) = (BTreeSet::new(), Vec::new());
+        let mut changed = BTreeSet::new();
+        let mut lost = Vec::new();
         let mut again = self.lost_receipts(plan, holes)?;
         // Logs are cut first: what stood behind the cut needs no remedy of its own.
         let cuts_first = |finding: &&Finding| !matches!(finding.remedy, Remedy::CutBack(_));
@@ -250,7 +251,8 @@ mod tests {
     fn a_leaf_without_what_was_received_with_it_is_received_again() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::create(&dir.path().join("db"), &StoreOptions::default()).unwrap();
-        let (mirror, own) = (LogId([2; 32]), LogId([3; 32]));
+        let mirror = LogId([2; 32]);
+        let own = LogId([3; 32]);
         store.logs.register_log(&mirror, "lu.example/prov/1", b"manifest").unwrap();
         let leaf = Leaf {
             kind: LeafKind::Publish,

@@ -65,7 +65,9 @@ mod tests {
 
     /// Writes `len` bytes in portions; gives the lengths of the pieces and of the rest.
     fn cut(len: usize, portion: usize) -> (Vec<usize>, usize) {
-        let (mut cutter, mut pieces, mut written) = (Cutter::default(), Vec::new(), Vec::new());
+        let mut cutter = Cutter::default();
+        let mut pieces = Vec::new();
+        let mut written = Vec::new();
         let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
         for mut rest in bytes.chunks(portion) {
             while !rest.is_empty() {
@@ -97,7 +99,8 @@ mod tests {
     fn a_piece_that_was_refused_is_offered_again() {
         let mut cutter = Cutter::default();
         assert_eq!(cutter.write(&[1; MEMORY_BYTES_MAX], |_| Ok(())).unwrap(), MEMORY_BYTES_MAX);
-        let (mut pieces, mut room) = (0, 0);
+        let mut pieces = 0;
+        let mut room = 0;
         let mut piece = |piece: &[u8]| {
             assert!(piece == [1; PIECE_BYTES]);
             room = (room + 1) % 3;

@@ -245,7 +245,9 @@ impl LogWriter {
         let fence = self.store.open_fence(&config.fence_dir, &config.origin)?;
         let (messages, inbox) = sync_channel(MESSAGES_MAX);
         let signers = Signers::start(Arc::clone(&self.keys), &messages);
-        let (store, events, status) = (Arc::clone(&self.store), Arc::clone(&self.events), Arc::clone(&self.status));
+        let store = Arc::clone(&self.store);
+        let events = Arc::clone(&self.events);
+        let status = Arc::clone(&self.status);
         let executor = Executor::new(store, fence, config, signers, events, status)?;
         let thread = std::thread::Builder::new()
             .name("log-writer".into())
@@ -273,7 +275,8 @@ impl LogWriter {
 
     fn prepare(&self, appends: Vec<Vec<NewLeaf>>) -> Result<Vec<Vec<PreparedLeaf>>> {
         let mut out = Vec::with_capacity(appends.len());
-        let (mut objects, mut owners) = (Vec::new(), Vec::new());
+        let mut objects = Vec::new();
+        let mut owners = Vec::new();
         for (append, leaves) in appends.into_iter().enumerate() {
             let mut prepared = Vec::with_capacity(leaves.len());
             for (row, leaf) in leaves.into_iter().enumerate() {

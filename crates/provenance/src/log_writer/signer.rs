@@ -65,7 +65,8 @@ impl Signers {
     pub(crate) fn sign(&mut self, names: &LogKeyNames, message: &[u8]) -> bool {
         self.job += 1;
         self.parts = Some(Parts::default());
-        let (number, message) = (self.job, Arc::<[u8]>::from(message));
+        let number = self.job;
+        let message = Arc::<[u8]>::from(message);
         let job = |key: &KeyName| Job { number, key: key.clone(), message: Arc::clone(&message) };
         let accepted =
             self.p384.try_send(job(&names.p384)).is_ok() && self.ml_dsa_65.try_send(job(&names.ml_dsa_65)).is_ok();

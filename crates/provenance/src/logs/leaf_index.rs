@@ -127,7 +127,8 @@ mod tests {
 
     fn entry(n: u8) -> Entry {
         let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };
-        let (commitment, binding) = (Commitment([n; 32]), Binding([n; 32]));
+        let commitment = Commitment([n; 32]);
+        let binding = Binding([n; 32]);
         let leaf = Leaf { kind: LeafKind::Publish, flags, time: UnixSeconds(1), commitment, binding };
         Entry { leaf, header: Some(vec![n; 20]), opening: None }
     }
@@ -136,7 +137,9 @@ mod tests {
     fn back_to_version_1(store: &Store) {
         let mut batch = store.db.batch();
         for n in (0..200).step_by(2) {
-            let (log, index, leaf) = (LocalLog(0), LeafIndex(u64::from(n)), entry(n).leaf);
+            let log = LocalLog(0);
+            let index = LeafIndex(u64::from(n));
+            let leaf = entry(n).leaf;
             batch.delete(Cf::LeafByHash, by_hash(log, leaf.hash().as_bytes(), index));
             batch.delete(Cf::LeafByHeader, by_header(&leaf.binding.0, log, index));
             batch.put(Cf::LeafByHash, Key::log(log).then(leaf.hash().as_bytes()), index.0.to_be_bytes());

@@ -82,7 +82,8 @@ impl Edges {
         let mut out = Self { levels: Vec::with_capacity(self.levels.len()), size: size.0 };
         for (level, edge) in (0u8..).zip(&self.levels) {
             let below = u32::from(level) * u32::from(TILE_HEIGHT);
-            let (complete, full_tiles) = (size.0 >> below, self.size >> (below + u32::from(TILE_HEIGHT)));
+            let complete = size.0 >> below;
+            let full_tiles = self.size >> (below + u32::from(TILE_HEIGHT));
             let open_tile = complete >> TILE_HEIGHT;
             let mut hashes = if open_tile < full_tiles {
                 let bytes = db.get(Cf::Tile, tile_key(log, level, open_tile))?;
@@ -202,7 +203,8 @@ impl<'a> LogTree<'a> {
 
 impl NodeSource for LogTree<'_> {
     fn node(&self, level: u8, index: u64) -> Option<NodeHash> {
-        let (tile_level, inner) = (level / TILE_HEIGHT, level % TILE_HEIGHT);
+        let tile_level = level / TILE_HEIGHT;
+        let inner = level % TILE_HEIGHT;
         let per_tile = TILE_WIDTH as u64 >> inner;
         match self.expanded(tile_level, index / per_tile) {
             Ok(tile) => {

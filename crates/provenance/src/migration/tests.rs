@@ -39,7 +39,8 @@ fn schema_5(dir: &Path) {
     }
     set_schema(&store, 5);
     drop(store);
-    let (options, path) = (rocksdb::Options::default(), dir.join("db"));
+    let options = rocksdb::Options::default();
+    let path = dir.join("db");
     let mut db = rocksdb::DB::open_cf(&options, &path, rocksdb::DB::list_cf(&options, &path).unwrap()).unwrap();
     [Cf::Summary, Cf::Index, Cf::Change].iter().for_each(|cf| db.drop_cf(cf.name()).unwrap());
     db.create_cf(PLAINTEXT_INDEX, &options).unwrap();
@@ -81,7 +82,8 @@ fn schema_5_is_migrated_whole_and_leaves_no_plaintext() {
 
 #[test]
 fn a_start_without_the_data_keys_encrypts_nothing_under_a_new_key() {
-    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let elsewhere = tempfile::tempdir().unwrap();
     schema_5(dir.path());
     attach_keys(&Store::open(&dir.path().join("db"), &StoreOptions::default()).unwrap(), elsewhere.path());
     let store = open(dir.path());

@@ -96,7 +96,8 @@ mod tests {
     fn remedy(behind: &[LeafKind]) -> (tempfile::TempDir, Store, Remedy) {
         let dir = tempfile::tempdir().unwrap();
         let store = crate::test_backend::open(&dir.path().join("db"));
-        let (keys, wrap) = (FileKeyStore::open(dir.path().join("keys")).unwrap(), KeyName::new("wrap").unwrap());
+        let keys = FileKeyStore::open(dir.path().join("keys")).unwrap();
+        let wrap = KeyName::new("wrap").unwrap();
         keys.generate_wrapping(&wrap).unwrap();
         store.attach_data_keys(store.open_data_keys(&dir.path().join("erase"), &keys, &wrap).unwrap());
         store.logs.register_log(&OWN, "at.example/prov/1", b"manifest").unwrap();

@@ -156,7 +156,8 @@ impl Objects {
     pub(crate) fn encrypted(&self, context: &Context, payload: NewPayload) -> Result<(DataKey, Held)> {
         match payload.0 {
             Content::Plain(bytes) => {
-                let (mut writer, mut rest) = (self.writer_for(context.clone())?, bytes.as_slice());
+                let mut writer = self.writer_for(context.clone())?;
+                let mut rest = bytes.as_slice();
                 while !rest.is_empty() {
                     let taken = writer.take(rest)?;
                     rest = rest.get(taken..).unwrap_or_default();

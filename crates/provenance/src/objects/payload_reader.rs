@@ -98,7 +98,8 @@ impl PayloadReader {
 
 impl Following {
     fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        let (number, count) = (self.next, self.pieces.count());
+        let number = self.next;
+        let count = self.pieces.count();
         if u64::from(number) >= count {
             return Ok(None);
         }
@@ -149,7 +150,8 @@ impl Objects {
         records: &[&ObjectRecord],
         mut admit: impl FnMut(usize, &Details) -> Option<T>,
     ) -> Result<Vec<(T, Zeroizing<Vec<u8>>)>> {
-        let (mut admitted, mut keys) = (Vec::new(), Vec::new());
+        let mut admitted = Vec::new();
+        let mut keys = Vec::new();
         for (number, (record, unlocked)) in records.iter().zip(self.catalog.unlock_each(records)?).enumerate() {
             let Some((token, key)) = unlocked.and_then(|(details, key)| Some((admit(number, &details)?, key))) else {
                 continue;

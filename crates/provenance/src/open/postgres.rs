@@ -60,7 +60,8 @@ impl Store {
             }
         }
         let store = Self::on(db)?;
-        let (db, sightings) = (Arc::downgrade(&store.db), Arc::clone(&store.sightings.sighting_changes));
+        let db = Arc::downgrade(&store.db);
+        let sightings = Arc::clone(&store.sightings.sighting_changes);
         replica.on_change(move |changes| {
             let mut recent = sightings.lock().unwrap_or_else(PoisonError::into_inner);
             match &changes.sighted {

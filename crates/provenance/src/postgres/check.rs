@@ -30,7 +30,8 @@ pub struct DatabaseStatus {
 }
 
 pub(super) fn check(servers: &Servers, primary: &Connection) -> Result<DatabaseStatus, PostgresError> {
-    let (name, host) = (servers.database.clone(), servers.host(primary.server).to_owned());
+    let name = servers.database.clone();
+    let host = servers.host(primary.server).to_owned();
     let (status, fsync) = primary.run(READ_TIMEOUT, move |session| {
         let row = session.client.query_one(QUERY, &[])?;
         let status = DatabaseStatus {

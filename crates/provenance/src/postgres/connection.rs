@@ -55,9 +55,11 @@ impl Connection {
         server: usize,
         permit: Arc<()>,
     ) -> Result<Self, Fault> {
-        let ((jobs, inbox), (report, connected)) = (channel::<Job>(), channel());
+        let (jobs, inbox) = channel::<Job>();
+        let (report, connected) = channel();
         std::thread::Builder::new().name("postgres".into()).spawn(move || {
-            let (_permit, warning) = (permit, Arc::new(Mutex::new(None)));
+            let _permit = permit;
+            let warning = Arc::new(Mutex::new(None));
             let noted = Arc::clone(&warning);
             config.notice_callback(move |notice| {
                 *noted.lock().unwrap_or_else(PoisonError::into_inner) = Some(notice.message().to_owned());

@@ -91,7 +91,8 @@ impl Follower {
             listeners: Mutex::default(),
         });
         for server in 0..servers.count() {
-            let (follower, servers) = (Arc::downgrade(&follower), Arc::clone(servers));
+            let follower = Arc::downgrade(&follower);
+            let servers = Arc::clone(servers);
             let thread = std::thread::Builder::new().name("postgres-follow".into());
             thread.spawn(move || watch(&follower, &servers, server)).map_err(Fault::from)?;
         }
@@ -229,7 +230,8 @@ impl State {
 
 /// Polls one server for as long as the follower exists.
 fn watch(follower: &Weak<Follower>, servers: &Servers, server: usize) {
-    let (mut kept, mut was_primary) = (None, false);
+    let mut kept = None;
+    let mut was_primary = false;
     loop {
         let connection = kept.take().map_or_else(|| servers.connect(server, Purpose::Read), Ok);
         let started = Instant::now();

@@ -112,14 +112,16 @@ impl KeySlots {
 
     /// The slots of one segment of `erase/`, in order.
     pub(crate) fn segment(&self, segment: u64) -> Result<Vec<Row>, PostgresError> {
-        let (first, end) = (segment * SLOTS_PER_SEGMENT, (segment + 1) * SLOTS_PER_SEGMENT);
+        let first = segment * SLOTS_PER_SEGMENT;
+        let end = (segment + 1) * SLOTS_PER_SEGMENT;
         let rows = Pages::forward(self.keys(), family(first), &[], Some(&first.to_be_bytes()));
         rows.take_while(|row| !row.as_ref().is_ok_and(|(key, _)| last_number(key) >= Some(end))).collect()
     }
 
     /// Deletes all slots and the key-encryption key.
     pub(crate) fn clear(&self) -> Result<(), PostgresError> {
-        let (mut keys, mut main) = (Writes::default(), Writes::default());
+        let mut keys = Writes::default();
+        let mut main = Writes::default();
         for family in KEY_SLOTS {
             keys.delete_range(family, &[], &range_end(&[]));
             scrub::request(&mut keys, family);

@@ -56,7 +56,8 @@ impl<'a> Pages<'a> {
     }
 
     fn new(tables: &'a Tables, sql: String, range: (Vec<u8>, Vec<u8>)) -> Self {
-        let (limit, rows) = (FIRST_PAGE_ROWS, VecDeque::new());
+        let limit = FIRST_PAGE_ROWS;
+        let rows = VecDeque::new();
         Self { tables, transaction: None, sql, is_backward: false, range: Some(range), limit, rows }
     }
 
@@ -67,10 +68,13 @@ impl<'a> Pages<'a> {
     /// Fetches the next page if the last one is used up. An error ends the scan.
     fn fill(&mut self) -> Result<(), PostgresError> {
         let Some((from, end)) = self.range.take_if(|_| self.rows.is_empty()) else { return Ok(()) };
-        let (sql, range, limit) = (self.sql.clone(), (from.clone(), end.clone()), self.limit);
+        let sql = self.sql.clone();
+        let range = (from.clone(), end.clone());
+        let limit = self.limit;
         let page = move |session: &mut Session| {
             let limits = [limit, limit * BYTES_PER_ROW].map(|limit| i64::try_from(limit).unwrap_or(i64::MAX));
-            let (found, mut rows) = (session.query(&sql, &[&range.0, &range.1, &limits[0], &limits[1]])?, Vec::new());
+            let found = session.query(&sql, &[&range.0, &range.1, &limits[0], &limits[1]])?;
+            let mut rows = Vec::new();
             for row in &found {
                 let Some(value) = row.try_get(1)? else { return Ok((rows, true)) };
                 rows.push((row.try_get(0)?, value));

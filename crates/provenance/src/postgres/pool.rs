@@ -27,7 +27,8 @@ struct State {
 
 impl Pool {
     pub(super) fn new(servers: &Arc<Servers>, server: usize, epoch: Option<i64>) -> Self {
-        let (servers, server) = (Arc::clone(servers), AtomicUsize::new(server));
+        let servers = Arc::clone(servers);
+        let server = AtomicUsize::new(server);
         Self { servers, server, epoch, state: Mutex::default(), returned: Condvar::new() }
     }
 
@@ -87,7 +88,8 @@ impl Pool {
 
     /// A connection outside the pool.
     pub(super) fn connect(&self, server: usize, purpose: Purpose) -> Result<Connection, Fault> {
-        let (connection, epoch) = (self.servers.connect(server, purpose)?, self.epoch);
+        let connection = self.servers.connect(server, purpose)?;
+        let epoch = self.epoch;
         connection.run(CONNECT_TIMEOUT, move |session| {
             session.client.batch_execute("SET idle_session_timeout = 0")?;
             let sql = "SELECT FROM writer WHERE epoch = $1 AND NOT pg_is_in_recovery()";

@@ -54,7 +54,8 @@ impl Prefetched {
 
     /// Runs a commit. There is one at a time.
     pub(super) fn around_commit<T>(&self, writes: Writes, commit: impl FnOnce(Writes) -> T) -> T {
-        let (touched, mut state) = (writes.touched(), lock(&self.0));
+        let touched = writes.touched();
+        let mut state = lock(&self.0);
         for set in state.sets.iter().filter_map(Weak::upgrade).filter(|set| touched.has(set.family, &[])) {
             lock(&set.rows).retain(|prefix, _| !touched.has(set.family, prefix));
         }

@@ -37,7 +37,8 @@ pub(super) fn request(writes: &mut Writes, family: &str) {
 
 /// Scrubs in the background until the lease ends.
 pub(super) fn start(writer: &Arc<Writer>) -> Result<(), Fault> {
-    let (loss, writer) = (Arc::clone(&writer.loss), Arc::downgrade(writer));
+    let loss = Arc::clone(&writer.loss);
+    let writer = Arc::downgrade(writer);
     std::thread::Builder::new().name("postgres-scrub".into()).spawn(move || {
         // Requests wait for a period: a rewrite keeps the rows that a running statement can still see.
         let mut waiting = Vec::new();

@@ -116,7 +116,8 @@ impl Servers {
     pub(super) fn primary(self: &Arc<Self>) -> Result<Connection, PostgresError> {
         let (report, reports) = channel();
         for server in 0..self.count() {
-            let (servers, report) = (Arc::clone(self), report.clone());
+            let servers = Arc::clone(self);
+            let report = report.clone();
             let ask = move || drop(report.send((server, servers.connect_if_primary(server))));
             std::thread::Builder::new().name("postgres-find".into()).spawn(ask).map_err(Fault::from)?;
         }

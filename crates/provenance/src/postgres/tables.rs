@@ -37,7 +37,8 @@ impl Tables {
         if let Some(rows) = self.prefetched(family, key) {
             return Ok(rows.into_iter().find(|(found, _)| found == key).map(|(_, value)| value));
         }
-        let (sql, key) = (format!("SELECT value FROM rows_{family} WHERE key = $1"), key.to_vec());
+        let sql = format!("SELECT value FROM rows_{family} WHERE key = $1");
+        let key = key.to_vec();
         self.read(move |session| Ok(session.query(&sql, &[&key])?.first().map(|row| row.try_get(0)).transpose()?))
     }
 
@@ -107,7 +108,8 @@ impl Tables {
     }
 
     pub(crate) fn contains(&self, family: &str, key: &[u8]) -> Result<bool, PostgresError> {
-        let (sql, key) = (format!("SELECT FROM rows_{family} WHERE key = $1"), key.to_vec());
+        let sql = format!("SELECT FROM rows_{family} WHERE key = $1");
+        let key = key.to_vec();
         self.read(move |session| Ok(!session.query(&sql, &[&key])?.is_empty()))
     }
 
@@ -176,7 +178,8 @@ impl Tables {
         &self,
         job: impl Fn(&mut Session) -> Result<T, Fault> + Send + Sync + 'static,
     ) -> Result<T, PostgresError> {
-        let (job, mut first_failure) = (Arc::new(job), None);
+        let job = Arc::new(job);
+        let mut first_failure = None;
         loop {
             self.ensure_held()?;
             let job = Arc::clone(&job);

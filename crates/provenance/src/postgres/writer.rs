@@ -78,7 +78,8 @@ impl Writer {
             .name("postgres-lease".into())
             .spawn(move || renew(&session, epoch, &shared.0, &shared.1))
             .map_err(Fault::from)?;
-        let (renewal, prefetched) = (Mutex::new(Some(renewal)), Prefetched::default());
+        let renewal = Mutex::new(Some(renewal));
+        let prefetched = Prefetched::default();
         let scrub_failure = Mutex::default();
         let writer = Arc::new(Self {
             pool,
@@ -124,7 +125,8 @@ impl Writer {
         counters.count(&writes);
         writes.set(STATE, COUNTERS, Some(&codec::encode(&*counters)));
         let is_replicated = durability == Durability::Replicated;
-        let (epoch, level) = (self.epoch, if is_replicated { self.synchronous_commit } else { "off" });
+        let epoch = self.epoch;
+        let level = if is_replicated { self.synchronous_commit } else { "off" };
         let single_server = self.pool.servers.single_server;
         let timeout = WRITE_TIMEOUT + Duration::from_secs((writes.bytes() / BYTES_PER_SECOND_MIN) as u64);
         // The lease must be lost before rows that this commit may have changed can be prefetched again.
@@ -160,7 +162,8 @@ impl Drop for Writer {
 fn take_over(servers: &Servers, lock: &Connection, level: &'static str) -> Result<Option<i64>, PostgresError> {
     let key = digest(&SHA256, servers.application_name(Purpose::Lock).as_bytes());
     let key = i64::from_be_bytes(key.as_ref().first_chunk().copied().unwrap_or_default());
-    let (schema, former) = (servers.schema.clone(), servers.application_name(Purpose::Write));
+    let schema = servers.schema.clone();
+    let former = servers.application_name(Purpose::Write);
     let layout = lock.run(WRITE_TIMEOUT, move |session| {
         let silence = SILENCE_MAX.as_millis();
         session

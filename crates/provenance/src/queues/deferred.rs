@@ -42,7 +42,8 @@ impl Queues {
 
     /// Removes up to `limit` marks, and puts their leaves back into the inbox unless a sender delivers them again. Gives how many.
     pub fn resume_deferred(&self, limit: usize) -> Result<usize> {
-        let (mut batch, mut count) = (self.db.batch(), 0);
+        let mut batch = self.db.batch();
+        let mut count = 0;
         for row in self.db.scan(Cf::Cursor, PREFIX, None).take(limit) {
             let (key, is_for_inbox) = row?;
             if let Some(leaf) = key.strip_prefix(PREFIX).filter(|_| *is_for_inbox == [1]) {

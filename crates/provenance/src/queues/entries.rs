@@ -63,7 +63,8 @@ impl Queues {
     /// # Errors
     /// [`StoreError::DataKeys`] without data keys, the database's.
     pub fn enqueue(&self, queue: Queue, new: Vec<NewEntry>) -> Result<Vec<QueueNumber>> {
-        let (mut keys, mut encrypted) = (Vec::with_capacity(new.len()), Vec::with_capacity(new.len()));
+        let mut keys = Vec::with_capacity(new.len());
+        let mut encrypted = Vec::with_capacity(new.len());
         for NewEntry { entry, document } in new {
             let (key, document) = self.objects.encrypted(&queue.context(), document)?;
             keys.push(key);
@@ -72,7 +73,8 @@ impl Queues {
         let keys = self.keys.data_keys()?.keep(&keys)?;
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let (mut counter, mut numbers) = (Counter::default(), Vec::new());
+        let mut counter = Counter::default();
+        let mut numbers = Vec::new();
         for ((entry, document), key) in encrypted.into_iter().zip(keys) {
             let number = QueueNumber(counter.next(&mut batch, queue.family().name())?);
             self.put_entry(&mut batch, queue, number, &entry)?;

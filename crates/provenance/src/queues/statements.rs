@@ -27,7 +27,8 @@ pub(crate) fn add(batch: &mut Batch<'_>, statements: Vec<Vec<u8>>) -> Result<()>
 
 /// The oldest statements.
 pub(crate) fn oldest(db: &Db, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
-    let (mut rows, mut out) = (db.scan(Cf::Statement, &[], None), Vec::new());
+    let mut rows = db.scan(Cf::Statement, &[], None);
+    let mut out = Vec::new();
     while out.len() < limit
         && let Some((key, value)) = rows.next().transpose()?
     {

@@ -47,7 +47,8 @@ mod tests {
 
     #[test]
     fn changes_are_complete_or_unknown() {
-        let (mut changes, [one, other]) = (RecentChanges::default(), [1, 2].map(|byte| ObjectUuid([byte; 16])));
+        let mut changes = RecentChanges::default();
+        let [one, other] = [1, 2].map(|byte| ObjectUuid([byte; 16]));
         changes.record(one);
         changes.record(other);
         assert_eq!([0, 2].map(|position| changes.since(position)), [Some(vec![one, other]), Some(Vec::new())]);

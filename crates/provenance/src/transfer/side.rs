@@ -157,7 +157,8 @@ impl<'a> Side<'a> {
 
     /// Deletes everything but the mark of the migration.
     pub(super) fn clear(&self) -> Result<()> {
-        let (mut batch, mark) = (self.db.batch(), self.db.get(Cf::Meta, MOVE_KEY)?);
+        let mut batch = self.db.batch();
+        let mark = self.db.get(Cf::Meta, MOVE_KEY)?;
         Cf::ALL.iter().for_each(|cf| batch.delete_from(*cf, &[], &[]));
         mark.iter().for_each(|mark| batch.put(Cf::Meta, MOVE_KEY, mark));
         batch.commit()?;

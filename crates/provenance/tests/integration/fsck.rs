@@ -43,7 +43,8 @@ struct Pair {
 impl Pair {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (at, mirror_at) = (dir.path().join("own"), dir.path().join("mirror/db"));
+        let at = dir.path().join("own");
+        let mirror_at = dir.path().join("mirror/db");
         // A start turns the write-ahead log into tables, so that both hold a part in the end.
         for range in [0..LEAVES - CALL, LEAVES - CALL..LEAVES] {
             let own = store(&at);
@@ -146,7 +147,8 @@ fn catch_up(store: &Store, peer: &Store) {
         store.logs.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
     }
     for head in peer.logs.checkpoints(&LOG, TreeSize(0), usize::MAX).unwrap() {
-        let (size, end) = (store.logs.log_size(&LOG).unwrap().0, head.head.size.0);
+        let size = store.logs.log_size(&LOG).unwrap().0;
+        let end = head.head.size.0;
         if size < end {
             let entries = peer.logs.entries(&LOG, size..end).unwrap();
             store.logs.commit_mirror(&LOG, LeafIndex(size), &entries, Some(&head), &[]).unwrap();

@@ -66,7 +66,8 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let Some(disk) = SmallDisk::mount(dir.path()) else {
         return cresset_test_support::skip("root", "root, to mount a file system");
     };
-    let (db, ballast) = (disk.0.join("db"), disk.0.join("ballast"));
+    let db = disk.0.join("db");
+    let ballast = disk.0.join("ballast");
     std::fs::write(&ballast, vec![1; 40 << 20]).unwrap();
     let store = Store::create(&db, &StoreOptions::default()).unwrap();
     store.logs.register_log(&LOG, origin().as_str(), b"manifest").unwrap();

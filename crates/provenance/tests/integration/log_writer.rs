@@ -239,7 +239,8 @@ fn concurrent_callers_share_flushes() {
     let barrier = Barrier::new(8);
     let mut firsts: Vec<u64> = std::thread::scope(|scope| {
         let call = |caller: u64| {
-            let (writer, barrier) = (&writer, &barrier);
+            let writer = &writer;
+            let barrier = &barrier;
             scope.spawn(move || {
                 barrier.wait();
                 let start = caller * 1_000;
@@ -316,7 +317,8 @@ fn an_archive_has_the_selected_records_and_no_name_until_it_is_finished() {
     let audit = Some(AuditPart { r2: Blinding::new([1; 32]), audit: Vec::new() });
     let record = |n| NewLeaf { opening: Some(opening(n)), audit: audit.clone(), ..NewLeaf::bare(private(n)) };
     writer.append_and_wait((0..300).map(record).collect(), Lane::Urgent);
-    let (out, scope) = (dir.path().join("out"), scope(OpeningSelection::Private));
+    let out = dir.path().join("out");
+    let scope = scope(OpeningSelection::Private);
     let archive = out.join("part.tar");
     let write = || {
         // Leaf n is dated n.
@@ -329,7 +331,8 @@ fn an_archive_has_the_selected_records_and_no_name_until_it_is_finished() {
 
     let mut bundle = write().unwrap();
     bundle.add_unlisted("README.txt", b"read me").unwrap();
-    let (digest, manifest) = (bundle.digest(), bundle.finish().unwrap());
+    let digest = bundle.digest();
+    let manifest = bundle.finish().unwrap();
     assert!(matches!(write(), Err(StoreError::Io { .. })));
     tar::Archive::new(std::fs::File::open(&archive).unwrap()).unpack(&out).unwrap();
     let read = |path: &str| std::fs::read(out.join("part").join(path)).unwrap();

@@ -260,7 +260,8 @@ fn data_keys_of_an_erased_object_do_not_come_back_with_the_database() {
 #[test]
 fn the_next_contacts_of_a_hub_destroy_the_last() {
     let dir = tempfile::tempdir().unwrap();
-    let (one, other) = (HubId([1; 16]), HubId([2; 16]));
+    let one = HubId([1; 16]);
+    let other = HubId([2; 16]);
     let cards = |store: &Store| -> Vec<(HubId, u64, Vec<u8>)> {
         store.contacts().unwrap().into_iter().map(|held| (held.hub, held.issued.0, held.card.to_vec())).collect()
     };
@@ -426,7 +427,8 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
     store.logs.register_log(&MIRROR, "lu.example/prov/1", b"m").unwrap();
     let entries: Vec<_> = (0..6).map(mixed).collect();
     store.logs.commit_mirror(&MIRROR, LeafIndex(0), &entries, None, &[LeafIndex(2)]).unwrap();
-    let (me, other) = (HUB, HubId([8; 16]));
+    let me = HUB;
+    let other = HubId([8; 16]);
     let received = |index: u64, uuid: u8| {
         let object =
             ObjectRef { uuid: ObjectUuid([uuid; 16]), version: ObjectVersion(1), log: MIRROR, index: LeafIndex(index) };
@@ -451,7 +453,9 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
             payload: Zeroizing::new(b"content".to_vec()).into(),
             observables: vec!["192.0.2.7".into()],
         };
-        let (envelope, object, opening) = (Some(envelope), Some(object), Some(opening(index)));
+        let envelope = Some(envelope);
+        let object = Some(object);
+        let opening = Some(opening(index));
         Reception { envelope, object, opening, ..Reception::nothing(MIRROR, LeafIndex(index)) }
     };
     let refs = [(0, 1), (2, 2), (3, 3)].map(|(index, uuid)| received(index, uuid).object.unwrap().record.object);

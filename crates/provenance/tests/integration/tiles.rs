@@ -89,7 +89,8 @@ fn a_stranger_reads_the_exported_log_and_a_second_export_adds_what_is_new() {
 
 #[test]
 fn another_log_is_not_completed_with_this_one() {
-    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let one = tempfile::tempdir().unwrap();
+    let two = tempfile::tempdir().unwrap();
     let files = one.path().join("static");
     for (dir, first) in [(&one, 0), (&two, 7)] {
         let store = store(dir.path());
@@ -105,7 +106,8 @@ fn another_log_is_not_completed_with_this_one() {
 #[test]
 fn an_interrupted_export_is_not_completed_with_another_log() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, files) = (store(dir.path()), dir.path().join("static"));
+    let store = store(dir.path());
+    let files = dir.path().join("static");
     let (writer, _events) = writer(dir.path(), &store, 1);
     let leaves = (0..3).map(|n| NewLeaf::bare(private(n))).collect();
     assert!(matches!(writer.append_and_wait(leaves, Lane::Urgent), AppendAnswer::Signed { .. }));
@@ -113,7 +115,8 @@ fn an_interrupted_export_is_not_completed_with_another_log() {
     std::fs::remove_file(files.join("checkpoint")).unwrap();
     let other = LogId([9; 32]);
     store.logs.register_log(&other, "lu.example/prov/1", b"manifest").unwrap();
-    let (entries, head) = (store.logs.entries(&LOG, 0..3).unwrap(), store.logs.head(&LOG).unwrap());
+    let entries = store.logs.entries(&LOG, 0..3).unwrap();
+    let head = store.logs.head(&LOG).unwrap();
     store.logs.commit_mirror(&other, LeafIndex(0), &entries, head.as_ref(), &[]).unwrap();
     let mixed = store.write_tiles(&other, &files);
     assert!(matches!(mixed, Err(StoreError::Foreign { .. })), "{mixed:?}");

@@ -117,7 +117,8 @@ pub(crate) fn private(n: u64) -> Entry {
 
 /// A POLICY leaf with its public opening.
 pub(crate) fn public(n: u64) -> Entry {
-    let (kind, flags) = (LeafKind::Policy, LeafFlags::default());
+    let kind = LeafKind::Policy;
+    let flags = LeafFlags::default();
     let opening = opening(n);
     let commitment = opening.commitment(&CONSORTIUM, &LOG, kind, flags);
     let leaf = Leaf { kind, flags, time: UnixSeconds(n), commitment, binding: Binding([0; 32]) };
@@ -146,7 +147,8 @@ pub(crate) fn opening(n: u64) -> Opening {
 
 /// A PRIVATE leaf with the opening that it commits to.
 pub(crate) fn committed(n: u64, audit: &AuditPart) -> (Entry, Opening) {
-    let (kind, flags) = (LeafKind::Private, LeafFlags::default());
+    let kind = LeafKind::Private;
+    let flags = LeafFlags::default();
     let opening = Opening { r: Blinding::new([6; 32]), share: n.to_be_bytes().to_vec(), inner_mac: audit.inner_mac() };
     let commitment = opening.commitment(&CONSORTIUM, &LOG, kind, flags);
     let leaf = Leaf { kind, flags, time: UnixSeconds(n), commitment, binding: Binding([4; 32]) };

@@ -66,7 +66,8 @@ pub fn serve() -> Result<(), ServeError> {
     let signer = Arc::new(Signer { store, calls: Mutex::new(socket.try_clone()?), answers: Mutex::new(socket) });
     let (ended, end) = sync_channel(1);
     for _ in 0..workers {
-        let (signer, ended) = (signer.clone(), ended.clone());
+        let signer = signer.clone();
+        let ended = ended.clone();
         std::thread::Builder::new().name("signer".into()).spawn(move || signer.work(&ended))?;
     }
     // An error means that every worker is gone, which is an end as well.
@@ -109,7 +110,9 @@ impl Signer {
     }
 
     fn act(&self, request: &Request<'_>) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
-        let (store, name, content) = (&self.store, &KeyName::new(request.name)?, request.content);
+        let store = &self.store;
+        let name = &KeyName::new(request.name)?;
+        let content = request.content;
         let bytes = match request.action {
             Action::Generate(KeyKind::P384) => store.generate_p384(name)?.as_bytes().to_vec(),
             Action::Generate(KeyKind::MlDsa65) => store.generate_ml_dsa_65(name)?.as_bytes().to_vec(),

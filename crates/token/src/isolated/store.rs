@@ -69,7 +69,8 @@ impl IsolatedKeyStore {
         })?;
         let custody = if opened.has_pq_keys { PqCustody::Token } else { PqCustody::Software };
         let state = State { signer: Some(Arc::new(signer)), ..State::default() };
-        let (config, state) = (config.clone(), Mutex::new(state));
+        let config = config.clone();
+        let state = Mutex::new(state);
         Ok(Self { config, pin, command, custody, state, health: Health::default(), public: Mutex::default() })
     }
 

@@ -33,7 +33,8 @@ pub(crate) struct Call<'a> {
 
 impl Token {
     pub(crate) fn new(module: std::sync::Arc<Module>, login: Login, sessions: u16) -> Self {
-        let (pool, keys) = (Pool::new(sessions), KeyCache::default());
+        let pool = Pool::new(sessions);
+        let keys = KeyCache::default();
         Self { module, login, pool, keys, backoff: Mutex::default(), health: Health::default() }
     }
 

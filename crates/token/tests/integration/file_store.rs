@@ -31,7 +31,8 @@ fn keys_survive_reopening() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("keys");
     let open = || FileKeyStore::open(&path).unwrap();
-    let (key, wrap) = (name("log-ml-dsa"), name("wrap"));
+    let key = name("log-ml-dsa");
+    let wrap = name("wrap");
     let public = open().generate_ml_dsa_65(&key).unwrap();
     open().generate_wrapping(&wrap).unwrap();
     let wrapped = open().wrap(&wrap, b"context", b"secret").unwrap();

@@ -19,7 +19,8 @@ fn passes_the_suite() {
 #[test]
 fn a_short_user_pin_leaves_the_token_empty() {
     let Some(module) = softhsm() else { return };
-    let (so_pin, user_pin) = (crate::support::pin("12345678"), crate::support::pin("1"));
+    let so_pin = crate::support::pin("12345678");
+    let user_pin = crate::support::pin("1");
     let request = InitToken { module: &module.path, slot: None, label: "hub", so_pin: &so_pin, user_pin: &user_pin };
     assert!(init_token(&request).unwrap_err().to_string().contains("at least 4 characters"));
     check_init_token(&module.path, None, "hub").unwrap();
@@ -72,7 +73,8 @@ fn wrapped_keys_cannot_be_exchanged_or_used_without_the_token() {
 fn a_key_destroyed_by_somebody_else_is_not_found() {
     let Some(module) = softhsm() else { return };
     let config = with_software_keys(&module);
-    let (one, two) = (module.open(&config), module.open(&config));
+    let one = module.open(&config);
+    let two = module.open(&config);
     one.generate_p384(&name("tls")).unwrap();
     one.sign_p384(&name("tls"), b"message").unwrap();
     two.destroy(&name("tls")).unwrap();
@@ -88,7 +90,8 @@ fn recovers_when_the_storage_comes_back() {
     let Some(module) = softhsm() else { return };
     let store = module.open(&with_software_keys(&module));
     store.generate_p384(&name("tls")).unwrap();
-    let (tokens, away) = (module.directory.join("tokens"), module.directory.join("away"));
+    let tokens = module.directory.join("tokens");
+    let away = module.directory.join("away");
     std::fs::rename(&tokens, &away).unwrap();
     let result = store.sign_p384(&name("tls"), b"message");
     assert!(result.as_ref().is_err_and(KeyStoreError::is_transient), "{result:?}");

@@ -57,7 +57,8 @@ fn rates_are_printed() {
 #[test]
 fn several_tokens_of_one_module_work_side_by_side() {
     let Some(module) = softtoken() else { return };
-    let (one, two) = (module.open(&module.token("one")), module.open(&module.token("two")));
+    let one = module.open(&module.token("one"));
+    let two = module.open(&module.token("two"));
     let first = one.generate_p384(&name("tls")).unwrap();
     assert!(matches!(two.p384(&name("tls")), Err(KeyStoreError::NotFound { .. })));
     assert_ne!(two.generate_p384(&name("tls")).unwrap(), first);
@@ -96,7 +97,8 @@ fn recovers_from_a_logout_behind_our_back() {
 #[test]
 fn recovers_from_a_finalise_behind_our_back() {
     let Some(module) = softtoken() else { return };
-    let (one, two) = (module.open(&module.token("one")), module.open(&module.token("two")));
+    let one = module.open(&module.token("one"));
+    let two = module.open(&module.token("two"));
     one.generate_p384(&name("tls")).unwrap();
     two.generate_p384(&name("tls")).unwrap();
     let (pkcs11, _) = behind_the_back(&module, "one");
@@ -114,7 +116,8 @@ fn fails_closed_while_the_token_is_gone_and_comes_back() {
     let store = module.open(&module.token("hub"));
     store.generate_p384(&name("tls")).unwrap();
     let (pkcs11, _) = behind_the_back(&module, "hub");
-    let (conf, away) = (module.directory.join("token.conf"), module.directory.join("away"));
+    let conf = module.directory.join("token.conf");
+    let away = module.directory.join("away");
     std::fs::rename(&conf, &away).unwrap();
     pkcs11.finalize().unwrap();
     for _ in 0..2 {
@@ -194,7 +197,8 @@ fn tokens_are_found_exactly() {
 fn initialising_never_touches_a_token_in_use() {
     let Some(module) = softtoken() else { return };
     let public = module.open(&module.token("hub")).generate_p384(&name("tls")).unwrap();
-    let (so_pin, user_pin) = (pin("12345678"), pin("00000000"));
+    let so_pin = pin("12345678");
+    let user_pin = pin("00000000");
     let init = |slot, label| {
         let request = InitToken { module: &module.path, slot, label, so_pin: &so_pin, user_pin: &user_pin };
         init_token(&request)

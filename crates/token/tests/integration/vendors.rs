@@ -40,8 +40,9 @@ fn cloudhsm_refuses_public_objects_and_chooses_the_nonce() {
 fn luna_in_fips_mode_appends_its_nonce() {
     let Some(module) = softhsm() else { return };
     let (module, config) = token(module);
-    let (key, before, after) =
-        (name("earlier"), module.open(&config), module.open(&with_profile(&config, "luna-fips")));
+    let key = name("earlier");
+    let before = module.open(&config);
+    let after = module.open(&with_profile(&config, "luna-fips"));
     before.generate_wrapping(&key).unwrap();
     let earlier = before.wrap(&key, b"context", b"secret").unwrap();
     assert!(after.wrap(&key, b"context", b"secret").is_err(), "this token appends no nonce");
@@ -60,7 +61,8 @@ fn nethsm_wraps_without_gcm() {
     let store = module.open(&config);
     crate::support::suite(&store);
     assert_eq!(wrapping_advice(&module), None);
-    let (key, other) = (name("earlier"), name("other"));
+    let key = name("earlier");
+    let other = name("other");
     store.generate_wrapping(&key).unwrap();
     store.generate_wrapping(&other).unwrap();
     let earlier = store.wrap(&key, b"context", b"secret").unwrap();

@@ -43,13 +43,15 @@ pub(super) async fn serve(
         next = signals.next(config, "localhost") => return Ok(next),
     };
     let hub = view.gateways.context.hub.clone();
-    let (domain, folder) = (hub.domain().unwrap_or_default(), view.national(config));
+    let domain = hub.domain().unwrap_or_default();
+    let folder = view.national(config);
     let listener =
         Listener::open(&config.national, folder.clone(), &domain, hub.now())?.ok_or(StorageError::NoGateway)?;
     let console = cresset_console::server::bind(&config.console, folder, &domain, hub.now())?;
     drop(hub);
     let (routes, current) = watch::channel(routes);
-    let (handle, mut servers) = (axum_server::Handle::new(), JoinSet::new());
+    let handle = axum_server::Handle::new();
+    let mut servers = JoinSet::new();
     tracing::info!(address = %listener.address(), "the gateway process runs");
     servers.spawn(listener.serve(Router::new().fallback(dispatch).with_state(current), handle.clone()));
     // Sessions and operators' actions are the writer's. A console on plain HTTP is for its own machine only.
@@ -127,8 +129,8 @@ impl Source {
             let view = Arc::new(ReplicaView::open(&config, &postgres, keys)?);
             let gateways = &view.gateways;
             let routes = gateways.router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
-            let (scopes, writer) =
-                (RouteScopes::of(&Gateways::describe()), Writer::new(&gateways.context.storage, NATIONAL));
+            let scopes = RouteScopes::of(&Gateways::describe());
+            let writer = Writer::new(&gateways.context.storage, NATIONAL);
             let routes = forwarding::forward_writes(routes, scopes, &gateways.all(), view.clone(), writer);
             Ok((view, routes))
         };

@@ -45,10 +45,12 @@ pub(super) async fn wait(
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
     let mut refusals = Some(refuse_requests(control, role.subscribe(), stop)?);
-    let (mut is_verified, mut logged) = (occasion == Occasion::LostLease, None);
+    let mut is_verified = occasion == Occasion::LostLease;
+    let mut logged = None;
     loop {
         let attempt = {
-            let (postgres, config) = (postgres.clone(), config.clone());
+            let postgres = postgres.clone();
+            let config = config.clone();
             tokio::task::spawn_blocking(move || attempt(&postgres, &config, is_verified))
         };
         let fault = match attempt.await.map_err(|error| NodeError::Runtime(error.into()))? {

@@ -117,7 +117,8 @@ fn routes(content: Shared) -> Router {
         if let Some(status) = content.refuses {
             return (status, Json(json!({ "message": "You do not have permission to do that." }))).into_response();
         }
-        let (keeps_all, role) = (content.keeps_all, content.role);
+        let keeps_all = content.keeps_all;
+        let role = content.role;
         let event = content.events.get_mut(&path[0].1).unwrap();
         let mut held: Value = serde_json::from_str(event).unwrap();
         if !keeps_all {

@@ -97,7 +97,8 @@ impl Bench {
     }
 
     async fn configured(configure: impl FnOnce(&mut HubConfig)) -> Self {
-        let (alone, folder) = (TestNode::start(configure).await, tempfile::tempdir().unwrap());
+        let alone = TestNode::start(configure).await;
+        let folder = tempfile::tempdir().unwrap();
         let accounts = Arc::new(Accounts::open(folder.path()).unwrap());
         let mut bench = Self { alone, accounts, router: Router::new(), folder };
         bench.reopen();
@@ -294,8 +295,8 @@ async fn strangers_get_one_answer_to_everything() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_is_published_for_those_who_may_and_refused_with_the_reason() {
     let bench = Bench::open().await;
-    let (writer, reader) =
-        (bench.account(AccountKind::Person, &["publishes"]), bench.account(AccountKind::Constituent, &[]));
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
+    let reader = bench.account(AccountKind::Constituent, &[]);
     let add = async |key: &str, event: Value| {
         let (parts, text) = bench.ask(key, "POST", "/events/add", &event).await;
         (parts, serde_json::from_str::<Value>(&text).unwrap())

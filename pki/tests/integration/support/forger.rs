@@ -81,13 +81,16 @@ impl Hub {
             successor: Some(roster_digest(body)),
         };
         let manifest = LogManifest::decode(&self.body.log_manifest).unwrap();
-        let (log, keys) = (LogManifest::log_id(&manifest), manifest.value().keys.clone());
+        let log = LogManifest::log_id(&manifest);
+        let keys = manifest.value().keys.clone();
         let opening = Opening { r: Blinding::new([1; 32]), share: codec::encode(&share), inner_mac: [2; 32] };
-        let (kind, flags) = (LeafKind::Roster, LeafFlags::default());
+        let kind = LeafKind::Roster;
+        let flags = LeafFlags::default();
         let commitment = opening.commitment(&before.consortium(), &log, kind, flags);
         let leaf = Leaf { kind, flags, time: now(), commitment, binding: Binding([0; 32]) };
         let checkpoint = Checkpoint { origin: manifest.value().origin.clone(), size: TreeSize(1), root: leaf.hash() };
-        let (timestamp, names) = (now(), HubKeyNames::standard().unwrap());
+        let timestamp = now();
+        let names = HubKeyNames::standard().unwrap();
         let message = checkpoint.bytes_to_sign(timestamp);
         let signatures = LogSignatures {
             p384: self.store.sign_p384(&names.log_p384, message.as_bytes()).unwrap(),

@@ -19,7 +19,8 @@ fn name(path: &str) -> String {
 /// The members of a group in braces, or the path itself.
 fn members(path: &str) -> Vec<&str> {
     let Some(group) = path.strip_prefix('{') else { return vec![path] };
-    let (mut nesting, mut has_ended) = (0, false);
+    let mut nesting = 0;
+    let mut has_ended = false;
     let is_separator = |c: char| {
         nesting += i32::from(c == '{') - i32::from(c == '}');
         has_ended |= nesting < 0;
@@ -44,7 +45,8 @@ fn imports(source: &str, depth: usize) -> (Vec<Import>, Vec<Import>) {
     let code: String = code.lines().filter(|line| !line.trim_start().starts_with("//")).map(str::trim).collect();
     let code = code.replace(&"super::".repeat(depth), "crate::");
     let parts: Vec<&str> = code.split("crate::").collect();
-    let (mut used, mut exported) = (Vec::new(), Vec::new());
+    let mut used = Vec::new();
+    let mut exported = Vec::new();
     for pair in parts.windows(2) {
         let list = if pair[0].ends_with("pub use ") { &mut exported } else { &mut used };
         list.extend(expand(pair[1]));

@@ -33,7 +33,8 @@ fn entry() -> Entry {
     };
     let inner_mac = empty_audit(Blinding::new([8; 32])).inner_mac();
     let opening = Opening { r: Blinding::new([7; 32]), share: codec::encode(&share), inner_mac };
-    let (kind, flags) = (LeafKind::Policy, LeafFlags::default());
+    let kind = LeafKind::Policy;
+    let flags = LeafFlags::default();
     let commitment = opening.commitment(&CONSORTIUM, &LOG, kind, flags);
     let leaf = Leaf { kind, flags, time: TIME, commitment, binding: Binding([0; 32]) };
     Entry { leaf, header: None, opening: Some(opening) }

@@ -22,7 +22,8 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
     let string = |pointer: &str| vector.pointer(pointer).unwrap().as_str().unwrap().to_owned();
     let receiver = ReceiverKey::parse(&string("/receiver/key_file")).unwrap().receiver;
     let pair = EncryptionKeyPair::from_secret_bytes(&unhex(&string("/receiver/seed"))).unwrap();
-    let (key, now) = (ReceiverKeyPair { receiver, pair }, UnixSeconds(vector["time"].as_u64().unwrap()));
+    let key = ReceiverKeyPair { receiver, pair };
+    let now = UnixSeconds(vector["time"].as_u64().unwrap());
     let partner = Partner {
         name: "north".into(),
         consortium: string("/consortium_id").parse().unwrap(),
@@ -33,13 +34,16 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
         until: UnixSeconds(u64::MAX),
         sender: None,
     };
-    let (file, verifier, heads) = (unhex(&string("/file")), RememberingVerifier::default(), Heads::default());
+    let file = unhex(&string("/file"));
+    let verifier = RememberingVerifier::default();
+    let heads = Heads::default();
     let known = Known { partner: &partner, chain: None, heads: &heads, now, verifier: &verifier };
     let transfer = verify(file.as_slice(), &key, &known).unwrap();
 
     let mut objects = Vec::new();
     for object in &transfer.objects {
-        let (proof, origin) = (object.origin_proof().to_bytes(), &object.origin);
+        let proof = object.origin_proof().to_bytes();
+        let origin = &object.origin;
         let verified = |bytes: &[u8]| OriginProof::decode(bytes)?.verify(&object.share, &transfer.chain, &verifier);
         assert_eq!((verified(&proof).as_ref(), object.barred), (Ok(origin), None));
         // A remembered signature does not vouch for another checkpoint or signature.
@@ -65,7 +69,8 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
     Decrypted::open(file.as_slice(), &key).unwrap().read_to_end(&mut plaintext).unwrap();
     let manifest = minicbor::Decoder::new(&plaintext).bytes().unwrap();
     assert_eq!([transfer.digest, share.manifest], [domain::TRANSFER.digest(&[&[2], manifest]); 2]);
-    let (roster, partners) = (transfer.chain.current(), Partners::of_chain(&transfer.chain).unwrap());
+    let roster = transfer.chain.current();
+    let partners = Partners::of_chain(&transfer.chain).unwrap();
     assert_eq!(partners.append_to(&codec::encode(roster.body())).unwrap(), roster.signed().body);
 
     let rosters: Vec<String> = transfer.chain.iter().map(|roster| hex(codec::encode(roster.signed()))).collect();

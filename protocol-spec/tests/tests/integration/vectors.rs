@@ -91,7 +91,8 @@ fn records() {
     let records: Vec<Value> = cases
         .into_iter()
         .map(|(name, kind, consortium, log, share, audit)| {
-            let (r, r2) = (Blinding::new([7; 32]), Blinding::new([8; 32]));
+            let r = Blinding::new([7; 32]);
+            let r2 = Blinding::new([8; 32]);
             let inner_mac = match audit.is_empty() {
                 true => empty_audit(r2).inner_mac(),
                 false => AuditPart { r2, audit: audit.clone() }.inner_mac(),
@@ -140,7 +141,9 @@ fn trees_and_checkpoints() {
         commitment: Commitment([n; 32]),
         binding: Binding([n; 32]),
     };
-    let (mut tree, mut frontier, mut sizes) = (MemoryTree::new(), Frontier::new(), Vec::new());
+    let mut tree = MemoryTree::new();
+    let mut frontier = Frontier::new();
+    let mut sizes = Vec::new();
     for n in 0..9u8 {
         tree.append(leaf(n).hash());
         frontier.append(leaf(n).hash());
@@ -184,7 +187,8 @@ fn a_signed_note_verifies_and_no_other_octets_do() {
     let origin = Origin::parse(string("origin")).unwrap();
     let signed = SignedCheckpoint::parse(string("note"), &origin, &keys).unwrap();
     assert_eq!(signed.verify(&keys, &Verifier), Ok(()));
-    let (size, time) = (vector["size"].as_u64().unwrap(), vector["time"].as_u64().unwrap());
+    let size = vector["size"].as_u64().unwrap();
+    let time = vector["time"].as_u64().unwrap();
     assert_eq!((signed.checkpoint.size, signed.timestamp), (TreeSize(size), UnixSeconds(time)));
     assert_eq!(hex(signed.checkpoint.root), string("root"));
     for other in [

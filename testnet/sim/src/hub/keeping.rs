@@ -75,7 +75,8 @@ impl Hub {
 
     /// Writes what the heartbeat owes, one leaf after the other.
     pub(super) fn beat(&mut self, surroundings: &Surroundings) {
-        let (no, now) = (self.no, self.wall());
+        let no = self.no;
+        let now = self.wall();
         let Some(node) = &mut self.node else { return };
         if !node.writer.as_ref().is_some_and(LogWriter::gate_is_open) {
             return;
@@ -131,7 +132,8 @@ impl Hub {
 
     /// A package of the own log came.
     pub(super) fn pulled(&mut self, bytes: &[u8]) {
-        let (no, now) = (self.no, self.now);
+        let no = self.no;
+        let now = self.now;
         if let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.as_mut()) {
             recovery.package(no, bytes, now);
         }
@@ -147,7 +149,8 @@ impl Hub {
 
     /// Asks a peer for what is still missing of the own log.
     fn pull_more(&mut self, surroundings: &Surroundings, from: HubNo) {
-        let (no, now) = (self.no, self.now);
+        let no = self.no;
+        let now = self.now;
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.as_mut()) else { return };
         match recovery.request(no, now) {
             Some(request) => self.send(surroundings, from, Body::AskEntries(Box::new(request))),
@@ -202,7 +205,8 @@ impl Hub {
     }
 
     fn at_desk(&mut self, surroundings: &Surroundings, seat: Seat, work: impl FnOnce(&mut Desk<'_>)) {
-        let (hub, now) = (self.no, self.moment());
+        let hub = self.no;
+        let now = self.moment();
         // Power fails at the node's machine only.
         let mut never = None;
         let (own, armed) = match (seat, &mut self.twin) {
@@ -246,7 +250,8 @@ impl Hub {
         let Some(other) = other else { return self.gossip(surroundings, None, &message) };
         let first = LeafIndex(other.before.size().0);
         let forks = surroundings.release(self.no, first, &other.entries, ReleasedHead::clone(&other.head));
-        let (size, leaves) = (other.head.signed.checkpoint.size.0, other.entries.len());
+        let size = other.head.signed.checkpoint.size.0;
+        let leaves = other.entries.len();
         self.report(Fact::Released { size, leaves, forks });
         let other = self.card.make(announcement(self.no, &other).to_bytes());
         for (at, peer) in self.card.peers().into_iter().enumerate() {

@@ -132,7 +132,8 @@ impl Hub {
 
     fn commit(&mut self, surroundings: &Surroundings, commit: &Commit) {
         let log = HubNo::of_log(&commit.log);
-        let (held, first) = (self.disk.mirrors[log.index()], commit.first);
+        let held = self.disk.mirrors[log.index()];
+        let first = commit.first;
         if held.size != first.0 {
             return self.report(Fact::Disjoint { log, held: held.size, first: first.0 });
         }

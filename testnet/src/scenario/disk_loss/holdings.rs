@@ -58,7 +58,8 @@ impl Holdings {
         hub.run(&["contacts", "state", text(&write("contacts.toml", CONTACTS)?)?], &[0])?;
         hub.run(&["publish", text(&labelled("unlabelled", json!([]))?.1)?], &[NOTHING_RELEASED])?;
         hub.run(&["publish", text(&fixture::write_small(directory, "on hold")?.1)?, "--hold", "24h"], &[PENDING])?;
-        let (client, runtime) = (Client::of(&hub)?, Runtime::new()?);
+        let client = Client::of(&hub)?;
+        let runtime = Runtime::new()?;
         let (draft, mut event) = fixture::small("draft");
         event["Event"]["published"] = json!(false);
         runtime.block_on(client.post("events/add", event.to_string()))?;

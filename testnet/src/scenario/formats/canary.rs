@@ -55,12 +55,14 @@ async fn crawl(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)
         paths.map(|(path, _)| path[1..].to_owned()).filter(|path| !path.contains('{')).collect();
     targets.push(".well-known/csaf/provider-metadata.json".to_owned());
     targets.extend(uuids.iter().flat_map(|uuid| [format!("events/view/{uuid}"), format!("feeds/files/{uuid}")]));
-    let (mut answers, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut answers = Vec::new();
+    let mut seen = BTreeSet::new();
     while let Some(target) = targets.pop() {
         if seen.insert(target.clone()) {
             ensure!(seen.len() <= VISITS_MAX, "more than {VISITS_MAX} documents");
             let answer = client.request(Method::GET, &target).send().await?;
-            let (status, text) = (answer.status(), answer.text().await?);
+            let status = answer.status();
+            let text = answer.text().await?;
             ensure!(!status.is_server_error() && status.as_u16() != 429, "{target}: {status}");
             targets.extend(links(&target, &text));
             answers.push((target, text));

@@ -43,7 +43,9 @@ const REPLACED: &str = "replaced by a later version in the corpus";
 
 pub(super) fn cross(story: &Story, network: &mut Network<'_>) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join("corpus");
-    let (runtime, mut rows, mut faults) = (tokio::runtime::Runtime::new()?, Vec::new(), Vec::new());
+    let runtime = tokio::runtime::Runtime::new()?;
+    let mut rows = Vec::new();
+    let mut faults = Vec::new();
     for (format, folders) in SETS {
         if !folders.iter().all(|folder| corpus.join(folder).is_dir()) {
             crate::skip::skip("scenario formats", &format!("the corpus of {format}"), "data")?;
@@ -56,7 +58,8 @@ pub(super) fn cross(story: &Story, network: &mut Network<'_>) -> Result<()> {
         let report = publish(network.hub(PUBLISHER), &files, &format!("--to {}", network.hub(RECIPIENT).site.country))?;
         ensure!(report.files.len() == files.len(), "{} of {} files are in the report", report.files.len(), files.len());
         arrives(network, &report)?;
-        let (mut outcomes, mut objects) = (BTreeMap::<&str, usize>::new(), report.objects.iter());
+        let mut outcomes = BTreeMap::<&str, usize>::new();
+        let mut objects = report.objects.iter();
         for file in &report.files {
             let own: Vec<&Object> = objects.by_ref().take(file.objects.len()).collect();
             let outcome = match (file.error.as_ref().or(own.first().and_then(|it| it.refused.as_ref())), own.as_slice())
@@ -107,7 +110,8 @@ async fn compare(network: &Network<'_>, format: &str, path: &Path, object: &Obje
     if outcome != EQUAL {
         shown = Control::connect(network.hub(PUBLISHER).site).await?.get(&target).await?;
     }
-    let (text, native) = (std::fs::read_to_string(path)?, &shown["native"]);
+    let text = std::fs::read_to_string(path)?;
+    let native = &shown["native"];
     let values = || serde_json::Deserializer::from_str(&text).into_iter().collect::<Result<Vec<Value>, _>>();
     let is_equal = match format {
         "sigma" | "yara" => native["text"] == text,

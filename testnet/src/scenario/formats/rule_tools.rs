@@ -18,15 +18,16 @@ const SCRIPT: &str = include_str!("../../../clients/rule_sets_load.py");
 const SETS: [(&str, &str); 3] = [("yara", "set.yar"), ("yara?externals=true", "externals.yar"), ("sigma", "set.yml")];
 
 pub(super) fn load(story: &Story, network: &Network<'_>, python: &OsStr, directory: &Path) -> Result<()> {
-    let (hub, folder) = (network.hub(RECIPIENT), directory.join("rule-sets"));
+    let hub = network.hub(RECIPIENT);
+    let folder = directory.join("rule-sets");
     std::fs::create_dir(&folder)?;
     let files = [folder.join(YARA.name), folder.join(SIGMA.name)];
     for (path, sample) in files.iter().zip([YARA, SIGMA]) {
         std::fs::write(path, sample.text.replace("beacon.loader", "other.loader").replace("red-canary", "own"))?;
     }
     publish(hub, &files, "")?;
-    let (client, runtime) =
-        (Client::with(&hub, "soc@hub.example", "--kind organisation")?, tokio::runtime::Runtime::new()?);
+    let client = Client::with(&hub, "soc@hub.example", "--kind organisation")?;
+    let runtime = tokio::runtime::Runtime::new()?;
     for (target, name) in SETS {
         std::fs::write(folder.join(name), runtime.block_on(client.get(&format!("feeds/rules/{target}")))?)?;
     }

@@ -74,11 +74,13 @@ impl Scene<'_> {
         self.hubs.hub(ESTONIA).site.append_config("[matching]")?;
         let object = matching::hold(self.hubs.hub(ESTONIA), &self.directory.join("port.txt"), &[HELD.to_owned()])?;
         for (way, (holder, step)) in HOLDERS.into_iter().enumerate() {
-            let (hub, values) = (self.hubs.hub(holder), Vec::from_iter(self.held_by(step).map(|it| it.spelt(way))));
+            let hub = self.hubs.hub(holder);
+            let values = Vec::from_iter(self.held_by(step).map(|it| it.spelt(way)));
             matching::hold(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
             self.hubs.reconfigure(holder)?;
             let offered = matching::refresh(&mut self.hubs.network, holder, AUSTRIA)?;
-            let (name, count) = (&hub.site.name, values.len());
+            let name = &hub.site.name;
+            let count = values.len();
             self.story.say(&format!("{name} publishes {count} values, and offers {offered} with the hosts of URLs."));
         }
         let refused = self.hubs.hub(FRANCE).command(&["match", "ask", HELD]).output()?;
@@ -109,7 +111,8 @@ impl Scene<'_> {
         }
         let nowhere = query.values.iter().filter(|value| value.hubs.is_empty()).count();
         let counts = Vec::from_iter(query.hubs.iter().map(|it| format!("{} at {}", it.matches, it.hub.country)));
-        let (count, counts) = (asked.len(), counts.join(", "));
+        let count = asked.len();
+        let counts = counts.join(", ");
         self.story.say(&format!("Of {count} values in three spellings: {counts}, and {nowhere} at neither."));
         Ok(query)
     }
@@ -130,7 +133,8 @@ impl Scene<'_> {
         ensure!(places_of(self.hubs.hub(AUSTRIA), &unheld.value)? > 0, "`subject find` misses the asker's own query");
         let mut elements = BTreeSet::new();
         for hub in self.hubs.network.hubs().skip(1) {
-            let (name, files) = (&hub.site.name, files_with_any(&hub.site.directory)?);
+            let name = &hub.site.name;
+            let files = files_with_any(&hub.site.directory)?;
             ensure!(files.is_empty(), "{name} has an asked value in {files}");
             ensure!(places_of(hub, &unheld.value)? == 0, "`subject find` finds an asked value at {name}");
             // The query as the hub decrypts it.
@@ -153,7 +157,8 @@ impl Scene<'_> {
     fn reveal(&mut self, object: &str) -> Result<()> {
         let query = self.ask(AUSTRIA, &["QUIET-relay[.]example.org", UNHELD, WAIT])?;
         let query = query.expect("match", "EE match, LU no-match")?;
-        let (austria, estonia) = (self.hubs.hub(AUSTRIA), self.hubs.hub(ESTONIA));
+        let austria = self.hubs.hub(AUSTRIA);
+        let estonia = self.hubs.hub(ESTONIA);
         self.story.quote(&austria.text(&["match", "show", &query.id])?);
         ensure!(!estonia.text(&["match", "list"])?.contains(HELD), "Estonia sees the value before it is revealed");
         austria.run(&["match", "reveal", &query.id, HELD, "--to", "EE", "--text", "Since when?"], &[0])?;
@@ -180,7 +185,8 @@ impl Scene<'_> {
     }
 
     fn approve(&mut self) -> Result<()> {
-        let (austria, estonia) = (self.hubs.hub(AUSTRIA), self.hubs.hub(ESTONIA));
+        let austria = self.hubs.hub(AUSTRIA);
+        let estonia = self.hubs.hub(ESTONIA);
         // A value of Estonia alone.
         let value = self.indicators[3].plain.clone();
         let later = |query: &Query| matching::query(austria, &["show", &query.id, WAIT]);

@@ -29,7 +29,8 @@ const CALLERS: [(&str, &str, &str); 3] = [
 
 pub(super) fn call(story: &Story, python: &Path, hub: &Hub<'_>, directory: &Path) -> Result<()> {
     let (url, certificate) = national_side(hub);
-    let (url, certificate) = (url.as_str().unwrap_or_default(), certificate.as_str().unwrap_or_default());
+    let url = url.as_str().unwrap_or_default();
+    let certificate = certificate.as_str().unwrap_or_default();
     let mut cases = 0;
     for (name, options, phases) in CALLERS {
         let key = add_account(hub, name, options)?.key;

@@ -18,7 +18,8 @@ struct Done {
 /// Publishes at the client's hub, and searches at the other.
 pub(super) fn load(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
     let account = |hub: &Hub<'_>, options: &str| -> Result<Value> {
-        let ((url, ca), added) = (national_side(hub), add_account(hub, "odd-events.example", options)?);
+        let (url, ca) = national_side(hub);
+        let added = add_account(hub, "odd-events.example", options)?;
         Ok(json!({ "url": url, "ca": ca, "key": added.key }))
     };
     let writer = account(&client.hub, "--kind organisation --publishes")?;

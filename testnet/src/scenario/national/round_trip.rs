@@ -29,7 +29,8 @@ pub(super) fn compare(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -
         return skipped("the shared corpus", "data");
     }
     let server = |hub: &Hub<'_>, options: &str| -> Result<Value> {
-        let ((url, ca), added) = (national_side(hub), add_account(hub, "round-trip.example", options)?);
+        let (url, ca) = national_side(hub);
+        let added = add_account(hub, "round-trip.example", options)?;
         Ok(json!({ "url": url, "ca": ca, "key": added.key }))
     };
     let writer = server(&client.hub, "--kind organisation --publishes")?;

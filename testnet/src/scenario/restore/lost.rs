@@ -29,7 +29,8 @@ impl Accidents<'_, '_, '_> {
             clock.skip_a_slot()?;
             self.network.wait(victim, "the opening backup", BACKUP_DEADLINE, |hub| {
                 let status = hub.status()?;
-                let (done, waiting) = (status.backed_up, status.outbox);
+                let done = status.backed_up;
+                let waiting = status.outbox;
                 ensure!(done >= leaves && waiting == 0, "backed up to {done} of {leaves}, {waiting} deliveries wait");
                 Ok(Some(()))
             })?;

@@ -84,7 +84,8 @@ fn three_hubs(
     rounds: usize,
     seed: u64,
 ) -> Result<()> {
-    let (mut programs, clock) = (programs.clone(), ShiftedClock::early_in_a_slot(&topology.root)?);
+    let mut programs = programs.clone();
+    let clock = ShiftedClock::early_in_a_slot(&topology.root)?;
     programs.clock = Some(clock.clone());
     let programs = &programs;
     let founded = founding::found(story, programs, topology, None)?;

@@ -29,8 +29,10 @@ const VERSIONS: [Version; 5] = [
 
 pub(super) fn push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
     let servers = Servers::start(directory, &["pushes".to_owned(), "pulls".to_owned()])?;
-    let (author, reader) = (&servers.all[0], &servers.all[1]);
-    let (first, second) = (Client::of(first)?, Client::of(second)?);
+    let author = &servers.all[0];
+    let reader = &servers.all[1];
+    let first = Client::of(first)?;
+    let second = Client::of(second)?;
     let (uuid, mut event) = authored();
     for (time, (change, gone)) in (1_790_001_000..).step_by(100).zip(VERSIONS) {
         change(&mut event);

@@ -21,7 +21,8 @@ impl Cuts {
 
     /// Tells the distribution.
     pub(super) fn tell(mut self, story: &Story) -> Result<()> {
-        let (median, p99) = (percentile(&mut self.0, 50)?, percentile(&mut self.0, 99)?);
+        let median = percentile(&mut self.0, 50)?;
+        let p99 = percentile(&mut self.0, 99)?;
         let longest = self.0.iter().max().copied().unwrap_or_default().as_secs_f64() * 1_000.0;
         story.say(&format!(
             "From the push to the cut connection and refused streams, over {} pairs of a run and a hub: median {median:.0} ms, \

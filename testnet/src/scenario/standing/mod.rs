@@ -61,7 +61,8 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
 
 /// Hub ids in hexadecimal, by number: log lines name them.
 fn hub_ids(network: &Network<'_>) -> Result<Vec<String>> {
-    let (first, second) = (network.hub(0).peers()?, network.hub(1).peers()?);
+    let first = network.hub(0).peers()?;
+    let second = network.hub(1).peers()?;
     let id = |site: &crate::topology::HubSite| {
         let peer = first.iter().chain(&second).find(|peer| peer.country == site.country);
         peer.map(|peer| peer.hub.clone()).with_context(|| format!("nobody knows {}", site.name))
@@ -88,7 +89,9 @@ struct Suspended {
 impl Tale<'_, '_> {
     /// The pair of the first hub and the first officer; the others follow in `suspend_all`.
     fn stays_out(&mut self, story: &Story, cuts: &mut Cuts) -> Result<()> {
-        let (victim, neighbour, publisher) = (0, 1, 2);
+        let victim = 0;
+        let neighbour = 1;
+        let publisher = 2;
         let suspended = self.suspend(victim, 0, cuts)?;
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-during-a-suspension")?;
         self.network.hub(publisher).publish(&file, &["--lane", "urgent"])?;
@@ -158,7 +161,9 @@ impl Tale<'_, '_> {
     }
 
     fn remove_some(&mut self, story: &Story) -> Result<Vec<usize>> {
-        let (mut cuts, mut removed, mut events) = (Cuts::default(), Vec::new(), Vec::new());
+        let mut cuts = Cuts::default();
+        let mut removed = Vec::new();
+        let mut events = Vec::new();
         for number in 0..REMOVALS {
             // The last ones stay, so that those who publish and verify are there to the end.
             let victim = number;

@@ -83,7 +83,8 @@ impl Event {
 
 impl Scene<'_> {
     pub(super) fn cross(&mut self) -> Result<Events> {
-        let (austria, luxembourg) = (self.west.hub(MEMBER), self.west.hub(BRIDGE));
+        let austria = self.west.hub(MEMBER);
+        let luxembourg = self.west.hub(BRIDGE);
         let rules = [
             (austria, AUSTRIAN_RULE),
             (luxembourg, SENDING_BRIDGE_RULE),
@@ -176,7 +177,8 @@ impl Scene<'_> {
     }
 
     pub(super) fn audit(&mut self, events: &Events) -> Result<()> {
-        let (west, north) = (self.west.export("bundles")?, self.north.export("bundles")?);
+        let west = self.west.export("bundles")?;
+        let north = self.north.export("bundles")?;
         self.west.verify(&west, &[])?;
         let option = |name: &str, path: &PathBuf| format!("--partner-{name}={}", path.display());
         let replay = self.north.verify(&north, &[&option("roster", &self.west.roster())])?;
@@ -189,7 +191,8 @@ impl Scene<'_> {
             |question: &[&str]| audit::ask(self.north.programs, &north, &self.north.id, &[question, &both].concat());
 
         let report: Value = serde_json::from_str(&ask(&["replay", "--json"])?)?;
-        let (verdict, report) = (&report["verdict"], &report["transfers"][0]);
+        let verdict = &report["verdict"];
+        let report = &report["transfers"][0];
         let is_sound =
             ["WITNESSED", "SIGNED-ONLY"].iter().any(|sound| verdict == *sound) && report["records_found"] == 2;
         ensure!(is_sound, "with the west's bundles, the verdict is {verdict}: {report}");

@@ -43,8 +43,12 @@ impl Scene<'_> {
     pub(super) fn go_astray(&mut self, seed: u64) -> Result<()> {
         let mut random = SeededRandom::new(seed);
         let faults = choose_faults(&mut random);
-        let (mut changeable, mut lost, mut repeated, mut late) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let (mut files, mut items) = (0, items_sent(self.west.hub(BRIDGE))?);
+        let mut changeable = Vec::new();
+        let mut lost = Vec::new();
+        let mut repeated = Vec::new();
+        let mut late = Vec::new();
+        let mut files = 0;
+        let mut items = items_sent(self.west.hub(BRIDGE))?;
         for n in 0..CHANGES {
             let fault = faults.get(&n).copied();
             match CYCLE[n % CYCLE.len()] {
@@ -85,7 +89,9 @@ impl Scene<'_> {
                 self.north.network.restart(BRIDGE)?;
             }
         }
-        let (gone, again, behind) = (numbers(&lost)?, numbers(&repeated)?, numbers(&late)?);
+        let gone = numbers(&lost)?;
+        let again = numbers(&repeated)?;
+        let behind = numbers(&late)?;
         ensure!(files >= CHANGES && [&gone, &again, &behind].iter().all(|some| some.len() >= 3), "only {files} files");
         self.story.say(&format!("Of {files} files, {gone:?} are lost, {again:?} come twice and {behind:?} late."));
 
@@ -119,7 +125,8 @@ impl Scene<'_> {
         carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", equal)?;
         for uuid in (0..CHANGES).map(|n| event(n, n).0).filter(|uuid| truth.contains_key(uuid)) {
             let content = |hub: Hub<'_>| hub.show(&uuid).map(|shown| shown.map(|shown| shown.native));
-            let (sent, arrived) = (content(self.west.hub(BRIDGE))?, content(self.north.hub(MEMBER))?);
+            let sent = content(self.west.hub(BRIDGE))?;
+            let arrived = content(self.north.hub(MEMBER))?;
             ensure!(sent == arrived, "{sent:?} has arrived as {arrived:?}");
         }
         self.story.say(&format!("After the resend, all sides serve the same {} objects and versions.", truth.len()));
@@ -147,7 +154,8 @@ impl Scene<'_> {
     /// At the isolated hub, whose clock can jump without upsetting a peer.
     pub(super) fn set_aside(&mut self, clock: Option<&ShiftedClock>) -> Result<()> {
         let Some(clock) = clock else { return skip::skip("setting files aside", "a C compiler", "cc") };
-        let (hub, uuid) = (self.inside.hub(MEMBER), event(CHANGES, CHANGES).0);
+        let hub = self.inside.hub(MEMBER);
+        let uuid = event(CHANGES, CHANGES).0;
         let state = || -> Result<_> {
             let status = consortium::incoming(hub, "west")?;
             Ok((holdings(hub)?, status["totals"].clone(), status["last_file"].clone(), status["missing"].clone()))
@@ -158,8 +166,11 @@ impl Scene<'_> {
         self.publish_version(CHANGES, CHANGES)?;
         let [sound, foreign] = [&self.air_gap, &self.bridge]
             .map(|spool| eventually("a file", DEADLINE, || Ok(Some(spool.collect()?).filter(|some| !some.is_empty()))));
-        let (sound, foreign, before) = (sound?, foreign?, state()?);
-        let (mut damaged, mut truncated) = (sound[0].bytes.clone(), sound[0].bytes.clone());
+        let sound = sound?;
+        let foreign = foreign?;
+        let before = state()?;
+        let mut damaged = sound[0].bytes.clone();
+        let mut truncated = sound[0].bytes.clone();
         damaged[truncated.len() / 2] ^= 1;
         truncated.truncate(damaged.len() / 2);
         let bad = [

@@ -85,13 +85,13 @@ impl Scene<'_> {
         north.appoint_bridge(&[(west.name, &west.id)])?;
         inside.change_roster(&inside.partner((west.name, &west.id), MEMBER, "amber+strict")?)?;
 
-        let (sender, key) =
-            (west.hub(BRIDGE), consortium::receive_from(north.hub(BRIDGE), west.name, &self.bridge.to)?);
+        let sender = west.hub(BRIDGE);
+        let key = consortium::receive_from(north.hub(BRIDGE), west.name, &self.bridge.to)?;
         consortium::send_to(sender, north.name, BRIDGE_ACCOUNT, &key, &self.bridge.from)?;
         self.bridge_tap.attach(sender, BRIDGE_ACCOUNT)?;
 
-        let (sender, key) =
-            (west.hub(MEMBER), consortium::receive_from(inside.hub(MEMBER), west.name, &self.air_gap.to)?);
+        let sender = west.hub(MEMBER);
+        let key = consortium::receive_from(inside.hub(MEMBER), west.name, &self.air_gap.to)?;
         consortium::add_account(sender, ISOLATED_ACCOUNT, "--kind constituent --need-to-know")?;
         consortium::send_to(sender, inside.name, ISOLATED_ACCOUNT, &key, &self.air_gap.from)?;
         self.air_gap_tap.attach(sender, ISOLATED_ACCOUNT)?;

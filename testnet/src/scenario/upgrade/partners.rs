@@ -20,10 +20,10 @@ const VALUE: &str = "quiet-relay.example.org";
 pub(super) fn keep_working(story: &Story, current: &Programs, old: &[Programs], directory: &Path) -> Result<()> {
     let old = if old.is_empty() { std::slice::from_ref(current) } else { old };
     let countries = Vec::from_iter(COUNTRIES.iter().take(FIRST_OLD + old.len()).map(|(country, _)| *country));
-    let (ours, theirs) =
-        (consortium::lay_out(directory, "west", &countries)?, consortium::lay_out(directory, "north", &["FI", "SE"])?);
-    let (mut west, mut north) =
-        (Consortium::start("west", &old[0], &ours)?, Consortium::start("north", current, &theirs)?);
+    let ours = consortium::lay_out(directory, "west", &countries)?;
+    let theirs = consortium::lay_out(directory, "north", &["FI", "SE"])?;
+    let mut west = Consortium::start("west", &old[0], &ours)?;
+    let mut north = Consortium::start("north", current, &theirs)?;
     west.programs = current;
     for (n, programs) in [current; FIRST_OLD].into_iter().chain(old).enumerate() {
         if programs.directory() != old[0].directory() {

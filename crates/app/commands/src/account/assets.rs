@@ -63,7 +63,8 @@ pub(super) fn run(client: &Client, arguments: &AssetsArguments, output: Output) 
 }
 
 fn described(answer: &OrganisationAssets) -> String {
-    let (mut table, mut count) = (Table::new(2), 0);
+    let mut table = Table::new(2);
+    let mut count = 0;
     for (kind, _, text) in answer.assets.entries() {
         table.row([kind.name(), text]);
         count += 1;
@@ -73,6 +74,7 @@ fn described(answer: &OrganisationAssets) -> String {
         (true, 0) => "This account sees every victim that policy shows it.",
         (true, _) => "This account sees victims only inside them.",
     };
-    let (name, accounts) = (clean(&answer.organisation), counted(answer.accounts, "account"));
+    let name = clean(&answer.organisation);
+    let accounts = counted(answer.accounts, "account");
     format!("{name} ({accounts}) has {}. {sees}\n{}", counted(count, "asset"), table.render())
 }

@@ -52,7 +52,8 @@ pub struct ExportArguments {
 }
 
 pub(super) fn import(client: &Client, arguments: &ImportArguments, output: Output) -> Outcome {
-    let (table, path) = (files::read(&arguments.file, IMPORT_BYTES_MAX)?, arguments.keys_out.as_path());
+    let table = files::read(&arguments.file, IMPORT_BYTES_MAX)?;
+    let path = arguments.keys_out.as_path();
     let ignored: Vec<String> = arguments.ignore_column.iter().map(|heading| heading.replace(',', " ")).collect();
     let send = |dry_run: bool| {
         let query = Query::default()
@@ -115,7 +116,8 @@ fn described(report: &ImportReport, keys: &Path) -> String {
     let start = if report.dry_run { "Dry run, nothing is changed" } else { "Imported" };
     let mut table = Table::new(2);
     for account in report.accounts.iter().take(LISTED_MAX) {
-        let (line, change) = (format!("line {}", account.line), if account.created { "new" } else { "updated" });
+        let line = format!("line {}", account.line);
+        let change = if account.created { "new" } else { "updated" };
         table.row([line.as_str(), change, account.name.as_str(), account.organisation.as_str()]);
     }
     let mut lines = vec![format!("{start}: {created} new, {updated} updated, {unchanged} unchanged.")];
@@ -123,7 +125,8 @@ fn described(report: &ImportReport, keys: &Path) -> String {
     let more = report.accounts.len().saturating_sub(LISTED_MAX);
     lines.extend((more > 0).then(|| format!("  and {more} more")));
     if report.keys > 0 && !report.dry_run {
-        let (count, file) = (counted(report.keys, "API key"), clean(&keys.display().to_string()));
+        let count = counted(report.keys, "API key");
+        let file = clean(&keys.display().to_string());
         lines.push(format!("Wrote {count} to {file}. Pass them on and delete the file: the hub keeps digests only."));
     }
     if report.without_assets > 0 {

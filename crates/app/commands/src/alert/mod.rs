@@ -114,7 +114,8 @@ fn sensor_form(details: &Details) -> Result<Option<SensorForm>, CommandError> {
     let Some(file) = &details.geometry else { return Ok(None) };
     // The hub says what it expects in place of a file that is not JSON.
     let geometry = serde_json::from_slice(&files::read(file, FORM_BYTES_MAX / 2)?).unwrap_or(Value::Bool(false));
-    let (kind, asset) = (stated(&details.sensor), stated(&details.asset));
+    let kind = stated(&details.sensor);
+    let asset = stated(&details.asset);
     Ok(Some(SensorForm { kind, asset, geometry, imagery: details.imagery.clone() }))
 }
 

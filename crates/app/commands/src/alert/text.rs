@@ -113,7 +113,8 @@ pub(super) const fn message_name(kind: MessageKind) -> &'static str {
 
 fn message(entry: &MessageEntry) -> String {
     let exercise = if entry.message.as_ref().is_some_and(|message| message.exercise) { BANNER } else { "" };
-    let (name, from) = (message_name(entry.kind), country(&entry.from));
+    let name = message_name(entry.kind);
+    let from = country(&entry.from);
     let mut out = format!("{exercise}{name} {} from {from}, {}, {}\n", entry.id, time(entry.stored), entry.tlp);
     out.extend(entry.about.as_ref().map(|about| format!("  about {about}\n")));
     out.extend(entry.message.as_ref().and_then(|it| it.unit.as_ref()).map(|unit| format!("  unit {}\n", clean(unit))));

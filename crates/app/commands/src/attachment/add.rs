@@ -170,7 +170,9 @@ fn report(answer: &PublishAnswer, output: Output) -> ExitCode {
 /// Sends what the hub lacks, and returns how much it then has.
 fn send(client: &Client, path: &Path, file: &File, upload: &UploadAnswer) -> Result<u64, CommandError> {
     let at = |source| CommandError::file(path, source);
-    let (mut offset, size, target) = (upload.offset, upload.size, format!("{UPLOADS}/{}/content", upload.id));
+    let mut offset = upload.offset;
+    let size = upload.size;
+    let target = format!("{UPLOADS}/{}/content", upload.id);
     let bar = bar("storing", offset, size);
     while offset < size {
         let mut part = file.try_clone().map_err(at)?;

@@ -73,7 +73,8 @@ pub(super) fn run(client: &Client, arguments: &GetArguments, output: Output) -> 
 
 fn text(got: &Got) -> String {
     let manifest = &got.attachment.manifest;
-    let (size, tlp) = (bytes(manifest.size), manifest.tlp.label());
+    let size = bytes(manifest.size);
+    let tlp = manifest.tlp.label();
     match &got.file {
         Some(file) => {
             format!("Saved {} ({size}, {tlp}). Its SHA-256 matches the manifest:\n{}", clean(file), manifest.sha256)
@@ -84,7 +85,8 @@ fn text(got: &Got) -> String {
 
 /// Waits until the hub has the content.
 fn fetch(client: &Client, target: &str, wait_s: Option<u64>, output: Output) -> Result<Summary, CommandError> {
-    let (began, mut told) = (Instant::now(), None);
+    let began = Instant::now();
+    let mut told = None;
     let mut now: Summary = client.post(&format!("{target}/fetch"), &())?;
     let bar = bar("fetching", now.bytes_here, now.manifest.size);
     while now.state == ContentState::Fetching {
@@ -141,7 +143,8 @@ fn save(
 }
 
 fn download(client: &Client, target: &str, part: &mut Part, size: u64) -> Result<(), CommandError> {
-    let (from, bar) = (part.bytes, bar("saving", part.bytes, size));
+    let from = part.bytes;
+    let bar = bar("saving", part.bytes, size);
     let written = client.download(&format!("{target}/content"), from, |piece| {
         bar.inc(piece.len() as u64);
         part.append(piece)

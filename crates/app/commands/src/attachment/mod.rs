@@ -66,7 +66,8 @@ fn dropped(answer: &Dropped) -> String {
 fn list(list: &AttachmentList) -> String {
     let mut out = String::new();
     for one in &list.attachments {
-        let (manifest, origin) = (&one.manifest, one.origin.as_deref().and_then(|name| name.split(' ').next()));
+        let manifest = &one.manifest;
+        let origin = one.origin.as_deref().and_then(|name| name.split(' ').next());
         let state = match one.state {
             ContentState::Fetching | ContentState::Failed => {
                 format!("{} {} %", one.state, one.bytes_here.saturating_mul(100) / manifest.size.max(1))

@@ -65,7 +65,9 @@ impl Part {
 
 /// The SHA-256 of a file so far, and its length.
 pub(super) fn hash_of(file: &mut File) -> io::Result<(Context, u64)> {
-    let (mut hash, mut bytes, mut buffer) = (Context::new(&SHA256), 0, vec![0; BUFFER_BYTES]);
+    let mut hash = Context::new(&SHA256);
+    let mut bytes = 0;
+    let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let count = file.read(&mut buffer)?;
         if count == 0 {
@@ -85,7 +87,8 @@ mod tests {
     #[test]
     fn a_part_is_resumed_checked_and_overwrites_nothing_unasked() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, name) = (directory.path().join("part"), directory.path().join("name"));
+        let path = directory.path().join("part");
+        let name = directory.path().join("name");
         let with = |piece: &[u8]| {
             let mut part = Part::open(path.clone()).unwrap();
             part.append(piece).unwrap();

@@ -151,7 +151,8 @@ mod tests {
     #[test]
     fn a_missing_list_does_not_exit_like_no_match() {
         let directory = tempfile::tempdir().unwrap();
-        let (client, file) = (Client::new(&directory.path().join("socket")), Some(directory.path().join("typo.txt")));
+        let client = Client::new(&directory.path().join("socket"));
+        let file = Some(directory.path().join("typo.txt"));
         let ask = MatchCommand::Ask(AskArguments { values: Vec::new(), file, reason: None, to: Vec::new(), wait: 0 });
         let error = run(&client, &ask, Output { json: false }).unwrap_err();
         assert_eq!(error.exit_code(), ExitCode::Failure);

@@ -24,7 +24,8 @@ pub(super) fn query(query: &QueryView) -> String {
         let remarks = Vec::from_iter([matches, holder.detail.clone(), age].into_iter().flatten());
         hubs.row([name(&holder.hub), &words(holder.state.name()), &remarks.join("; ")]);
     }
-    let (mut values, mut unlisted) = (Table::new(4), 0);
+    let mut values = Table::new(4);
+    let mut unlisted = 0;
     for value in &query.values {
         if query.values.len() > VALUES_LISTED_MAX && value.verdict != Verdict::Match && value.kind != PLAIN_TEXT {
             unlisted += 1;
@@ -39,7 +40,8 @@ pub(super) fn query(query: &QueryView) -> String {
         revealed.row([name(&one.to), one.request.as_deref().unwrap_or("no request was sent"), &one.value]);
     }
     let reason = if query.reason.is_empty() { String::new() } else { format!(": {}", clean(&query.reason)) };
-    let (verdict, count) = (words(query.verdict.name()), counted(query.values.len(), "value"));
+    let verdict = words(query.verdict.name());
+    let count = counted(query.values.len(), "value");
     let mut out = format!("Query {}: {verdict}\n  {count}, asked at {}{reason}\n", query.id, time(query.at));
     out += &(hubs.section("Hubs") + &values.section("Values"));
     if unlisted > 0 {
@@ -53,7 +55,9 @@ pub(super) fn query(query: &QueryView) -> String {
 }
 
 pub(super) fn revealed(revealed: &Revealed) -> String {
-    let (value, hub, request) = (clean(&revealed.value), name(&revealed.to), revealed.request.as_deref());
+    let value = clean(&revealed.value);
+    let hub = name(&revealed.to);
+    let request = revealed.request.as_deref();
     format!("{value} is revealed to {hub}.\nFor its answer: cresset alert messages {}\n", request.unwrap_or_default())
 }
 
@@ -86,7 +90,9 @@ pub(super) fn overview(overview: &Overview) -> String {
         }
         None => "This hub makes no offer: its configuration has no [matching] section.\n".to_owned(),
     };
-    let (mut hubs, mut queries, mut received) = (Table::new(4), Table::new(4), Table::new(4));
+    let mut hubs = Table::new(4);
+    let mut queries = Table::new(4);
+    let mut received = Table::new(4);
     for peer in &overview.hubs {
         let terms = peer.offer.map_or("no offer".to_owned(), |terms| {
             let approval = if terms.needs_approval { ", each query after approval" } else { "" };
@@ -100,7 +106,8 @@ pub(super) fn overview(overview: &Overview) -> String {
         hubs.row([name(&peer.hub), &terms]);
     }
     for query in &overview.queries {
-        let (count, verdict) = (counted(query.values, "value"), words(query.verdict.name()));
+        let count = counted(query.values, "value");
+        let verdict = words(query.verdict.name());
         queries.row([&query.id, &time(query.at), &count, &verdict, &query.reason]);
     }
     for query in &overview.received {

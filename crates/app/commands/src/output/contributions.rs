@@ -57,7 +57,8 @@ pub fn one(answer: &ContributionAnswer) -> String {
 
 /// One that was refused.
 pub(crate) fn refused(line: &ContributionSummary) -> String {
-    let (event, account) = (clean(&line.event), clean(&line.account));
+    let event = clean(&line.event);
+    let account = clean(&line.account);
     match line.media_type {
         None => format!("{event}: refused. {account} reads the reason.\n"),
         Some(_) => {

@@ -53,7 +53,8 @@ pub(crate) fn ways(answer: &ExplainAnswer) -> String {
 fn heading(answer: &ExplainAnswer, object: &ExplainedObject) -> String {
     let verb = if object.published { "got" } else { "would get" };
     let hub = format!("{} {}", clean(&answer.country), clean(&answer.domain));
-    let (uuid, version) = (clean(&object.uuid), object.version);
+    let uuid = clean(&object.uuid);
+    let version = object.version;
     format!("{hub} {verb} {} of {} units of {uuid} version {version}\n", object.released, object.units)
 }
 

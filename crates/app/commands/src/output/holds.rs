@@ -14,7 +14,8 @@ pub(crate) fn holds(answer: &HoldsAnswer) -> String {
     let mut table = Table::headed(0, &["id", "goes out", "by user", "object", "to"]);
     for hold in &answer.holds {
         let due = if hold.refused.is_some() { "NOT BY ITSELF".to_owned() } else { time(hold.due) };
-        let (id, by) = (hold.id.to_string(), hold.by.map(|uid| uid.to_string()).unwrap_or_default());
+        let id = hold.id.to_string();
+        let by = hold.by.map(|uid| uid.to_string()).unwrap_or_default();
         let more = if hold.objects.len() > 1 { format!(" and {} more", hold.objects.len() - 1) } else { String::new() };
         let first = hold.objects.first().map(name).unwrap_or_default();
         table.row([&id, &due, &by, &format!("{first}{more}"), &hold.recipients.join(" ")]);
@@ -33,7 +34,8 @@ pub(crate) fn undone(answer: &HoldAnswer) -> String {
         let objects = answer.objects.iter().filter(|object| object.out == out);
         objects.map(name).collect::<Vec<_>>().join(", ")
     };
-    let (kept, out) = (names(false), names(true));
+    let kept = names(false);
+    let out = names(true);
     let mut text = String::new();
     if !kept.is_empty() {
         text.push_str(&format!("Taken back before it went out: {kept}.\n"));

@@ -55,7 +55,8 @@ impl MarkingAnswer {
 impl DocumentView {
     fn new(document: &MarkedDocument) -> Self {
         let element = |MarkedElement { name, marking }: &MarkedElement| {
-            let (name, marking) = (name.clone(), MarkingView::new(marking));
+            let name = name.clone();
+            let marking = MarkingView::new(marking);
             ElementView { name, marking }
         };
         Self {

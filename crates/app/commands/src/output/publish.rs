@@ -65,7 +65,8 @@ pub(crate) fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> Strin
     let mut out = answer.objects.iter().map(object).collect::<Vec<_>>().join("\n");
     out.push_str(if files.is_empty() || out.is_empty() { "" } else { "\n" });
     for file in files.iter().filter(|file| file.error.is_none()) {
-        let (path, format) = (clean(&file.path), file.format.unwrap_or_default());
+        let path = clean(&file.path);
+        let format = file.format.unwrap_or_default();
         out.push_str(&format!("{path}: read as {format}, {}\n", file.objects.join(", ")));
         out.extend(file.layout.iter().map(layout));
     }
@@ -101,7 +102,8 @@ fn totals(objects: &[PublishedObject], noun: &str) -> String {
     }
     let refused = objects.iter().filter(|object| object.refused.is_some()).count();
     let at_home = objects.iter().filter(|object| object.refused.is_none() && object.not_released.is_some()).count();
-    let (all, shared) = (objects.len(), objects.len() - refused - at_home);
+    let all = objects.len();
+    let shared = objects.len() - refused - at_home;
     format!("\n{all} {noun}: {shared} for other hubs, {at_home} for none, {refused} refused\n")
 }
 
@@ -181,7 +183,8 @@ fn consequences(object: &PublishedObject) -> String {
 
 /// What waits for somebody's word.
 fn questions(object: &PublishedObject) -> String {
-    let (mut unclear, mut rules) = (Table::new(4), Table::new(4));
+    let mut unclear = Table::new(4);
+    let mut rules = Table::new(4);
     for open in &object.unclear {
         let positions: Vec<usize> = open.units.iter().map(|unit| *unit as usize).collect();
         unclear.row([&ranges(&positions), &open.words]);

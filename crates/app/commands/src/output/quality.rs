@@ -10,7 +10,9 @@ const GUARDED_SHOWN_MAX: usize = 50;
 
 /// Each part, as far as there is something to say.
 pub(super) fn text(quality: &Quality) -> String {
-    let (mut on_lists, mut benign, mut lacks) = (Table::new(4), Table::new(4), Table::new(4));
+    let mut on_lists = Table::new(4);
+    let mut benign = Table::new(4);
+    let mut lacks = Table::new(4);
     for listed in &quality.listed {
         on_lists.row([&format!("#{}", listed.position), &listed.label, &format!("{}: {}", listed.list, listed.entry)]);
     }

@@ -14,7 +14,8 @@ pub fn list(answer: &ReviewAnswer) -> String {
     let mut table = Table::headed(0, &["id", "since", "look before", "from", "units", "reason", "object"]);
     for case in &answer.cases {
         let due = if case.overdue { "OVERDUE".to_owned() } else { time(case.due) };
-        let (id, units) = (case.id.to_string(), case.units.to_string());
+        let id = case.id.to_string();
+        let units = case.units.to_string();
         table.row([&id, &time(case.since), &due, &from(case), &units, &case.reason, &case.title]);
     }
     format!("{}\n`cresset review show ID` has the rest.\n", table.render())
@@ -75,7 +76,8 @@ pub fn held(answer: &HeldAnswer) -> String {
     let now = jiff::Timestamp::now().as_second().unsigned_abs();
     let mut table = Table::headed(0, &["source", "objects", "units", "oldest", "rule", "why"]);
     for source in &answer.sources {
-        let (mut name, mut age) = (source.source.clone(), span(now.saturating_sub(source.oldest)));
+        let mut name = source.source.clone();
+        let mut age = span(now.saturating_sub(source.oldest));
         if name.is_empty() {
             name.push_str("(not said)");
         }

@@ -92,7 +92,8 @@ mod tests {
     use cresset_hub::publish::response::{LeafPosition, LeafState, UnitLabel};
 
     fn value(objects: Vec<FoundObject>) -> SoughtValue {
-        let (value, kind) = ("198[.]51.100.7".into(), "IPv4 address".into());
+        let value = "198[.]51.100.7".into();
+        let kind = "IPv4 address".into();
         SoughtValue { value, kind, objects, reported_by: Vec::new(), more: false }
     }
 

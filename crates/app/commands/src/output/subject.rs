@@ -7,7 +7,8 @@ use super::table::Table;
 
 /// Where the value is, and the register of its recipients.
 pub fn findings(found: &Findings) -> String {
-    let (objects, items) = (found.objects.len(), found.items.len());
+    let objects = found.objects.len();
+    let items = found.items.len();
     let mut text =
         format!("Searched {} versions. Objects with the value: {objects}. Other items: {items}.\n", found.searched);
     if found.unreadable > 0 {

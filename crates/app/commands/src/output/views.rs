@@ -91,7 +91,8 @@ pub fn peers(answer: &PeersAnswer) -> String {
         Table::headed(0, &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"]);
     for peer in &answer.peers {
         let head = peer.head_time.map_or_else(|| "never seen".to_owned(), time);
-        let (mirrored, lag) = (peer.mirrored.to_string(), peer.lag.to_string());
+        let mirrored = peer.mirrored.to_string();
+        let lag = peer.lag.to_string();
         table.row([
             &peer.country,
             &peer.domain,
@@ -203,7 +204,9 @@ fn wire_version(versions: &WireVersions) -> String {
 /// An adopted roster.
 pub fn roster(answer: &RosterAnswer) -> String {
     let suspended = answer.suspended.iter().map(|hub| {
-        let (officer, until, reason) = (clean(&hub.officer), time(hub.until), clean(&hub.reason));
+        let officer = clean(&hub.officer);
+        let until = time(hub.until);
+        let reason = clean(&hub.reason);
         format!("{} {} is suspended by `{officer}` until {until}: {reason}\n", hub.country, hub.domain)
     });
     let suspended: String = suspended.collect();

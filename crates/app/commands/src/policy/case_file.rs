@@ -99,7 +99,8 @@ expect = "held by embargo"
         );
         let cases = cases.unwrap();
         assert_eq!(cases.iter().map(|case| case.what.as_str()).collect::<Vec<_>>(), ["green", "red"]);
-        let (green, red) = (&cases[0].input, &cases[1].input);
+        let green = &cases[0].input;
+        let red = &cases[1].input;
         assert_eq!(green.situation.now, UnixSeconds(1_790_000_000));
         assert_eq!((green.marking.not_before, red.marking.not_before), (None, Some(UnixSeconds(1_798_070_400))));
         assert_eq!(green.situation, red.situation);

@@ -40,7 +40,8 @@ struct Asked {
 }
 
 pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
-    let (source, mut bundles) = (Source::read(&arguments.policies)?, below(arguments)?);
+    let source = Source::read(&arguments.policies)?;
+    let mut bundles = below(arguments)?;
     let layer = arguments.layer.into();
     let checked = check(&source, layer, &bundles)?;
     if !checked.is_ok() {

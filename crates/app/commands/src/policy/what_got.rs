@@ -24,7 +24,9 @@ fn text(answer: &ImpactAnswer) -> String {
         table.row([&one.uuid, &one.version.to_string(), &time(one.at), &markings.join(", ")]);
     }
     let objects = releases.iter().map(|one| &one.uuid).collect::<BTreeSet<_>>().len();
-    let (country, domain, since) = (&answer.country, &answer.domain, time(answer.since));
+    let country = &answer.country;
+    let domain = &answer.domain;
+    let since = time(answer.since);
     let mut text = if releases.is_empty() {
         format!("{country} {domain} received nothing of this hub since {since}.\n")
     } else {

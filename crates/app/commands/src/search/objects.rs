@@ -95,7 +95,8 @@ fn row(Hit { object, snippet }: &Hit) -> String {
         (title, "misp") => title.to_owned(),
         (title, format) => format!("{title} ({format})"),
     };
-    let (from, tlp) = (object.country.as_deref().unwrap_or("-"), object.tlp.label().trim_start_matches("TLP:"));
+    let from = object.country.as_deref().unwrap_or("-");
+    let tlp = object.tlp.label().trim_start_matches("TLP:");
     let place =
         snippet.as_ref().filter(|snippet| snippet.field != Place::Title.name() && snippet.line() != object.title);
     let place = place.map(|snippet| format!("  {}: {}\n", clean(&snippet.field), clean(&snippet.line())));

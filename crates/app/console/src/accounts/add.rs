@@ -40,7 +40,8 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
     viewer.require_operator()?;
     let (kind, client) = kind(&viewer, &form)?;
     let rights = rights::chosen(&viewer.account, client, &form)?;
-    let (name, organisation) = (form.required("name"), form.required("organisation"));
+    let name = form.required("name");
+    let organisation = form.required("organisation");
     // Also stops a form that is sent twice.
     if viewer.context().accounts.snapshot().all().any(|it| it.name == name && it.organisation.name == organisation) {
         form.reject("name", "the organisation has an account of this name already");
@@ -67,7 +68,9 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
         read_only: form.has("read_only", "yes"),
         days: key_days(&mut form),
     };
-    let (email, assets, user) = (assets::email(&mut form), assets::read(&mut form), user_number(&viewer.account.id));
+    let email = assets::email(&mut form);
+    let assets = assets::read(&mut form);
+    let user = user_number(&viewer.account.id);
     match attempt(&viewer, &mut form, move |admin| add(admin, user, request, email, assets)).await? {
         Some(added) => show_key(&viewer, added, client == ClientKind::Person),
         None => page(&viewer, form),

@@ -23,7 +23,8 @@ pub(super) fn email(form: &mut Fields) -> Option<String> {
 }
 
 fn list(form: &mut Fields, name: &str, kind: AssetKind) -> Vec<String> {
-    let (mut entries, mut faults) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut faults = Vec::new();
     for (number, line) in (1usize..).zip(form.raw(name).lines()) {
         match Asset::read_list(kind, line) {
             Ok(assets) => entries.extend(assets.iter().map(Asset::to_string)),

@@ -24,7 +24,8 @@ impl<T: Send + 'static> OperatorCache<T> {
     pub(super) fn put(&self, owner: AccountId, thing: T) -> String {
         let ticket = Uuid::new_v4().to_string();
         self.0.lock().insert(owner, (ticket.clone(), thing));
-        let (cache, expiring) = (Arc::downgrade(&self.0), ticket.clone());
+        let cache = Arc::downgrade(&self.0);
+        let expiring = ticket.clone();
         tokio::spawn(async move {
             tokio::time::sleep(KEPT).await;
             drop(cache.upgrade().and_then(|cache| Self(cache).take(&owner, &expiring)));

@@ -61,10 +61,12 @@ fn find(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
 }
 
 async fn change(viewer: &Viewer, id: &str, mut form: Fields) -> PageResult {
-    let (found, user) = (find(viewer, id)?, user_number(&viewer.account.id));
+    let found = find(viewer, id)?;
+    let user = user_number(&viewer.account.id);
     let action = form.text("action").to_owned();
     authorise(&viewer.account, &found, &action)?;
-    let (account, role) = (found.id.to_string(), AccountRole::Alerts);
+    let account = found.id.to_string();
+    let role = AccountRole::Alerts;
     let request = match action.as_str() {
         "grant" => Some(AccountRequest::Grant { account, role }),
         "revoke" => Some(AccountRequest::Revoke { account, role }),
@@ -72,7 +74,8 @@ async fn change(viewer: &Viewer, id: &str, mut form: Fields) -> PageResult {
         "enable" => Some(AccountRequest::Enable { account }),
         "email" => Some(AccountRequest::Email { account, email: assets::email(&mut form) }),
         "key" => {
-            let (at_once, read_only) = (form.has("at_once", "yes"), form.has("read_only", "yes"));
+            let at_once = form.has("at_once", "yes");
+            let read_only = form.has("read_only", "yes");
             Some(AccountRequest::Key { account, days: key_days(&mut form), at_once, read_only })
         }
         "assets" => {
@@ -141,7 +144,8 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &Fields) -> Result
         account.groups.retain(|id| groups.iter().all(|(known, _)| known != id));
         account.groups.extend(groups.iter().filter_map(|(id, is_chosen)| is_chosen.then_some(*id)));
     };
-    let (accounts, id) = (viewer.context().accounts.clone(), account.id);
+    let accounts = viewer.context().accounts.clone();
+    let id = account.id;
     viewer.blocking(move || Ok(accounts.change(&id, change).map_err(ServiceError::from)?)).await?;
     tracing::info!(account = %id, uid = user_number(&viewer.account.id), "the rights of an account were changed");
     Ok(())
@@ -164,7 +168,8 @@ fn filled(typed: Fields, account: &Account) -> Fields {
 }
 
 fn page(viewer: &Viewer, account: Arc<Account>, typed: Fields, is_saved: bool) -> PageResult {
-    let (page, operator) = (viewer.page(Nav::Accounts, &account.name), &viewer.account);
+    let page = viewer.page(Nav::Accounts, &account.name);
+    let operator = &viewer.account;
     let page = DetailPage {
         row: AccountRow::new(&account, page.now),
         sector: account.organisation.sector.map(|sector| sector_name(sector.name())),

@@ -86,7 +86,8 @@ async fn dry_run(waiting: &Waiting, viewer: &Viewer, mut form: Fields, files: Ve
     if file.is_empty() {
         form.reject("file", "choose a CSV file that is not empty");
     }
-    let (operator, accounts) = (viewer.account.clone(), viewer.context().accounts.clone());
+    let operator = viewer.account.clone();
+    let accounts = viewer.context().accounts.clone();
     let check = move |admin: &AccountAdmin| -> Result<_, AccountError> {
         Ok((checked(admin, &accounts, &operator, &file, &options)?, file, options))
     };
@@ -99,7 +100,8 @@ async fn dry_run(waiting: &Waiting, viewer: &Viewer, mut form: Fields, files: Ve
 }
 
 async fn import(waiting: &Arc<Waiting>, viewer: &Viewer, mut form: Fields) -> PageResult {
-    let (operator, accounts) = (viewer.account.clone(), viewer.context().accounts.clone());
+    let operator = viewer.account.clone();
+    let accounts = viewer.context().accounts.clone();
     if waiting.keys.ticket(&operator.id).is_some() {
         form.reject("", "Download the keys of your last import first.");
         return page(waiting, viewer, form, None);
@@ -132,7 +134,8 @@ fn checked(
     options: &ImportOptions,
 ) -> Result<ImportReport, AccountError> {
     let options = ImportOptions { dry_run: true, ..options.clone() };
-    let (report, index) = (admin.import(user_number(&operator.id), file.to_vec(), &options)?, accounts.snapshot());
+    let report = admin.import(user_number(&operator.id), file.to_vec(), &options)?;
+    let index = accounts.snapshot();
     let refusal = report.accounts.iter().find_map(|row| {
         let reason = obstacle(operator, index.get(&AccountId::parse(row.id.as_deref()?)?)?)?;
         Some(AccountError::Invalid(format!("line {}: {reason}", row.line)))
@@ -141,6 +144,7 @@ fn checked(
 }
 
 fn page(waiting: &Waiting, viewer: &Viewer, form: Fields, done: Option<(u64, u64)>) -> PageResult {
-    let (page, keys) = (viewer.page(Nav::Accounts, "Import constituents"), waiting.keys.ticket(&viewer.account.id));
+    let page = viewer.page(Nav::Accounts, "Import constituents");
+    let keys = waiting.keys.ticket(&viewer.account.id);
     render_with(form.status(), &ImportPage { page, form, done, keys })
 }

@@ -63,7 +63,8 @@ async fn list(viewer: Viewer, form: Fields) -> PageResult {
     let page = viewer.page(Nav::Accounts, "Accounts");
     let mut shown = ListPage { page, form, filters: FILTERS, accounts: Vec::new(), offset: 0, total: 0 };
     if viewer.may_act() {
-        let (admin, filter) = (admin(&viewer), shown.form.text("filter"));
+        let admin = admin(&viewer);
+        let filter = shown.form.text("filter");
         let query = AccountQuery {
             search: shown.form.optional("search"),
             kind: serde_json::from_value::<AccountKind>(filter.into()).ok(),
@@ -73,7 +74,8 @@ async fn list(viewer: Viewer, form: Fields) -> PageResult {
         };
         shown.offset = query.offset;
         let found = viewer.blocking(move || Ok(admin.find(&query))).await?;
-        let (index, now) = (viewer.context().accounts.snapshot(), shown.page.now);
+        let index = viewer.context().accounts.snapshot();
+        let now = shown.page.now;
         let accounts = found.accounts.iter().filter_map(|account| index.get(&AccountId::parse(&account.id)?));
         shown.accounts = accounts.map(|account| AccountRow::new(account, now)).collect();
         shown.total = found.total.unwrap_or_default();

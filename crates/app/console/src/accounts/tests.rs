@@ -38,7 +38,8 @@ async fn a_constituent_is_added_with_its_assets_and_then_changed() {
     let hub = TestGateway::start().await;
     let operator = browser(&hub, &[Right::Publishes]);
     let form = |networks| {
-        let (name, email) = (("name", "<grid>"), ("email", "soc@grid.example"));
+        let name = ("name", "<grid>");
+        let email = ("email", "soc@grid.example");
         [name, ("organisation", "Grid"), ("rights", "need-to-know"), email, ("networks", networks)]
     };
     let refused = operator.post("/accounts/new", &form("198.51.100.0/24\r\nnonsense")).await;
@@ -71,7 +72,8 @@ async fn a_constituent_is_added_with_its_assets_and_then_changed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_gains_a_right_or_a_second_person() {
     let hub = TestGateway::start().await;
-    let (operator, analyst) = (browser(&hub, &[Right::Publishes]), browser(&hub, &[]));
+    let operator = browser(&hub, &[Right::Publishes]);
+    let analyst = browser(&hub, &[]);
     let path = |kind, rights: &[Right]| format!("/accounts/{}", account(&hub, kind, rights));
     let beyond = [
         path(AccountKind::Person, &[Right::Publishes]),
@@ -79,7 +81,8 @@ async fn nobody_gains_a_right_or_a_second_person() {
         path(AccountKind::Person, &[Right::Cleared]),
         path(AccountKind::Auditor, &[]),
     ];
-    let (colleague, served) = (path(AccountKind::Person, &[]), path(AccountKind::Constituent, &[]));
+    let colleague = path(AccountKind::Person, &[]);
+    let served = path(AccountKind::Constituent, &[]);
     let all = || Vec::from_iter(hub.context.accounts.snapshot().all().cloned());
     let before = all();
     let mut replies = Vec::new();

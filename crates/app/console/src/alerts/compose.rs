@@ -126,7 +126,8 @@ pub(super) async fn clear(
 
 async fn own_entry(alerts: &Arc<Alerts>, viewer: &Viewer, id: &str) -> Result<AlertEntry, PageError> {
     viewer.require_operator()?;
-    let (id, alerts) = (uuid(id)?, alerts.clone());
+    let id = uuid(id)?;
+    let alerts = alerts.clone();
     let entry = viewer.read(move |reader| alerts.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.own { Ok(entry) } else { Err(PageError::forbidden("Only the hub that sent an alert can change it.")) }
 }
@@ -143,7 +144,8 @@ fn current_values(entry: &AlertEntry) -> Fields {
 }
 
 fn new_page(viewer: &Viewer, form: Fields) -> PageResult {
-    let (page, hub) = (viewer.page(Nav::Alerts, "Send an alert"), &viewer.context().hub);
+    let page = viewer.page(Nav::Alerts, "Send an alert");
+    let hub = &viewer.context().hub;
     render_with(form.status(), &NewPage { page, form, hubs: forms::hubs(hub), groups: forms::groups(hub) })
 }
 

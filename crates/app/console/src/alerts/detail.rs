@@ -35,7 +35,8 @@ pub(super) async fn show(
     viewer: Viewer,
     Path(id): Path<String>,
 ) -> PageResult {
-    let (id, listed) = (uuid(&id)?, alerts.clone());
+    let id = uuid(&id)?;
+    let listed = alerts.clone();
     let entry = viewer.read(move |reader| listed.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.alert.is_none() {
         return render(&DetailPage {
@@ -74,7 +75,8 @@ pub(super) async fn acknowledge(
 }
 
 async fn opened(alerts: Arc<Alerts>, files: Service, viewer: &Viewer, id: &str) -> PageResult {
-    let (id, mut page) = (uuid(id)?, viewer.page(Nav::Alerts, ""));
+    let id = uuid(id)?;
+    let mut page = viewer.page(Nav::Alerts, "");
     let reading = viewer.read(move |reader| {
         let detail = alerts.show(reader, &id)?.ok_or_else(PageError::not_found)?;
         let ids = detail.entry.alert.iter().flat_map(|alert| &alert.related);
@@ -108,7 +110,8 @@ impl DetailPage {
     /// Of an area or line, its middle.
     fn position(sensor: &SensorReport) -> Option<String> {
         let (longitude, latitude) = sensor.geometry.as_ref()?.centre()?;
-        let (north, east) = (if latitude < 0.0 { 'S' } else { 'N' }, if longitude < 0.0 { 'W' } else { 'E' });
+        let north = if latitude < 0.0 { 'S' } else { 'N' };
+        let east = if longitude < 0.0 { 'W' } else { 'E' };
         Some(format!("{:.4}° {north}, {:.4}° {east}", latitude.abs(), longitude.abs()))
     }
 

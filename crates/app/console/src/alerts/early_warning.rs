@@ -32,7 +32,8 @@ pub(super) async fn send(
     Form { mut fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let (description, note) = (prose(&fields, "description"), prose(&fields, "note"));
+    let description = prose(&fields, "description");
+    let note = prose(&fields, "note");
     let warning = EarlyWarningForm { title: fields.text("title").to_owned(), description, note };
     match alerts.send_early_warning(&Author::in_console(&viewer.account), uuid(&id)?, warning).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),

@@ -76,7 +76,8 @@ impl Watcher {
     }
 
     async fn count(&self) -> Result<Notice, PageError> {
-        let (author, since) = (Author::in_console(&self.viewer.account), self.since);
+        let author = Author::in_console(&self.viewer.account);
+        let since = self.since;
         // Without a read permit: a warning must not queue behind exports.
         let counting = self.alerts.blocking(move |alerts| {
             let reader = &alerts.reader(&author);

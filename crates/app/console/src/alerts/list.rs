@@ -21,7 +21,8 @@ struct ListPage {
 }
 
 pub(super) async fn show(State(alerts): State<Arc<Alerts>>, viewer: Viewer, query: Fields) -> PageResult {
-    let (page, open) = (viewer.page(Nav::Alerts, "Alerts"), !query.has("show", "all"));
+    let page = viewer.page(Nav::Alerts, "Alerts");
+    let open = !query.has("show", "all");
     let filter = Filter { open, since: None, limit: ROWS_MAX + 1 };
     let mut entries = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?)).await?;
     let is_cut = entries.len() > ROWS_MAX;

@@ -42,7 +42,8 @@ struct ThreadPage {
 }
 
 pub(super) async fn list(State(alerts): State<Arc<Alerts>>, viewer: Viewer) -> PageResult {
-    let (page, filter) = (viewer.page(Nav::Alerts, "Alerts"), Filter { limit: ROWS_MAX, ..Filter::default() });
+    let page = viewer.page(Nav::Alerts, "Alerts");
+    let filter = Filter { limit: ROWS_MAX, ..Filter::default() };
     render(&ListPage { page, messages: viewer.read(move |reader| Ok(alerts.messages(reader, &filter)?)).await? })
 }
 
@@ -83,8 +84,10 @@ pub(super) async fn answer(
     Form { mut fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let (kind, about) = (MessageKind::Answer.to_string(), uuid(&id)?.hyphenated());
-    let (text, label) = (prose(&fields, "text"), fields.text("label").to_owned());
+    let kind = MessageKind::Answer.to_string();
+    let about = uuid(&id)?.hyphenated();
+    let text = prose(&fields, "text");
+    let label = fields.text("label").to_owned();
     let message = MessageForm { kind, about: about.clone(), text, label, to: fields.all("to"), unit: String::new() };
     match alerts.send_message(&Author::in_console(&viewer.account), message).await {
         Ok(sent) => finish(&viewer, sent, format!("/alerts/requests/{about}")),
@@ -97,12 +100,14 @@ pub(super) async fn answer(
 
 fn ask_page(viewer: &Viewer, form: Fields) -> PageResult {
     let title = if form.has("kind", MessageKind::FalsePositive) { "Report a false positive" } else { "Ask other hubs" };
-    let (page, hubs) = (viewer.page(Nav::Alerts, title), forms::hubs(&viewer.context().hub));
+    let page = viewer.page(Nav::Alerts, title);
+    let hubs = forms::hubs(&viewer.context().hub);
     render_with(form.status(), &AskPage { page, form, hubs })
 }
 
 async fn thread_page(alerts: Arc<Alerts>, viewer: &Viewer, id: &str, form: Fields) -> PageResult {
-    let (id, mut page) = (uuid(id)?, viewer.page(Nav::Alerts, ""));
+    let id = uuid(id)?;
+    let mut page = viewer.page(Nav::Alerts, "");
     let context = viewer.context().clone();
     let read = viewer.read(move |reader| {
         let messages = alerts.thread(reader, &id)?;

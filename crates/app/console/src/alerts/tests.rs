@@ -32,7 +32,8 @@ async fn a_faulty_form_names_its_field_and_keeps_what_was_typed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_red_alert_is_opened_on_request_and_absent_for_others() {
     let hub = TestGateway::start().await;
-    let (cleared, other) = (browser(&hub, &[Right::Publishes, Right::Cleared]), browser(&hub, &[]));
+    let cleared = browser(&hub, &[Right::Publishes, Right::Cleared]);
+    let other = browser(&hub, &[]);
     let id = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
     let form = [("id", id), ("title", "Named victim"), ("severity", "high"), ("label", "red"), ("to", "LU")];
     for _double_click in 0..2 {

@@ -37,7 +37,8 @@ pub(crate) async fn require_session(State(site): State<Arc<Site>>, mut request: 
         Ok(None) => return to_sign_in(&request),
         Err(error) => return error.into_response(),
     };
-    let (method, route) = (request.method().clone(), request.extensions().get::<MatchedPath>().cloned());
+    let method = request.method().clone();
+    let route = request.extensions().get::<MatchedPath>().cloned();
     let response = if viewer.role == Role::Auditor && request.uri().path() == "/" {
         Redirect::to("/log").into_response()
     } else if let Err(error) = admit(&viewer, &request) {
@@ -46,8 +47,10 @@ pub(crate) async fn require_session(State(site): State<Arc<Site>>, mut request: 
         request.extensions_mut().insert(viewer.clone());
         next.run(request).await
     };
-    let (route, account) = (route.as_ref().map_or("-", MatchedPath::as_str), viewer.account.id);
-    let (status, ms) = (response.status().as_u16(), started.elapsed().as_millis() as u64);
+    let route = route.as_ref().map_or("-", MatchedPath::as_str);
+    let account = viewer.account.id;
+    let status = response.status().as_u16();
+    let ms = started.elapsed().as_millis() as u64;
     tracing::info!(target: "cresset::access", %method, route, %account, status, ms, "console");
     match response.extensions().get::<PageError>() {
         Some(error) => error.render(&viewer),

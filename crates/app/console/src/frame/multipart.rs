@@ -20,7 +20,8 @@ pub(super) fn boundary(content_type: &str) -> Option<&str> {
 /// `None` if the body is malformed or has too many parts.
 pub(super) fn parse<'a>(boundary: &str, body: &'a [u8], parts_max: usize) -> Option<Vec<Part<'a>>> {
     let delimiter = format!("\r\n--{boundary}");
-    let (mut rest, mut parts) = (body.strip_prefix(delimiter.trim_start().as_bytes())?, Vec::new());
+    let mut rest = body.strip_prefix(delimiter.trim_start().as_bytes())?;
+    let mut parts = Vec::new();
     while !rest.starts_with(b"--") {
         if parts.len() == parts_max {
             return None;

@@ -130,7 +130,8 @@ mod tests {
 
     #[test]
     fn a_link_is_stable_and_only_its_hub_reads_it() {
-        let (ours, theirs) = (Pivots::with_secret(&[1; 32]), Pivots::with_secret(&[2; 32]));
+        let ours = Pivots::with_secret(&[1; 32]);
+        let theirs = Pivots::with_secret(&[2; 32]);
         for pivot in [Pivot::Value("203.0.113.7".into()), Pivot::Tag("é".into()), Pivot::Topic("actor:APT28".into())] {
             let url = ours.url(&pivot);
             assert_eq!(url, ours.url(&pivot));

@@ -93,7 +93,8 @@ pub(crate) struct Sessions {
 
 impl Sessions {
     pub(crate) fn new(context: &GatewayContext) -> Self {
-        let (accounts, hub) = (context.accounts.clone(), context.hub.clone());
+        let accounts = context.accounts.clone();
+        let hub = context.hub.clone();
         Self { entries: context.storage.key_values(Dataset::ConsoleSessions), accounts, hub, redeeming: Mutex::new(()) }
     }
 
@@ -104,7 +105,8 @@ impl Sessions {
         account: &AccountId,
         method: SignInMethod,
     ) -> Result<Secret, ServiceError> {
-        let (secret, account) = (Secret::generate()?, account.to_string());
+        let secret = Secret::generate()?;
+        let account = account.to_string();
         let stored = self.entries.range(purpose.prefix(), "", ENTRIES_MAX)?;
         let own = |(name, bytes): (String, Vec<u8>)| {
             let entry = serde_json::from_slice::<Entry>(&bytes).ok().filter(|entry| entry.account == account)?;

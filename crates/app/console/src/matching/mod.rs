@@ -117,7 +117,8 @@ async fn decide(
     Form { fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let (id, approves) = (uuid(&id)?, fields.has("decision", "approve"));
+    let id = uuid(&id)?;
+    let approves = fields.has("decision", "approve");
     if !approves && !fields.has("decision", "refuse") {
         return Err(PageError::bad_request("Choose whether to approve or to refuse."));
     }

@@ -26,14 +26,16 @@ mod slow {
         (body.version.0, body.predecessors) = (body.version.0 + 1, vec![roster.digest()]);
         body.hubs.iter_mut().for_each(|hub| hub.roles = [cresset_matching::ROLE.to_owned()].into());
         hub.hub.adopt_roster(&hub.hub.signed_roster(&body)).unwrap();
-        let (mut operator, analyst) = (browser(&hub, &[Right::Publishes]), browser(&hub, &[]));
+        let mut operator = browser(&hub, &[Right::Publishes]);
+        let analyst = browser(&hub, &[]);
 
         let faulty = operator.post("/matching", &[("values", "evil.example\r\n198.51.100.0/24")]).await;
         assert_eq!(faulty.status, StatusCode::UNPROCESSABLE_ENTITY);
         assert!(faulty.text().contains("2 is a network") && faulty.text().contains("198.51.100.0/24"));
         let form = [("values", "evil[.]example"), ("reason", "case <4711>")];
         let sent = operator.post("/matching", &form).await;
-        let (path, results) = (sent.header("location"), operator.get(sent.header("location")).await.text());
+        let path = sent.header("location");
+        let results = operator.get(sent.header("location")).await.text();
         assert!(results.contains("evil[.]example") && results.contains("Waiting") && !results.contains("No match"));
         assert!(operator.get("/matching").await.text().contains("case &#60;4711&#62;"));
 

@@ -135,7 +135,8 @@ impl Vulnerability {
         let mut remediations: Vec<&Value> = list(item, "/remediations").iter().collect();
         remediations.sort_by_key(|it| text(it, "/category") != "vendor_fix");
         let titles = ["/title", "/cwe/name", "/cwes/0/name"].map(|pointer| text(item, pointer));
-        let (title, cve) = (titles.into_iter().find(|title| !title.is_empty()), text(item, "/cve"));
+        let title = titles.into_iter().find(|title| !title.is_empty());
+        let cve = text(item, "/cve");
         Self {
             cve: (!cve.is_empty()).then(|| shortened(cve, NAME_CHARS_MAX)),
             title: shortened(title.filter(|title| *title != cve).unwrap_or_default(), NAME_CHARS_MAX),

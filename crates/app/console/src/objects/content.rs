@@ -103,7 +103,8 @@ impl Kind {
 
 impl Overview {
     fn new(context: &GatewayContext, shown: &AuthorisedView, kind: Kind) -> Self {
-        let (schema, view) = (units::schema(context, shown), shown.view());
+        let schema = units::schema(context, shown);
+        let view = shown.view();
         let document = (kind == Kind::Advisory).then(|| context.access.formats().rebuild(view).ok()).flatten();
         let document = document.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(&bytes).ok());
         Self {
@@ -133,7 +134,8 @@ impl Content {
         is_opened: bool,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
-        let ((kind, _), all) = (Kind::of(&shown.view().share().media_type), shown.view().units());
+        let (kind, _) = Kind::of(&shown.view().share().media_type);
+        let all = shown.view().units();
         let overview = reader.memoise(shown.grant(), || Overview::new(context, shown, kind));
         let is_unreadable = kind == Kind::Advisory && overview.advisory.is_none();
         let kind = if as_parts || is_unreadable { Kind::Other } else { kind };
@@ -147,7 +149,8 @@ impl Content {
             Kind::Rules => Pager::of(request, listed.len(), RULES_PER_PAGE, is_opened),
             Kind::Other => Pager::new(request, all.len(), is_opened),
         };
-        let (range, positions) = (pager.range(), listed.get(pager.range()).unwrap_or_default());
+        let range = pager.range();
+        let positions = listed.get(pager.range()).unwrap_or_default();
         let mut content = Self {
             kind,
             overview: overview.clone(),
@@ -164,7 +167,8 @@ impl Content {
                 rows::add_events(context, shown, &mut content.indicators);
             }
             Kind::Advisory => {
-                let (catalogue, now) = (viewer.site.exploited.catalogue()?, context.hub.now());
+                let catalogue = viewer.site.exploited.catalogue()?;
+                let now = context.hub.now();
                 let mut rated =
                     Vec::from_iter(vulnerabilities.iter().map(|it| (it, Exploitation::new(&catalogue, it, now))));
                 // What is exploited comes before what is only severe.

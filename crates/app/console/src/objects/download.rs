@@ -28,7 +28,9 @@ pub(super) fn conversions(media_type: &str) -> Vec<(&'static str, &'static str)>
 
 /// TLP:RED is never exported.
 pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: Fields) -> PageResult {
-    let (started, id, context) = (Instant::now(), object_id(&uuid)?, viewer.context().clone());
+    let started = Instant::now();
+    let id = object_id(&uuid)?;
+    let context = viewer.context().clone();
     let read = viewer.read(move |reader| {
         let shown = reader.without_red().get(&id)?;
         shown.map(|shown| file(context.access.formats(), shown, request.text("as"))).transpose()
@@ -47,8 +49,9 @@ pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: 
 
 /// Its name, which begins with the strictest TLP in it, and its content. An empty `format` is the object's own.
 fn file(formats: &Formats, shown: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
-    let (tlp, stored, media_type) =
-        (shown.grant().strictest_tlp(), shown.handle().stored, shown.view().share().media_type.clone());
+    let tlp = shown.grant().strictest_tlp();
+    let stored = shown.handle().stored;
+    let media_type = shown.view().share().media_type.clone();
     let stem = format!("{}_{}", tlp.label().replace([':', '+'], "-"), shown.handle().object.uuid.hyphenated());
     // MISP and STIX take this way too, because it writes out the labels that the hub has assumed.
     let own = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);

@@ -64,7 +64,8 @@ pub(super) fn rows(
 /// Adds what IntelMQ's fields say to the rows of a batch.
 pub(super) fn add_events(context: &GatewayContext, shown: &AuthorisedView, rows: &mut [IndicatorRow]) {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
-    let (range, schema) = (first.unit.position..last.unit.position + EVENT_UNITS_MAX, units::schema(context, shown));
+    let range = first.unit.position..last.unit.position + EVENT_UNITS_MAX;
+    let schema = units::schema(context, shown);
     let mut rows: BTreeMap<[u8; 16], _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?.0, row))).collect();
     for unit in shown.view().units().at(range) {
         let Some(PathStep::Uuid(id)) = unit.attributes.first().and_then(|field| field.path.get(1)) else { continue };

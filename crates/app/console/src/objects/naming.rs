@@ -26,7 +26,8 @@ impl Named {
     pub(super) fn new(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let Some(handle) = reader.versions(id)?.pop() else { return Ok(None) };
         let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
-        let (tlp, quiet) = (grant.strictest_tlp(), reader.without_red());
+        let tlp = grant.strictest_tlp();
+        let quiet = reader.without_red();
         let open = if tlp == Tlp::Red { quiet.superseded_grant(&handle)? } else { Some(grant) };
         let title = match &open {
             Some(open) => quiet.describe(&handle, open)?.title.filter(|it| !it.is_empty()).unwrap_or(UNTITLED),

@@ -96,14 +96,17 @@ pub(super) async fn red_parts(viewer: Viewer, Path(uuid): Path<String>, Form { f
 }
 
 async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
-    let (started, id, person) = (Instant::now(), object_id(uuid)?, viewer.clone());
+    let started = Instant::now();
+    let id = object_id(uuid)?;
+    let person = viewer.clone();
     let read = viewer.read(move |reader| {
         let Some(handle) = reader.current(&id)? else { return Ok(None) };
         let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
         if handle.media_type() == Some(ALERT_MEDIA_TYPE) && !request.as_parts {
             return Ok(Some(Redirect::to(&format!("/alerts/{}", id.hyphenated())).into_response()));
         }
-        let (has_red, quiet) = (grant.strictest_tlp() == Tlp::Red, reader.without_red());
+        let has_red = grant.strictest_tlp() == Tlp::Red;
+        let quiet = reader.without_red();
         if handle.media_type() == Some(ATTACHMENT_MEDIA_TYPE) && !request.as_parts && !has_red {
             return Ok(Some(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response()));
         }
@@ -145,7 +148,9 @@ impl ObjectPage {
 impl Details {
     fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView, request: &Request) -> Result<Self, PageError> {
         let context = viewer.context();
-        let (handle, grant, snapshot) = (shown.handle(), shown.grant(), context.hub.membership());
+        let handle = shown.handle();
+        let grant = shown.grant();
+        let snapshot = context.hub.membership();
         let logs = snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous()).map(|hub| &hub.logs);
         let log = logs.and_then(|logs| logs.iter().find(|log| log.id == handle.object.log));
         let mut versions = Vec::new();
@@ -158,7 +163,8 @@ impl Details {
         for input in reader.inputs(handle)? {
             inputs.extend(Named::new(reader, &input.object.uuid)?);
         }
-        let (schema, all) = (units::schema(context, shown), shown.view().units());
+        let schema = units::schema(context, shown);
+        let all = shown.view().units();
         let media_type = shown.view().share().media_type.as_str();
         let (kind, what) = Kind::of(media_type);
         let content = Content::new(viewer, reader, shown, &request.fields, request.as_parts, request.opens_red)?;

@@ -68,8 +68,11 @@ pub(super) struct Names {
 impl Outline {
     /// Reads every unit once.
     pub(super) fn new(schema: &dyn Schema, units: &Units, is_listed: impl Fn(&Unit) -> bool) -> Self {
-        let (mut topics, mut tags, mut listed) = (BTreeSet::<Topic>::new(), BTreeSet::new(), Vec::new());
-        let (mut descriptions, mut general) = (BTreeMap::new(), None);
+        let mut topics = BTreeSet::<Topic>::new();
+        let mut tags = BTreeSet::new();
+        let mut listed = Vec::new();
+        let mut descriptions = BTreeMap::new();
+        let mut general = None;
         for (position, unit) in units.iter().enumerate() {
             let general = *general.get_or_insert(unit.marking.tlp);
             if schema.is_deleted(&unit) && unit.kind != UnitKind::Container {

@@ -48,7 +48,8 @@ const ACTIONS: [(&str, Action); 3] = [
 
 impl Sightings {
     pub(super) fn new(context: &GatewayContext, visible: Vec<VisibleSighting>) -> Self {
-        let (snapshot, mut tallies) = (context.hub.membership(), Self::default());
+        let snapshot = context.hub.membership();
+        let mut tallies = Self::default();
         for one in visible {
             let reporter = match &one.reported.reporter {
                 Reporter::Account { .. } => "This hub".to_owned(),
@@ -57,7 +58,8 @@ impl Sightings {
                     hub.map_or_else(|| "Not named".to_owned(), |hub| country(hub.country))
                 }
             };
-            let (sighting, by_reporter) = (one.reported.sighting, tallies.by_reporter.entry(reporter).or_default());
+            let sighting = one.reported.sighting;
+            let by_reporter = tallies.by_reporter.entry(reporter).or_default();
             for tally in [by_reporter, tallies.by_unit.entry(sighting.attribute).or_default()] {
                 tally.seen += u64::from(sighting.kind == SightingKind::Seen);
                 tally.false_positives += u64::from(sighting.kind == SightingKind::FalsePositive);
@@ -77,7 +79,9 @@ pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fiel
     viewer.require_operator()?;
     let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional(name)?)));
     let (action, attribute) = pressed.ok_or_else(|| PageError::bad_request("The form names no indicator."))?;
-    let (event, attribute, context) = (object_id(&uuid)?, object_id(&attribute)?, viewer.context().clone());
+    let event = object_id(&uuid)?;
+    let attribute = object_id(&attribute)?;
+    let context = viewer.context().clone();
     let opens_red = fields.has("open", "yes");
     let done = viewer.read(move |reader| {
         let quiet = reader.without_red();
@@ -86,10 +90,12 @@ pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fiel
         if !shown.view().units().of_kind(UnitKind::Attribute).any(|unit| unit.uuid == Some(attribute)) {
             return Err(PageError::not_found());
         }
-        let (sightings, principal) = (&context.sightings, reader.principal());
+        let sightings = &context.sightings;
+        let principal = reader.principal();
         match action {
             Action::Report(kind) => {
-                let (uuid, seen) = (ObjectUuid(uuid::Uuid::new_v4().into_bytes()), context.hub.now());
+                let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
+                let seen = context.hub.now();
                 let sighting = Sighting { uuid, event, attribute, seen, kind };
                 sightings.report(principal, vec![(sighting, SOURCE.to_owned())])?;
             }

@@ -23,7 +23,8 @@ fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
 
 /// Returns the path of its page.
 async fn publish(hub: &TestGateway, document: impl Into<Vec<u8>>, label: Option<&str>) -> String {
-    let (to, label) = (Some("LU".to_owned()), label.map(str::to_owned));
+    let to = Some("LU".to_owned());
+    let label = label.map(str::to_owned);
     let query = PublishQuery { to, label, hold_s: Some(0), ..PublishQuery::default() };
     let answer = hub.context.publisher.publish_file(Some(1_001), document.into(), query).await.unwrap();
     format!("/objects/{}", answer.objects[0].uuid)
@@ -61,7 +62,8 @@ fn assert_has(page: &str, expected: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_has_its_summary_and_paged_indicators_without_what_is_hidden() {
     let hub = TestGateway::start().await;
-    let (path, analyst) = (publish(&hub, event(60), None).await, browser(&hub, &[]));
+    let path = publish(&hub, event(60), None).await;
+    let analyst = browser(&hub, &[]);
     let first = analyst.get(&path).await.text();
     let names = [">Sandworm</a>", ">CVE-2026-1234</a>", ">phishing</a>", "It spreads by &#60;mail&#62;."];
     assert_has(&first, &names);
@@ -82,8 +84,11 @@ async fn a_report_has_its_summary_and_paged_indicators_without_what_is_hidden() 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_reports_sightings_and_takes_a_false_positive_back() {
     let hub = TestGateway::start().await;
-    let (path, operator) = (publish(&hub, event(1), None).await, browser(&hub, &[Right::Publishes]));
-    let (form, shown, hidden) = (format!("{path}/sightings"), attribute(0), attribute(1));
+    let path = publish(&hub, event(1), None).await;
+    let operator = browser(&hub, &[Right::Publishes]);
+    let form = format!("{path}/sightings");
+    let shown = attribute(0);
+    let hidden = attribute(1);
     assert_eq!(browser(&hub, &[]).post(&form, &[("seen", &shown)]).await.status, StatusCode::FORBIDDEN);
     assert_eq!(operator.post(&form, &[("seen", &hidden), ("open", "yes")]).await.status, StatusCode::NOT_FOUND);
     assert_eq!(operator.post(&form, &[]).await.status, StatusCode::BAD_REQUEST);
@@ -100,7 +105,8 @@ async fn an_operator_reports_sightings_and_takes_a_false_positive_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_download_is_marked_and_never_has_red() {
     let hub = TestGateway::start().await;
-    let (path, cleared) = (publish(&hub, event(1), None).await + "/download", browser(&hub, &[Right::Cleared]));
+    let path = publish(&hub, event(1), None).await + "/download";
+    let cleared = browser(&hub, &[Right::Cleared]);
     let open = cleared.get(&path).await;
     assert_eq!(open.header("content-disposition"), format!(r#"attachment; filename="TLP-GREEN_{EVENT}.misp.json""#));
     assert_eq!(open.json()["Event"]["Attribute"].as_array().unwrap().len(), 1);

@@ -53,7 +53,9 @@ pub(crate) fn rows(context: &GatewayContext, shown: &AuthorisedView, range: Rang
 
 /// The units at some positions, which ascend.
 pub(super) fn at(context: &GatewayContext, shown: &AuthorisedView, positions: &[usize]) -> Vec<UnitRow> {
-    let (schema, units, general) = (schema(context, shown), shown.view().units(), object_limits(context, shown));
+    let schema = schema(context, shown);
+    let units = shown.view().units();
+    let general = object_limits(context, shown);
     let row = |position: usize, unit: &Unit| {
         let mut limits = limits(context, &unit.marking);
         limits.retain(|limit| !general.contains(limit));

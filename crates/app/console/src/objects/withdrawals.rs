@@ -97,7 +97,8 @@ async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> P
                 form.reject("object", "This hub has published no such object that your account may see.");
             }
         }
-        let (list, mut names) = (register.list(reader, LISTED)?, BTreeMap::new());
+        let list = register.list(reader, LISTED)?;
+        let mut names = BTreeMap::new();
         for object in list.own.iter().map(|one| &one.object).chain(list.received.iter().map(|one| &one.object)) {
             names.extend(name(&register, reader, &object_id(object)?)?.map(|named| (object.clone(), named)));
         }
@@ -111,7 +112,8 @@ async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }
     // The page that comes back says so if the UUID is invalid.
     let object = uuid(&form.required("object")).ok();
     form.required("class");
-    let (class, reason) = (form.parse("class", parse_class), form.reason());
+    let class = form.parse("class", parse_class);
+    let reason = form.reason();
     if let Some((object, class)) = object.zip(class).filter(|_| form.is_valid()) {
         let register = state.0.clone();
         match viewer.read(move |reader| Ok(register.withdraw(reader, &object, class, &reason))).await? {
@@ -124,7 +126,8 @@ async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }
 }
 
 async fn show(State(register): Register, viewer: Viewer, Path(object): Path<String>, form: Fields) -> PageResult {
-    let (object, person) = (object_id(&object)?, viewer.clone());
+    let object = object_id(&object)?;
+    let person = viewer.clone();
     let draw = viewer.read(move |reader| {
         let named = name(&register, reader, &object)?;
         let page = person.page(Nav::Withdrawals, named.as_ref().map_or(DESTROYED, |named| &named.title));
@@ -148,7 +151,8 @@ async fn destroy(
     Form { fields: mut form, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let (object, reason) = (object_id(&path.0)?, form.optional("reason").is_some().then(|| form.reason()));
+    let object = object_id(&path.0)?;
+    let reason = form.optional("reason").is_some().then(|| form.reason());
     if !form.has("confirm", "yes") {
         form.reject("confirm", "Tick the box to destroy the copy.");
     }

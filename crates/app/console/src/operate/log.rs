@@ -41,9 +41,12 @@ struct AccessPage {
 }
 
 pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, mut form: Fields) -> PageResult {
-    let (origin, sought, before) = (form.optional("origin"), form.optional("leaf"), form.text("before").parse().ok());
+    let origin = form.optional("origin");
+    let sought = form.optional("leaf");
+    let before = form.text("before").parse().ok();
     let read = move || {
-        let (logs, origin) = (operations.logs, origin.as_deref());
+        let logs = operations.logs;
+        let origin = origin.as_deref();
         let confirmation = logs.confirmation(origin)?.explanation();
         Ok((logs.summary(origin, before, LEAVES)?, confirmation, sought.map(|sought| logs.leaf(origin, &sought))))
     };
@@ -61,7 +64,8 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
     logs.sort_by(|a, b| a.1.cmp(&b.1));
     let older = leaves.last().map(|leaf| leaf.entry.index).filter(|index| *index > 0);
     let form = form.with("origin", &log.origin);
-    let (page, consortium) = (viewer.page(Nav::Log, "Log"), roster.consortium().to_string());
+    let page = viewer.page(Nav::Log, "Log");
+    let consortium = roster.consortium().to_string();
     render_with(form.status(), &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older })
 }
 
@@ -124,7 +128,8 @@ mod tests {
     #[test]
     fn a_leaf_reads_as_confirmed_only_when_an_audit_would_agree() {
         let state = |states: &[&str]| {
-            let (kind, leaf_hash) = ("PUBLISH".to_owned(), String::new());
+            let kind = "PUBLISH".to_owned();
+            let leaf_hash = String::new();
             let entry = LeafAnswer { index: 0, kind, time: 0, urgent: false, leaf_hash, summary: None };
             let confirmed_by = states.iter().map(|state| (*state).to_owned()).collect();
             Leaf { entry, level: Level::Confirmed, confirmed_by, needed: 2 }.state()

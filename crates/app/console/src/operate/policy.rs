@@ -18,7 +18,8 @@ struct PolicyPage {
 }
 
 pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, mut form: Fields) -> PageResult {
-    let (hub, page) = (&viewer.context().hub, viewer.page(Nav::Policy, "Policy"));
+    let hub = &viewer.context().hub;
+    let page = viewer.page(Nav::Policy, "Policy");
     let roster = hub.membership().roster.clone();
     let others = roster.hubs().iter().filter(|other| other.id != hub.id());
     let mut hubs: Vec<_> =

@@ -74,7 +74,8 @@ impl Documents {
         load: impl Fn() -> Option<VerifiedView>,
     ) -> Result<Option<Line>, ServiceError> {
         let make = |shown: AuthorisedView| {
-            let (view, grant) = (shown.view(), shown.grant());
+            let view = shown.view();
+            let grant = shown.grant();
             let title = title(self.access.formats().schema(&view.share().media_type), view.units());
             Some(Line { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all() })
         };

@@ -116,7 +116,8 @@ fn expiry(lifecycle: &Lifecycle, now: UnixSeconds) -> Check {
 }
 
 fn roster(log: &LocalLog) -> Check {
-    let (roster, now) = (log.membership.snapshot().roster.clone(), log.now());
+    let roster = log.membership.snapshot().roster.clone();
+    let now = log.now();
     let expires = roster.body().expires;
     let (verdict, state) = match roster.validity(now) {
         Validity::Current if expires.0.saturating_sub(now.0) >= ROSTER_WARN_S => (Verdict::Ok, "is in force"),

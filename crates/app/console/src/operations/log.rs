@@ -116,7 +116,8 @@ impl LogReader {
 
     /// The number after the last entry, by bisection: the store reads the access log forwards only.
     fn access_log_end(&self) -> Result<u64, ServiceError> {
-        let (mut low, mut high) = (0, 1 << 48);
+        let mut low = 0;
+        let mut high = 1 << 48;
         while low < high {
             let middle = low + (high - low) / 2;
             match self.access.records(middle, 1)?.first() {

@@ -43,8 +43,10 @@ impl NodeMonitor {
     pub(crate) fn members(&self) -> Result<Vec<Member>, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let logs = self.log.logs();
-        let (peers, cards) = (block_on(self.status.peers())?.peers, self.contacts.contacts()?.hubs);
-        let (observations, own_head) = (logs.observations(&self.log.id)?, logs.head(&self.log.id)?);
+        let peers = block_on(self.status.peers())?.peers;
+        let cards = self.contacts.contacts()?.hubs;
+        let observations = logs.observations(&self.log.id)?;
+        let own_head = logs.head(&self.log.id)?;
         let members = snapshot.roster.hubs().iter().map(|hub| {
             let peer = peers.iter().find(|peer| peer.domain == hub.domain);
             let (verdict, status) = peer.map_or((Verdict::Ok, "this hub"), status_of);
@@ -108,6 +110,7 @@ fn connection(target: TargetStatus) -> Connection {
             "check the server, and its `{kind}` section with `cresset config check`; the hub retries and loses nothing"
         ),
     });
-    let (backlog, last_success) = (Some(backlog), last_success.map(UnixSeconds));
+    let backlog = Some(backlog);
+    let last_success = last_success.map(UnixSeconds);
     Connection { kind, name, direction, last_success, backlog, error, remedy }
 }

@@ -69,7 +69,9 @@ impl Planner {
     pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Plan>, ServiceError> {
         let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
         let engine = self.documents.publisher.policy.current();
-        let (mut objects, mut second_person, mut is_author_only) = (Vec::new(), Vec::new(), false);
+        let mut objects = Vec::new();
+        let mut second_person = Vec::new();
+        let mut is_author_only = false;
         for (((whole, not_released, warnings), planned), affected) in
             plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected)
         {
@@ -199,8 +201,11 @@ impl Planner {
         let (number, Case::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
         let (document, notes) = if role.is_some() || signs.is_some() {
             // One answer at a time: what a sign holds is asked about its identifiers afterwards.
-            let (role, false_alarm) = (role.filter(|_| signs.is_none()), signs.as_deref() == Some("false-alarm"));
-            let (reason, label, units) = (REASON.to_owned(), signs.filter(|_| !false_alarm), Vec::new());
+            let role = role.filter(|_| signs.is_none());
+            let false_alarm = signs.as_deref() == Some("false-alarm");
+            let reason = REASON.to_owned();
+            let label = signs.filter(|_| !false_alarm);
+            let units = Vec::new();
             let answer =
                 AnswerRequest { id, reason, label, distribution: None, role, false_alarm, units, document: true };
             let answered = block_on(reviews.answer_case(caller(reader), answer))?;
@@ -260,7 +265,8 @@ impl Planner {
         let file = file.ok_or_else(|| ServiceError::internal("the dry run returned no plan"))?;
         let plan = publisher.read_plan(&file)?;
         let [a, b, c, d, e, f, ..] = plan.digest().0;
-        let (mut notes, name) = (input.notes.clone(), (maker, user_name(&self.documents.accounts, maker)));
+        let mut notes = input.notes.clone();
+        let name = (maker, user_name(&self.documents.accounts, maker));
         let affected = answer.objects.iter().map(|object| object.affected.clone()).collect();
         let objects = views.into_iter().zip(answer.objects).map(|(view, object)| {
             let warnings = std::mem::take(&mut notes).into_iter().chain(warnings(&object, &name)).collect();
@@ -294,7 +300,8 @@ impl Planner {
 
     /// Whoever releases a plan is one of its two people.
     fn check_two_people(&self, method: SignInMethod, plan: &PlanFile) -> Result<(), ServiceError> {
-        let (publisher, accounts) = (&self.documents.publisher, self.documents.accounts.snapshot());
+        let publisher = &self.documents.publisher;
+        let accounts = self.documents.accounts.snapshot();
         let counted = publisher.policy.second_person;
         if counted == SecondPerson::Any || !plan.objects.iter().any(|object| object.table.needs_second_person()) {
             return Ok(());

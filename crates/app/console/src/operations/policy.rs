@@ -92,7 +92,8 @@ impl PolicyReader {
         }});
         let planned = publish::plan(&self.publisher, event.to_string().as_bytes(), order)?;
         let outcome = planned.first().and_then(|planned| {
-            let (plan, engine) = (&planned.plan, self.publisher.policy.current());
+            let plan = &planned.plan;
+            let engine = self.publisher.policy.current();
             let at = plan.audit.recipients.iter().position(|recipient| recipient.hub == *hub)?;
             let unit = u32::try_from(plan.units.iter().position(|unit| unit.kind == UnitKind::Attribute)?).ok()?;
             outcomes(&engine, &plan.audit, at).into_iter().find(|outcome| outcome.units.contains(&unit))

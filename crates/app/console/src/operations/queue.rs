@@ -109,7 +109,8 @@ impl Queues {
         reason: &str,
     ) -> Result<(), ServiceError> {
         self.summary(reader, kind, id)?.ok_or_else(absent)?;
-        let (caller, reason) = (caller(reader), reason.to_owned());
+        let caller = caller(reader);
+        let reason = reason.to_owned();
         match (kind, decision) {
             (WaitingKind::Received, Decision::Admit) => {
                 self.reviews.decide_case(caller, ReviewOrder::Release { id, reason }).map(drop)
@@ -128,11 +129,13 @@ impl Queues {
     }
 
     fn items(&self, kinds: &[WaitingKind]) -> Result<Vec<Item>, ServiceError> {
-        let (publisher, mut items) = (&self.documents.publisher, Vec::new());
+        let publisher = &self.documents.publisher;
+        let mut items = Vec::new();
         let mut add = |kind, id, since, due, entry| items.push(Item { kind, id, since, due, entry });
         if kinds.contains(&WaitingKind::Received) || kinds.contains(&WaitingKind::Review) {
             for (number, case) in review::cases(&publisher.review)? {
-                let (since, due) = (case.since(), Some(review::due(&publisher.review, &case)));
+                let since = case.since();
+                let due = Some(review::due(&publisher.review, &case));
                 match case {
                     review::Case::Received(it) => add(WaitingKind::Received, number.0, since, due, Entry::Received(it)),
                     review::Case::Own(it) => add(WaitingKind::Review, number.0, since, due, Entry::Review(it)),
@@ -256,7 +259,8 @@ impl Queues {
     }
 
     fn terms(&self, case: &OwnCase) -> Terms {
-        let (snapshot, addressing) = (self.documents.publisher.membership.snapshot(), &case.order.addressing);
+        let snapshot = self.documents.publisher.membership.snapshot();
+        let addressing = &case.order.addressing;
         Terms {
             to: addressing.to.iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             groups: addressing.groups.iter().map(ToString::to_string).collect(),

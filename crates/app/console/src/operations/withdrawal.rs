@@ -45,7 +45,8 @@ impl WithdrawalRegister {
                 "this hub has published no such object that your account may see",
             ));
         }
-        let (class, reason) = (class_name(class).to_owned(), reason.to_owned());
+        let class = class_name(class).to_owned();
+        let reason = reason.to_owned();
         let request = WithdrawRequest { object: object.hyphenated(), class, reason, now: false };
         self.recalls.withdraw(caller(reader), request).map(drop)
     }

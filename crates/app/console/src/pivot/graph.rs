@@ -73,9 +73,11 @@ impl Graph {
         let rows = chosen.len().max(hits.len());
         let place = |number: usize, count: usize| TOP + ((rows - count) * ROW + (2 * number + 1) * ROW) / 2;
 
-        let (mut features, mut edges) = (Vec::new(), Vec::new());
+        let mut features = Vec::new();
+        let mut edges = Vec::new();
         for (number, reason) in chosen.iter().enumerate() {
-            let (Link { url, text, is_value, .. }, y) = (Link::new(page, reason), place(number, chosen.len()));
+            let Link { url, text, is_value, .. } = Link::new(page, reason);
+            let y = place(number, chosen.len());
             let class = if is_value { "s2" } else { "s3" };
             let holding = hits.iter().enumerate().filter(|(_, hit)| hit.reasons.contains(reason));
             edges.extend(holding.map(|(number, _)| (y, place(number, hits.len()), class)));
@@ -85,7 +87,8 @@ impl Graph {
             let full_label = title(&hit.object);
             let country = hit.object.imported_from.as_deref().or(hit.object.country.as_deref());
             let label = country.map_or_else(|| full_label.clone(), |country| format!("{country} · {full_label}"));
-            let (y, url) = (place(number, hits.len()), format!("/objects/{}", hit.object.uuid));
+            let y = place(number, hits.len());
+            let url = format!("/objects/{}", hit.object.uuid);
             Node { y, class: "s6", label: shortened(&label, TITLE_CHARS), full_label, url }
         });
         Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects: objects.collect(), edges }

@@ -56,7 +56,8 @@ pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: Field
 pub(super) async fn report(viewer: Viewer, Path(token): Path<String>, _: Form) -> PageResult {
     viewer.require_operator()?;
     let (event, attribute) = read(&viewer, &token, Some(0)).await?.sighting_target.ok_or_else(PageError::not_found)?;
-    let (context, principal) = (viewer.context().clone(), viewer.account.principal());
+    let context = viewer.context().clone();
+    let principal = viewer.account.principal();
     let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
     let sighting = Sighting { uuid, event, attribute, seen: context.hub.now(), kind: SightingKind::Seen };
     viewer.blocking(move || Ok(context.sightings.report(&principal, vec![(sighting, "console".to_owned())])?)).await?;

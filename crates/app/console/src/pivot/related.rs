@@ -27,7 +27,8 @@ impl HtmlSafe for Related {}
 impl Related {
     /// For an object that the viewer has opened. It blocks.
     pub(crate) fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
-        let (page, answer) = (viewer.page(Nav::Search, ""), related_to(viewer.context(), reader, shown)?);
+        let page = viewer.page(Nav::Search, "");
+        let answer = related_to(viewer.context(), reader, shown)?;
         Ok(Self { graph: Graph::new(&page, &answer), time_line: TimeLine::new(&answer), page, answer })
     }
 

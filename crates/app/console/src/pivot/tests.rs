@@ -37,7 +37,8 @@ fn sign_in(hub: &TestGateway, rights: &[Right]) -> Browser {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_has_a_page_that_hidden_objects_do_not_change_and_takes_a_sighting() {
     let hub = TestGateway::start().await;
-    let (operator, analyst) = (sign_in(&hub, &[Right::Publishes, Right::Cleared]), sign_in(&hub, &[]));
+    let operator = sign_in(&hub, &[Right::Publishes, Right::Cleared]);
+    let analyst = sign_in(&hub, &[]);
     publish(&hub, 1, "<i>First wave", "tlp:green").await;
     publish(&hub, 2, "Second wave", "tlp:green").await;
     // Another process of the hub makes the same links.

@@ -40,7 +40,8 @@ struct CasePage {
 }
 
 pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
-    let (Case { summary: item, view, questions, terms, obstacle, replaces }, context) = (case, viewer.context());
+    let Case { summary: item, view, questions, terms, obstacle, replaces } = case;
+    let context = viewer.context();
     let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
     let choices = match item.kind {
         WaitingKind::Contribution => Choices::of_contribution(&context.hub),

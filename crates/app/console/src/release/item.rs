@@ -66,7 +66,8 @@ pub(super) async fn act(
         viewer.require_operator()?;
         let action = Action::read(&mut form, kind, id)?;
         if form.is_valid() {
-            let (operations, method) = (operations.clone(), viewer.method);
+            let operations = operations.clone();
+            let method = viewer.method;
             match viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await? {
                 Ok(Done::See(path)) => return Ok(Redirect::to(&path).into_response()),
                 Ok(Done::Released(released)) => {

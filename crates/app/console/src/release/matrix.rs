@@ -114,7 +114,8 @@ fn released(hub: &HubPlan) -> usize {
 
 impl Reason {
     fn of(outcome: &Outcome) -> Self {
-        let (words, source) = (outcome.words(), outcome.source());
+        let words = outcome.words();
+        let source = outcome.source();
         Self { is_released: outcome.is_released, words, source, changes: outcome.changes.join(", ") }
     }
 

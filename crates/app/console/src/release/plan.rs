@@ -24,7 +24,8 @@ struct PlanPage {
 }
 
 pub(super) fn draw(viewer: &Viewer, plan: Plan, form: Fields, is_red: bool) -> PageResult {
-    let (context, me) = (viewer.context(), user_number(&viewer.account.id));
+    let context = viewer.context();
+    let me = user_number(&viewer.account.id);
     let pager = Pager::new(&form, plan.objects.iter().map(|object| object.view.view().units().len()).sum(), is_red);
     let matrix = Matrix::new(context, &plan.objects, pager.range());
     let needs_sign_in = !plan.second_person.is_empty() && !context.publisher.policy.second_person.counts(viewer.method);

@@ -36,7 +36,8 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, f
         "holds" => Some("The release is undone."),
         _ => None,
     };
-    let (page, choices) = (viewer.page(Nav::Release, "Release"), Choices::new(&viewer.context().hub));
+    let page = viewer.page(Nav::Release, "Release");
+    let choices = Choices::new(&viewer.context().hub);
     render_with(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
 }
 
@@ -56,8 +57,10 @@ pub(super) async fn dry_run(state: State<Operations>, viewer: Viewer, submitted:
             form.reject(field, format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20));
         }
         Ok(content) if form.is_valid() => {
-            let (title, columns) = (form.optional("title"), form.optional("columns"));
-            let (is_unchanged, not_inspected) = (form.has("unchanged", "yes"), form.has("not_inspected", "yes"));
+            let title = form.optional("title");
+            let columns = form.optional("columns");
+            let is_unchanged = form.has("unchanged", "yes");
+            let not_inspected = form.has("not_inspected", "yes");
             let encoding = form.optional("encoding");
             let seen = form.optional("seen");
             let source = Source::File { content, title, encoding, columns, is_unchanged, not_inspected, seen };

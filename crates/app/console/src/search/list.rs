@@ -38,14 +38,16 @@ pub(super) async fn check(viewer: Viewer, mut form: Fields) -> PageResult {
     if let (Some(found), Some(export)) = (&found, export(&form)) {
         return file(found, export, LookupTable::to_csv);
     }
-    let (page, table) = (viewer.page(Nav::Search, "Search"), found.map(|found| Table::new(found, form.text("show"))));
+    let page = viewer.page(Nav::Search, "Search");
+    let table = found.map(|found| Table::new(found, form.text("show")));
     render_with(form.status(), &ListPage { page, is_cleared: viewer.account.cleared, table, form })
 }
 
 impl Table {
     /// `show` is a filter and a page, as in `known-2`.
     fn new(LookupTable { mut values, incomplete }: LookupTable, show: &str) -> Self {
-        let (known, total) = (values.iter().filter(|row| row.is_known()).count(), values.len());
+        let known = values.iter().filter(|row| row.is_known()).count();
+        let total = values.len();
         let (filter, number) = show.split_once('-').unwrap_or((show, ""));
         let filter = ["known", "unknown"].into_iter().find(|name| *name == filter).unwrap_or("all");
         values.retain(|row| filter == "all" || row.is_known() == (filter == "known"));

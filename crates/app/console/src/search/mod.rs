@@ -38,7 +38,9 @@ async fn ask<T: Send + 'static>(
     form: &Fields,
     question: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, AnalysisError> + Send + 'static,
 ) -> Result<Result<T, QueryError>, PageError> {
-    let (context, with_red, started) = (viewer.context().clone(), form.has("red", "yes"), Instant::now());
+    let context = viewer.context().clone();
+    let with_red = form.has("red", "yes");
+    let started = Instant::now();
     let answer = viewer.read_for(output(export(form)), move |reader| {
         match question(&context, &if with_red { reader.clone() } else { reader.without_red() }) {
             Ok(answer) => Ok(Ok(answer)),

@@ -136,7 +136,8 @@ impl Answer {
 
 impl WordsPage {
     fn new(viewer: &Viewer, form: Fields, answer: Option<Answer>) -> Self {
-        let (context, is_cleared) = (viewer.context(), viewer.account.cleared);
+        let context = viewer.context();
+        let is_cleared = viewer.account.cleared;
         let snapshot = context.hub.membership();
         let countries = snapshot.roster.hubs().iter().map(|hub| (hub.country.to_string(), country(hub.country)));
         let formats = context.access.formats().content_types().map(short_name);

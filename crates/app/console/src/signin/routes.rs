@@ -55,7 +55,8 @@ pub(crate) fn routes(state: Arc<SignIn>) -> Router {
 }
 
 pub(crate) async fn sign_out(viewer: Viewer, _: Form) -> PageResult {
-    let (site, session) = (viewer.site.clone(), viewer.session.clone());
+    let site = viewer.site.clone();
+    let session = viewer.session.clone();
     viewer.blocking(move || Ok(site.sessions.end(Purpose::Session, &session)?)).await?;
     Ok(([viewer.site.set_cookie("session", "")], Redirect::to("/signin")).into_response())
 }
@@ -103,7 +104,8 @@ async fn by_certificate(
 }
 
 async fn to_provider(State(door): State<Arc<SignIn>>, query: Fields) -> PageResult {
-    let (provider, attempt) = (door.provider.as_ref().ok_or_else(PageError::not_found)?, Secret::generate()?);
+    let provider = door.provider.as_ref().ok_or_else(PageError::not_found)?;
+    let attempt = Secret::generate()?;
     let next = BASE64URL_NOPAD.encode(local_path(query.text("next")).as_bytes());
     let cookie = door.site.set_cookie("signin", &format!("{}.{next}", attempt.reveal()));
     match provider.authorization_url(&attempt, &door.callback()).await {
@@ -134,7 +136,8 @@ async fn from_provider(State(door): State<Arc<SignIn>>, headers: HeaderMap, quer
 
 impl SignIn {
     fn page<'a>(&self) -> SignInPage<'a> {
-        let (hub, has_provider) = (self.site.context.hub.name(), self.provider.is_some());
+        let hub = self.site.context.hub.name();
+        let has_provider = self.provider.is_some();
         SignInPage { hub, has_provider, next: "/", ..SignInPage::default() }
     }
 
@@ -158,7 +161,8 @@ impl SignIn {
         if Role::of(&account).is_none() {
             return self.refuse("The console is for people of the hub's own organisation and for auditors.");
         }
-        let (site, id) = (self.site.clone(), account.id);
+        let site = self.site.clone();
+        let id = account.id;
         let session = tokio::task::spawn_blocking(move || site.sessions.issue(Purpose::Session, &id, method)).await??;
         tracing::info!(target: "cresset::access", account = %id, method = method.name(), "signed in to the console");
         let cookies = [self.site.set_cookie("session", &session.reveal()), self.site.set_cookie("signin", "")];

@@ -36,7 +36,8 @@ async fn a_link_signs_in_once_and_survives_a_preview() {
     assert!(console.link(&LinkRequest::default()).unwrap_err().hint.unwrap().contains("--kind person"));
     account(&hub, AccountKind::Person, &[]);
     let url = console.link(&LinkRequest::default()).unwrap().url;
-    let (path, code) = (url.strip_prefix("http://127.0.0.1:1").unwrap(), url.split_once('=').unwrap().1);
+    let path = url.strip_prefix("http://127.0.0.1:1").unwrap();
+    let code = url.split_once('=').unwrap().1;
     assert!(hub.files_containing(code).is_empty());
 
     let mut browser = Browser::new(router);
@@ -55,7 +56,8 @@ async fn a_link_signs_in_once_and_survives_a_preview() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_ends_at_sign_out_and_with_its_account() {
     let hub = TestGateway::start().await;
-    let ((_, router), id) = (console(&hub), account(&hub, AccountKind::Person, &[]));
+    let (_, router) = console(&hub);
+    let id = account(&hub, AccountKind::Person, &[]);
     let [leaving, staying] = [(); 2].map(|()| Browser::signed_in(router.clone(), &hub.context, &id));
     leaving.post("/signout", &[]).await;
     assert_eq!(leaving.get("/alerts").await.status, StatusCode::SEE_OTHER);
@@ -72,7 +74,8 @@ async fn roles_limit_pages_and_actions() {
     let (_, router) = console(&hub);
     let browser =
         |kind, rights: &[Right]| Browser::signed_in(router.clone(), &hub.context, &account(&hub, kind, rights));
-    let (auditor, analyst) = (browser(AccountKind::Auditor, &[]), browser(AccountKind::Person, &[]));
+    let auditor = browser(AccountKind::Auditor, &[]);
+    let analyst = browser(AccountKind::Person, &[]);
     assert_eq!(auditor.get("/").await.header("location"), "/log");
     for path in ["/alerts", "/inbox", "/events", "/search", "/logs"] {
         assert_eq!(auditor.get(path).await.status, StatusCode::FORBIDDEN, "{path}");

@@ -86,8 +86,10 @@ pub(super) fn affected(entry: &AlertEntry) -> &[String] {
 
 pub(super) async fn objects(State((_, activity)): Services, viewer: Viewer, RawQuery(query): RawQuery) -> PageResult {
     let query = query.unwrap_or_default();
-    let (selection, number) = (Selection::parse(&query)?, page_number(&Fields::decode(query.as_bytes()), "page"));
-    let (first, last) = (selection.span.start / DAY_S, selection.span.end.saturating_sub(1) / DAY_S);
+    let selection = Selection::parse(&query)?;
+    let number = page_number(&Fields::decode(query.as_bytes()), "page");
+    let first = selection.span.start / DAY_S;
+    let last = selection.span.end.saturating_sub(1) / DAY_S;
     let date = cresset_report::text::date;
     let days = match selection.span.end {
         u64::MAX => format!("Since {}", date(first)),
@@ -122,7 +124,8 @@ pub(super) async fn warnings(State((alerts, _)): Services, viewer: Viewer, query
 }
 
 pub(super) async fn new(State((alerts, activity)): Services, viewer: Viewer, query: Fields) -> PageResult {
-    let (is_day, last_visit) = (query.has("hours", 24), note_visit(&viewer).await?);
+    let is_day = query.has("hours", 24);
+    let last_visit = note_visit(&viewer).await?;
     let page = viewer.page(Nav::Situation, if is_day { "The last 24 hours" } else { "Since your last visit" });
     let wanted = last_visit.filter(|_| !is_day).unwrap_or(page.now.saturating_sub(DAY_S));
     let since = wanted.max((page.now / DAY_S).saturating_sub(HISTORY_DAYS) * DAY_S);
@@ -138,13 +141,15 @@ pub(super) async fn new(State((alerts, activity)): Services, viewer: Viewer, que
     let selections = selections.map(|(selection, name)| (selection, prefix(name), page_number(&query, name)));
     let mut lists = list(&activity, &viewer, selections).await?;
     let objects = lists.pop().zip(lists.pop());
-    let (is_first_visit, is_cut) = (last_visit.is_none(), since > wanted);
+    let is_first_visit = last_visit.is_none();
+    let is_cut = since > wanted;
     render(&NewPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
 }
 
 /// The end of the viewer's previous visit.
 pub(super) async fn note_visit(viewer: &Viewer) -> Result<Option<u64>, PageError> {
-    let (context, account) = (viewer.context().clone(), viewer.account.id);
+    let context = viewer.context().clone();
+    let account = viewer.account.id;
     viewer.blocking(move || Ok(visits::note(&context, &account)?)).await
 }
 

@@ -64,12 +64,14 @@ async fn show(
     viewer: Viewer,
     query: Fields,
 ) -> PageResult {
-    let (page, hub) = (viewer.page(Nav::Situation, "Situation"), &viewer.context().hub);
+    let page = viewer.page(Nav::Situation, "Situation");
+    let hub = &viewer.context().hub;
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
     let reading = viewer.read(move |reader| {
         let filter = Filter { open: true, since: None, limit: SEARCHED_MAX };
         let all = if reader.principal().client.cleared { alerts.list(reader, &filter)? } else { Vec::new() };
-        let (warnings, mut attached) = (open_warnings(&alerts, reader)?, BTreeSet::new());
+        let warnings = open_warnings(&alerts, reader)?;
+        let mut attached = BTreeSet::new();
         let has_sensor = |entry: &&AlertEntry| entry.alert.as_ref().is_some_and(|alert| alert.sensor.is_some());
         for entry in warnings.iter().take(DRAWN_MAX).filter(has_sensor) {
             attached.extend(attachments::about(&files, reader, &entry.id, 1)?.first().map(|_| entry.id.clone()));
@@ -78,10 +80,12 @@ async fn show(
     });
     let (open, counted, visit) =
         tokio::join!(reading, activity.counted(viewer.account.principal()), note_visit(&viewer));
-    let ((warnings, attached, closed), _) = (open?, visit?);
+    let (warnings, attached, closed) = open?;
+    let _ = visit?;
     let trends = counted?.map(|counted| Trends::of(&counted.days, hub, page.now, days));
     let labels = warnings.iter().map(|entry| entry.tlp).chain(trends.as_ref().map(|trends| trends.marking));
-    let (marking, map) = (labels.max().unwrap_or(Tlp::Clear), map(&warnings, &attached, trends.as_ref()));
+    let marking = labels.max().unwrap_or(Tlp::Clear);
+    let map = map(&warnings, &attached, trends.as_ref());
     render(&SituationPage { page, days, marking, warnings, closed, map, trends })
 }
 
@@ -97,7 +101,8 @@ fn map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Tre
         map.shade(code, Shade::of(*objects, highest), title);
     }
     for level in 1..=4u8 {
-        let (above, up_to) = (highest * u64::from(level - 1) / 4, highest * u64::from(level) / 4);
+        let above = highest * u64::from(level - 1) / 4;
+        let up_to = highest * u64::from(level) / 4;
         if up_to > above {
             let unit = if level == 4 { " objects" } else { "" };
             map.legend(Shade::Level(level), format!("≤ {}{unit}", text::number(up_to)));

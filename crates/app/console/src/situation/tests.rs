@@ -68,7 +68,8 @@ async fn the_figures_of_the_situation_lead_to_their_objects() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_visit_is_remembered_for_each_account_and_outlasts_the_console() {
     let hub = TestGateway::start().await;
-    let (id, colleague) = (account(&hub, AccountKind::Person, &[]), account(&hub, AccountKind::Person, &[]));
+    let id = account(&hub, AccountKind::Person, &[]);
+    let colleague = account(&hub, AccountKind::Person, &[]);
     publish(&hub, 1, "Afternoon", &["tlp:green"]).await;
     hub.hub.pass(600);
     sign_in(&hub, &id).await.get("/").await;

@@ -45,7 +45,8 @@ struct Sums(u64, u64);
 impl Trends {
     /// Of the last `days` days, today included.
     pub(super) fn of(history: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
-        let (first, hubs) = ((now / DAY_S + 1).saturating_sub(days), Countries::of(hub));
+        let first = (now / DAY_S + 1).saturating_sub(days);
+        let hubs = Countries::of(hub);
         let counts: Vec<_> =
             history.iter().filter(|count| (first.saturating_sub(days)..first + days).contains(&count.day)).collect();
         let all = Selection::default().during(first * DAY_S..(first + days) * DAY_S);
@@ -106,7 +107,8 @@ impl Period<'_> {
     }
 
     fn total(&self, value: fn(&DailyCount) -> u64, selection: &Selection) -> Total {
-        let (daily, before) = (self.daily(value), self.counts.iter().filter(|count| count.day < self.first));
+        let daily = self.daily(value);
+        let before = self.counts.iter().filter(|count| count.day < self.first);
         let before = before.map(|count| value(count)).sum();
         Total { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: url(selection) }
     }
@@ -149,7 +151,8 @@ impl Period<'_> {
         name: impl Fn(K) -> String,
         select: impl Fn(Vec<K>) -> Selection,
     ) -> Bars {
-        let (mut bars, mut rows) = (Bars::new(heading, "Objects"), self.sums(&keys));
+        let mut bars = Bars::new(heading, "Objects");
+        let mut rows = self.sums(&keys);
         let rest = rows.split_off(if rows.len() > ROWS_MAX { ROWS_MAX - 1 } else { rows.len() });
         let rest: Vec<K> = rest.into_iter().map(|(key, _)| key).collect();
         for (key, Sums(now, before)) in rows {

@@ -20,8 +20,9 @@ struct Visits {
 
 /// Notes a request, and returns the end of the visit before the one that it belongs to. It blocks.
 pub(super) fn note(context: &GatewayContext, account: &AccountId) -> Result<Option<u64>, StoreError> {
-    let (rows, name, now) =
-        (context.storage.key_values(Dataset::ConsoleVisits), account.to_string(), context.hub.now().0);
+    let rows = context.storage.key_values(Dataset::ConsoleVisits);
+    let name = account.to_string();
+    let now = context.hub.now().0;
     let known: Visits = rows.get(&name)?.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default();
     let pause = known.latest.map_or(u64::MAX, |latest| now.abs_diff(latest));
     let previous = if pause > VISIT_GAP_S { known.latest } else { known.previous };

@@ -101,7 +101,8 @@ async fn act(
         _ => return Err(PageError::bad_request("A subscription is saved, reset or tested.")),
     };
     if fields.is_valid() {
-        let (by, channel) = (viewer.account.id, name.clone());
+        let by = viewer.account.id;
+        let channel = name.clone();
         let change = move || match wanted {
             Some(subscription) => Ok(notifier.subscribe(&channel, subscription, &by)),
             None => Ok(notifier.reset(&channel, &by)),

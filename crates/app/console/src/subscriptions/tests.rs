@@ -37,9 +37,10 @@ async fn an_operator_changes_what_an_inside_channel_reports() {
         Browser::signed_in(console.with_notifier(notifier).router(), &hub.context, &account)
     };
     assert!(browser(None, &[]).get("/subscriptions").await.text().contains("notifies nobody"));
-    let (operator, analyst) =
-        (browser(Some(notifier.clone()), &[Right::Publishes]), browser(Some(notifier.clone()), &[]));
-    let (path, configured) = ("/subscriptions/chat", notifier.subscription("chat").unwrap());
+    let operator = browser(Some(notifier.clone()), &[Right::Publishes]);
+    let analyst = browser(Some(notifier.clone()), &[]);
+    let path = "/subscriptions/chat";
+    let configured = notifier.subscription("chat").unwrap();
 
     let save = ("action", "save");
     let form = [save, ("subscribe", "alerts"), ("severity", "high"), ("watch", "a.example\r\n\r\n<b>\r\na.example")];

@@ -105,9 +105,11 @@ impl Columns {
     }
 
     fn segments(&self) -> Vec<Segment<'_>> {
-        let (mut segments, scale) = (Vec::new(), PLOT_HEIGHT / self.top() as f64);
+        let mut segments = Vec::new();
+        let scale = PLOT_HEIGHT / self.top() as f64;
         for (column, label) in self.labels.iter().enumerate() {
-            let ((left, width), mut y) = (self.slot(column), PLOT_TOP + PLOT_HEIGHT);
+            let (left, width) = self.slot(column);
+            let mut y = PLOT_TOP + PLOT_HEIGHT;
             for (series, value) in self.series.iter().zip(self.values(column)).filter(|(_, value)| *value > 0) {
                 let height = value as f64 * scale;
                 y -= height;
@@ -206,7 +208,8 @@ pub struct Sparkline {
 impl Sparkline {
     /// Of values at equal intervals.
     pub fn new(values: &[u64]) -> Self {
-        let (highest, last) = (values.iter().copied().max().unwrap_or(0).max(1), values.len().max(2) - 1);
+        let highest = values.iter().copied().max().unwrap_or(0).max(1);
+        let last = values.len().max(2) - 1;
         let point = |(index, value): (usize, &u64)| {
             format!("{:.1},{:.1} ", index as f64 * 100.0 / last as f64, 23.0 - *value as f64 * 22.0 / highest as f64)
         };

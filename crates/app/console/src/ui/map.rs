@@ -194,7 +194,10 @@ impl Map {
     fn countries(&self) -> Vec<Country<'_>> {
         let country = |line: &'static str| {
             let mut columns = line.splitn(4, ' ');
-            let (code, centre, size, outline) = (columns.next()?, columns.next()?, columns.next()?, columns.next()?);
+            let code = columns.next()?;
+            let centre = columns.next()?;
+            let size = columns.next()?;
+            let outline = columns.next()?;
             let shade = self.shades.get(code);
             let plain = if cresset_cli::country::is_member_state(code) { "member" } else { "" };
             let class = shade.map_or_else(|| plain.to_owned(), |(shade, _)| class(*shade));

@@ -12,8 +12,8 @@ const CENTRE_ON_MAP: (f64, f64) = (465.0, 450.0);
 /// The position on the map, which may lie outside it.
 pub(super) fn project(longitude: f64, latitude: f64) -> (f64, f64) {
     let (sin_lon, cos_lon) = (longitude - CENTRE_DEGREES.0).to_radians().sin_cos();
-    let ((sin_lat, cos_lat), (sin_0, cos_0)) =
-        (latitude.to_radians().sin_cos(), CENTRE_DEGREES.1.to_radians().sin_cos());
+    let (sin_lat, cos_lat) = latitude.to_radians().sin_cos();
+    let (sin_0, cos_0) = CENTRE_DEGREES.1.to_radians().sin_cos();
     // The antipode has no image.
     let k = SCALE * (2.0 / (1.0 + sin_0 * sin_lat + cos_0 * cos_lat * cos_lon).max(1e-9)).sqrt();
     (CENTRE_ON_MAP.0 + k * cos_lat * sin_lon, CENTRE_ON_MAP.1 - k * (cos_0 * sin_lat - sin_0 * cos_lat * cos_lon))

@@ -29,7 +29,8 @@ pub fn duration(seconds: impl Whole) -> String {
 
 /// `5 min ago`, `in 3 h`.
 pub fn relative(seconds: impl Whole, now: impl Whole) -> String {
-    let (then, now) = (seconds.whole(), now.whole());
+    let then = seconds.whole();
+    let now = now.whole();
     let distance = match then.abs_diff(now) {
         0..60 => return if then > now { "in under a minute" } else { "just now" }.to_owned(),
         seconds @ 60..5_400 => format!("{} min", seconds / 60),

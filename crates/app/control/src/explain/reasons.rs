@@ -29,7 +29,8 @@ use crate::objects::label;
 impl Explainer {
     /// Explains what a hub got of an object, or would get of a document.
     pub async fn explain(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
-        let (subject, recipient) = (self.subject(&query, document)?, self.recipient(&query.hub)?);
+        let subject = self.subject(&query, document)?;
+        let recipient = self.recipient(&query.hub)?;
         blocking(move || {
             let objects = match subject {
                 Subject::Published(uuid) => {
@@ -47,7 +48,8 @@ impl Explainer {
 
     /// Looks for ways for a hub to get the rest, under the roster and policy in force.
     pub async fn why_not(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
-        let (subject, recipient) = (self.subject(&query, document)?, self.recipient(&query.hub)?);
+        let subject = self.subject(&query, document)?;
+        let recipient = self.recipient(&query.hub)?;
         blocking(move || {
             let (planned, given) = match subject {
                 Subject::Published(uuid) => {
@@ -80,7 +82,8 @@ impl Explainer {
     }
 
     fn recipient(&self, text: &str) -> Result<Recipient, ServiceError> {
-        let (control, snapshot) = (self.clone(), self.log.membership.snapshot());
+        let control = self.clone();
+        let snapshot = self.log.membership.snapshot();
         let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
         if hub.id == control.log.me {
             return Err(ServiceError::usage("that is this hub itself, which has everything of its own"));
@@ -112,13 +115,15 @@ struct Recipient {
 
 impl Recipient {
     fn answer(&self, objects: Vec<ExplainedObject>) -> ExplainAnswer {
-        let (country, domain) = (self.hub.country.to_string(), self.hub.domain.clone());
+        let country = self.hub.country.to_string();
+        let domain = self.hub.domain.clone();
         ExplainAnswer { country, domain, objects, cut_short: false }
     }
 
     /// Each unit by the newest release that gave it to the hub, else by the newest one: a later publish takes nothing back.
     fn explain_published(&self, published: &Published) -> Result<ExplainedObject, ServiceError> {
-        let (decided, labels) = (self.decided(published), labels(&published.units));
+        let decided = self.decided(published);
+        let labels = labels(&published.units);
         let Some(&(newest, newest_at)) = decided.first() else {
             return Err(ServiceError::not_found("a decision on that hub, which was not a member then,"));
         };
@@ -159,7 +164,8 @@ impl Recipient {
     }
 
     fn explain_planned(&self, planned: &Planned) -> Result<ExplainedObject, ServiceError> {
-        let (table, labels) = (&planned.plan.audit, labels(&planned.parsed.object.units));
+        let table = &planned.plan.audit;
+        let labels = labels(&planned.parsed.object.units);
         let at = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
         let explained = explain(&*engine_of(&self.control, table)?, table, at);
         Ok(object(table, &labels, explained.into_iter().map(|one| answer(one, &labels)).collect()))
@@ -172,7 +178,8 @@ impl Recipient {
         given: Option<&BTreeSet<u32>>,
         tries: &mut Tries,
     ) -> Result<ExplainedObject, ServiceError> {
-        let (table, labels) = (&planned.plan.audit, labels(&planned.parsed.object.units));
+        let table = &planned.plan.audit;
+        let labels = labels(&planned.parsed.object.units);
         let at = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
         let engine = engine_of(&self.control, table)?;
         let missing = why_not(&engine, table, at, &self.snapshot.groups_of(&self.hub), tries);

@@ -65,7 +65,8 @@ pub async fn export(State(control): State<Export>, body: Body) -> Answer<ExportA
 impl Export {
     /// Writes an audit bundle.
     pub async fn export(&self, request: ExportRequest) -> Result<ExportAnswer, ServiceError> {
-        let (control, asked) = (self.clone(), request.clone());
+        let control = self.clone();
+        let asked = request.clone();
         let resolved = blocking(move || control.resolve(&asked)).await?;
         // Nobody should wait for an export that then fails on its directory.
         let is_occupied = std::fs::read_dir(&resolved.path).is_ok_and(|mut entries| entries.next().is_some());
@@ -155,14 +156,17 @@ impl Export {
         }
         if request.archive {
             let file_name = &path.file_name().unwrap_or_default().to_string_lossy();
-            let (exporter, created) = (log.origin.domain(), scope.created);
-            let (confirmation, titles) = (confirmation.as_ref(), request.titles);
+            let exporter = log.origin.domain();
+            let created = scope.created;
+            let confirmation = confirmation.as_ref();
+            let titles = request.titles;
             let readme =
                 Readme { file_name, exporter, created, period, hubs: &hubs, is_signed: signed, confirmation, titles };
             bundle.add_unlisted(readme::PATH, readme.text().as_bytes())?;
         }
         let manifest = bundle.finish()?;
-        let (files, leaves) = (manifest.files.len() as u64, manifest.logs.iter().map(|log| log.size.0).sum());
+        let files = manifest.files.len() as u64;
+        let leaves = manifest.logs.iter().map(|log| log.size.0).sum();
         let titles = titles.map(|file| file.count);
         Ok(ExportAnswer { directory: request.directory, files, leaves, signed, warnings, confirmation, titles })
     }

@@ -32,7 +32,8 @@ async fn export(node: &TestNode, request: ExportRequest) -> (ExportAnswer, Optio
 fn confirm(node: &TestNode) -> u64 {
     let log = &node.services.log;
     let head = log.store().logs.head(&log.id).unwrap().unwrap().head;
-    let (size, estonia) = (head.size.0, log.membership.snapshot().roster.find("EE").unwrap().id);
+    let size = head.size.0;
+    let estonia = log.membership.snapshot().roster.find("EE").unwrap().id;
     let observation = Observation { head, heard: log.now(), confirmed_by: Some(4) };
     log.store().logs.put_observation(&estonia, &log.id, &observation).unwrap();
     size

@@ -20,7 +20,8 @@ pub(super) async fn until_confirmed(
     until: Option<UnixSeconds>,
     patience: Duration,
 ) -> Result<(), StoreError> {
-    let (log, deadline) = (&lifecycle.log, Instant::now() + patience);
+    let log = &lifecycle.log;
+    let deadline = Instant::now() + patience;
     let size = log.writer.status().signed.map_or(0, |head| head.size.0);
     while Instant::now() < deadline && !log.leaving.is_ordered() {
         let extent = block_in_place(|| Votes::of(log, &log.id)?.extent(size, until))?;

@@ -71,7 +71,8 @@ impl Reviews {
         before.iter().filter(|_| published.is_err()).try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
         let published = published.or_else(|error| markings.discard(&self.publisher).and(Err(error)))?;
         self.record_case(uid, reason, &said(&request), &case);
-        let (publisher, answered) = (self.publisher.clone(), own.uuid);
+        let publisher = self.publisher.clone();
+        let answered = own.uuid;
         let released = tokio::task::spawn_blocking(move || markings.release_waiting(&publisher, &answered)).await;
         released.map_err(|_| ServiceError::internal("publishing stopped"))??;
         Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
@@ -91,8 +92,10 @@ fn with_overrides(
     let events = format.summarise(native).map_err(PublishError::from)?;
     let version = events.first().and_then(|event| event.timestamp).map_or(least, ObjectVersion).max(least);
     let amended = order.amendments.entry((case.uuid, version)).or_default();
-    let (before, now) = (case.overrides.unwrap_or_default(), amended.overrides.unwrap_or_default());
-    let (label, distribution) = (options.label.or(before.label), now.distribution.or(before.distribution));
+    let before = case.overrides.unwrap_or_default();
+    let now = amended.overrides.unwrap_or_default();
+    let label = options.label.or(before.label);
+    let distribution = now.distribution.or(before.distribution);
     if label.is_some() || distribution.is_some() || request.false_alarm {
         let stated_version = Some(before.stated_version.unwrap_or(case.version)).filter(|stated| *stated != version);
         let user = if options == Options::default() && !request.false_alarm { before.user } else { Some(user) };

@@ -141,7 +141,8 @@ impl Reviews {
             self.check_release(case)?;
             self.take_sightings(case)?;
         }
-        let (log, index) = (case.object.log, case.object.index);
+        let log = case.object.log;
+        let index = case.object.index;
         let target = LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() };
         let (outcome, reason) = match ruling {
             Ruling::Admit => (Outcome::Admitted, None),

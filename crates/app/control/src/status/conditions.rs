@@ -53,7 +53,8 @@ impl HubConditions {
     }
 
     fn expiries(&self) -> Vec<Condition> {
-        let (status, now) = (&self.status, self.status.log.now());
+        let status = &self.status;
+        let now = self.status.log.now();
         let roster = status.log.membership.snapshot().roster.body().expires;
         let own = certificate::expires(&status.lifecycle);
         let https = self.https_certificate.as_deref().and_then(|path| Life::read(certificates(path).ok()?.first()?));
@@ -73,7 +74,8 @@ impl HubConditions {
     }
 
     fn peers(&self) -> Vec<Condition> {
-        let (status, snapshot) = (&self.status, self.status.log.membership.snapshot());
+        let status = &self.status;
+        let snapshot = self.status.log.membership.snapshot();
         let connected: BTreeSet<_> = status.sync.network.peers().iter().map(|peer| peer.hub).collect();
         let mut away = snapshot.active();
         away.retain(|hub| hub.id != status.log.me && snapshot.may_receive(&hub.id) && !connected.contains(&hub.id));
@@ -129,8 +131,10 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_hub_reports_absent_peers_and_its_certificate() {
-        let (hub, directory) = (TestNode::start(|_| ()).await, tempfile::tempdir().unwrap());
-        let (status, accounts) = (hub.control.status.clone(), Arc::new(Accounts::open(directory.path()).unwrap()));
+        let hub = TestNode::start(|_| ()).await;
+        let directory = tempfile::tempdir().unwrap();
+        let status = hub.control.status.clone();
+        let accounts = Arc::new(Accounts::open(directory.path()).unwrap());
         let left = certificate::expires(&status.lifecycle).0 - status.log.now().0;
         let conditions = HubConditions { status, accounts, https_certificate: None };
         let texts = |topic| Vec::from_iter(conditions.current(topic).unwrap().into_iter().map(|one| one.text));

@@ -87,7 +87,9 @@ async fn the_same_event_saved_differently_is_the_same_publish() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_was_stored_without_normalisation_can_be_published_again() {
     let alone = TestNode::start(|_| ()).await;
-    let (hub, file, order) = (&alone.control, event(5, "tlp:green", 3), PublishOrder::default());
+    let hub = &alone.control;
+    let file = event(5, "tlp:green", 3);
+    let order = PublishOrder::default();
     tokio::task::block_in_place(|| {
         let plans = publish::plan(&hub.status.publisher, &file, &order).unwrap();
         publish::execute(&hub.status.publisher, plans, &order)
@@ -170,11 +172,14 @@ async fn overrides_are_recorded_and_weaken_no_label() {
 #[tokio::test(flavor = "multi_thread")]
 async fn overrides_hold_through_plan_approval_and_hold_window() {
     let alone = TestNode::start(|_| ()).await;
-    let (hub, file) = (&alone.control, event(10, "osint", 1));
+    let hub = &alone.control;
+    let file = event(10, "osint", 1);
     let planned = options("--label green --distribution connected --dry-run --plan-out");
     let plan = hub.publishing.publish(ALICE, file.clone(), planned).await.unwrap().plan.unwrap().file;
     let plan = BASE64.decode(plan.as_bytes()).unwrap();
-    let (plan_bytes, body, bob) = (Some(plan.len() as u64), [plan, file].concat(), Caller { uid: Some(1_002) });
+    let plan_bytes = Some(plan.len() as u64);
+    let body = [plan, file].concat();
+    let bob = Caller { uid: Some(1_002) };
     let shown = hub.plans.approve_plan(ALICE, PlanQuery { plan_bytes, reason: String::new() }, &body).unwrap();
     assert!(shown.objects[0].overridden.as_ref().unwrap().contains("labelled it TLP:GREEN"), "{shown:?}");
 
@@ -210,7 +215,8 @@ async fn what_its_distribution_holds_waits_in_review() {
     assert!(
         case.reason == "misp-distribution" && hub.reviews.case(case.id).unwrap().advice[0].contains("--distribution")
     );
-    let (reason, distribution) = ("our own report".to_owned(), Some("all".to_owned()));
+    let reason = "our own report".to_owned();
+    let distribution = Some("all".to_owned());
     let answer = AnswerRequest {
         id: case.id,
         reason,
@@ -272,7 +278,10 @@ async fn every_public_misp_file_publishes_or_says_why_not_and_what_to_do() {
     let files = files_under(&corpus);
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
-    let (mut released, mut by_command, mut by_advice, mut refused) = (0, 0, 0, 0);
+    let mut released = 0;
+    let mut by_command = 0;
+    let mut by_advice = 0;
+    let mut refused = 0;
     for path in &files {
         let file = std::fs::read(path).unwrap();
         let objects = match hub.publishing.publish(ALICE, file.clone(), options("--dry-run --format misp")).await {

@@ -133,7 +133,9 @@ async fn who_approved_stands_in_the_record() {
 
 /// Puts a national policy in force.
 async fn adopt(hub: &Control, policies: &str) {
-    let (name, policies, reason) = ("national".into(), policies.into(), "the act".into());
+    let name = "national".into();
+    let policies = policies.into();
+    let reason = "the act".into();
     hub.policies.adopt_policy(BOB, AdoptRequest { name, version: None, policies, reason }).await.unwrap();
 }
 
@@ -335,7 +337,9 @@ async fn it_takes_two_people_to_lift_four_eyes() {
     let more = r#"@id("not-to-ee") @words("x") forbid (principal, action == Action::"release", resource) when { principal.country == "EE" };"#;
     adopt(hub, four_eyes).await;
     let adopt_by = async |caller, policies: &str| {
-        let (name, policies, reason) = ("national".into(), policies.into(), "the act".into());
+        let name = "national".into();
+        let policies = policies.into();
+        let reason = "the act".into();
         hub.policies.adopt_policy(caller, AdoptRequest { name, version: None, policies, reason }).await.unwrap()
     };
     let back_by = async |caller| {
@@ -367,7 +371,8 @@ fn hold_received(hub: &Control, n: u8, reason: NotTaken) -> u64 {
 
 /// Likewise; `uuid` may be the one of another hub's.
 fn hold_same(hub: &Control, n: u8, uuid: u8, reason: NotTaken) -> u64 {
-    let (log, origin) = (LogId([n; 32]), if n == 2 { "LU" } else { "EE" });
+    let log = LogId([n; 32]);
+    let origin = if n == 2 { "LU" } else { "EE" };
     hub.status.log.store().logs.register_log(&log, &format!("ee{n}.example/prov/1"), b"manifest").unwrap();
     let leaf = Leaf {
         kind: LeafKind::Private,
@@ -409,7 +414,8 @@ async fn a_person_releases_what_is_a_matter_of_judgement_and_drops_the_rest() {
     let hub = &alone.control;
     let standing = |n: u8| hub.status.log.store().objects.object_versions(&ObjectUuid([n; 16])).unwrap()[0].standing;
     let before = hub.status.log.store().queues.statements(99).unwrap().len();
-    let (size, owner) = (hold_received(hub, 1, NotTaken::Size), hold_received(hub, 2, NotTaken::OtherOwner));
+    let size = hold_received(hub, 1, NotTaken::Size);
+    let owner = hold_received(hub, 2, NotTaken::OtherOwner);
     let release = |id| ReviewOrder::Release { id, reason: "read it".into() };
     hub.reviews.decide_case(ALICE, release(size)).unwrap();
     assert_eq!(standing(1), ObjectStatus::Admitted);
@@ -431,7 +437,8 @@ async fn a_person_releases_what_is_a_matter_of_judgement_and_drops_the_rest() {
 async fn what_has_an_owner_by_now_is_not_released_to_a_second_one() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
-    let (first, second) = (hold_received(hub, 1, NotTaken::Size), hold_same(hub, 2, 1, NotTaken::Size));
+    let first = hold_received(hub, 1, NotTaken::Size);
+    let second = hold_same(hub, 2, 1, NotTaken::Size);
     let release = |id| ReviewOrder::Release { id, reason: "read it".into() };
     hub.reviews.decide_case(ALICE, release(first)).unwrap();
     let refused = hub.reviews.decide_case(ALICE, release(second)).unwrap_err();

@@ -14,9 +14,11 @@ const STEP: usize = 65_536 + 16;
 /// Header and body with all randomness fixed.
 fn encrypted(payload: &dyn Payload) -> Result<(EnvelopeHeader, Vec<u8>), EncryptError> {
     let audience = AudienceKey::from_secret_bytes(&[0x0b; 32], &CONSORTIUM, &LOG, SERIAL).unwrap();
-    let (opening, mut body) = (opening(b"share"), Vec::new());
+    let opening = opening(b"share");
+    let mut body = Vec::new();
     let addressing = Addressing::Audience { audience: *audience.id() };
-    let (draft, key) = (draft(&opening, payload), audience.secret_bytes());
+    let draft = draft(&opening, payload);
+    let key = audience.secret_bytes();
     let header = encrypt::encrypt(&draft, addressing, key, &[0x0c; 32], &mut body, |_| Ok(Vec::new()))?;
     Ok((header, body))
 }
@@ -129,7 +131,9 @@ impl Write for Leaky {
 
 #[test]
 fn a_body_that_cannot_be_written_gets_no_header() {
-    let (audience, opening, payload) = (audience(), opening(b"share"), octets(200_000));
+    let audience = audience();
+    let opening = opening(b"share");
+    let payload = octets(200_000);
     let full = EncryptError::Stream(io::Error::from(io::ErrorKind::StorageFull).into());
     // This payload hides the failure.
     let deaf = runs(payload.len(), |_, out| {
@@ -180,7 +184,8 @@ impl Sample {
     fn forge(&mut self, segments: u64, change: impl Fn(&mut [u8])) {
         let keys = self.audience.object_key(&self.header).unwrap().envelope_keys().unwrap();
         let cipher = |segments| SegmentCipher::new(&keys.key, self.header.prefix(), segments).unwrap();
-        let (mut open, mut close) = (cipher(self.header.terms().layout().segments()), cipher(segments));
+        let mut open = cipher(self.header.terms().layout().segments());
+        let mut close = cipher(segments);
         let mut plaintext: Vec<u8> =
             self.body.chunks_mut(STEP).flat_map(|segment| open.decrypt(segment).unwrap().to_vec()).collect();
         change(&mut plaintext);
@@ -196,7 +201,8 @@ impl Sample {
     /// Binds a header that names the body as it is.
     fn name_body(&mut self) {
         let root = SegmentDigests::of_body(&self.header.terms().layout(), &self.body).unwrap().root();
-        let (terms, commitment) = (self.header.terms().clone(), *self.header.commitment());
+        let terms = self.header.terms().clone();
+        let commitment = *self.header.commitment();
         self.rebind(terms, commitment, root);
     }
 }
@@ -312,7 +318,8 @@ fn a_grant_with_a_payload_is_refused() {
     let opening = opening(&codec::encode(&grant_share(&grant.audience)));
     let addressing = grant.header.terms().addressing.clone();
     let stanzas = grant.body.chunks(STANZA_BYTES).take(4).map(|bytes| bytes.try_into().unwrap()).collect();
-    let (key, mut body) = (grant.audience.secret_bytes(), Vec::new());
+    let key = grant.audience.secret_bytes();
+    let mut body = Vec::new();
     let draft = draft(&opening, b"view");
     grant.header = encrypt::encrypt(&draft, addressing, key, &[1; 32], &mut body, |_| Ok(stanzas)).unwrap();
     grant.body = body;

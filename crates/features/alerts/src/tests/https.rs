@@ -40,7 +40,8 @@ async fn a_machine_posts_a_sensor_report_once_and_gets_the_field_of_each_fault()
 #[tokio::test(flavor = "multi_thread")]
 async fn accounts_get_what_their_rights_allow() {
     let net = Net::start().await;
-    let (gateway, red) = (&net.gateway, net.at.alert(form("red", &["EE"])).await.hyphenated());
+    let gateway = &net.gateway;
+    let red = net.at.alert(form("red", &["EE"])).await.hyphenated();
     let own = net.at.alert(form("green", &[])).await.hyphenated();
     let amber = net.ee.alert(form("amber", &["AT"])).await.hyphenated();
     net.at
@@ -52,10 +53,8 @@ async fn accounts_get_what_their_rights_allow() {
         .unwrap();
     net.sync();
     let constituent = gateway.account(AccountKind::Constituent, &[Right::Contributes]);
-    let (person, cleared) = (
-        gateway.account(AccountKind::Person, &[Right::NeedToKnow]),
-        gateway.account(AccountKind::Person, &[Right::Cleared]),
-    );
+    let person = gateway.account(AccountKind::Person, &[Right::NeedToKnow]);
+    let cleared = gateway.account(AccountKind::Person, &[Right::Cleared]);
     for (key, count) in [(&constituent, 1), (&person, 2), (&cleared, 3)] {
         assert_eq!(gateway.get(key, "/alerts").await.json().as_array().unwrap().len(), count);
     }

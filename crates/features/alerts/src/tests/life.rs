@@ -16,10 +16,12 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn an_alert_is_received_acknowledged_escalated_and_cleared() {
     let net = Net::start().await;
-    let (phones, hours) = (vec!["+35212345678".into()], "24/7".into());
+    let phones = vec!["+35212345678".into()];
+    let hours = "24/7".into();
     let desk =
         Contact { role: "duty-officer".into(), name: "Desk".into(), phones, emails: vec![], hours, languages: vec![] };
-    let (log, now) = (&net.gateway.hub.services.log, net.at.hub.now());
+    let log = &net.gateway.hub.services.log;
+    let now = net.at.hub.now();
     log.store()
         .put_contacts(&net.lu.hub.id(), now, now, &ContactCard { confirmed: now, contacts: vec![desk] }.to_bytes())
         .unwrap();
@@ -132,7 +134,8 @@ async fn a_form_gets_all_its_faults_and_policy_says_what_it_withholds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn subscribers_hear_of_arrivals_and_deadlines_and_the_sender_gets_a_receipt() {
     let net = Net::start().await;
-    let (stop, mut changed) = (CancellationToken::new(), net.ee.subscribe());
+    let stop = CancellationToken::new();
+    let mut changed = net.ee.subscribe();
     let running = tokio::spawn(net.ee.alerts.clone().run(stop.clone()));
     let alert = net.at.alert(form("green", &[])).await;
     net.sync();
@@ -154,7 +157,8 @@ async fn subscribers_hear_of_arrivals_and_deadlines_and_the_sender_gets_a_receip
 async fn an_erased_value_does_not_return_in_an_alert_or_its_update() {
     let net = Net::start().await;
     let alert = net.at.alert(form("green", &[])).await;
-    let (value, reason) = ("Joan Canary".to_owned(), "request 7".to_owned());
+    let value = "Joan Canary".to_owned();
+    let reason = "request 7".to_owned();
     let request =
         EraseRequest { value, rest: Default::default(), reason, objects: Vec::new(), items: Default::default() };
     block_in_place(|| net.gateway.hub.services.subjects.erase(&request, 1_001)).unwrap();

@@ -23,7 +23,8 @@ fn message(kind: &str, about: &str, unit: &str) -> MessageForm {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_stays_within_the_marking_and_audience_of_its_object() {
-    let (net, by) = (Net::start().await, operator());
+    let net = Net::start().await;
+    let by = operator();
     let attribute =
         |uuid, value, tag| json!({ "uuid": uuid, "type": "domain", "value": value, "Tag": [{ "name": tag }] });
     let event = json!({ "Event": {
@@ -60,7 +61,8 @@ async fn a_message_stays_within_the_marking_and_audience_of_its_object() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_is_open_until_it_is_answered_and_only_its_sender_gets_the_answer() {
-    let (net, by) = (Net::start().await, operator());
+    let net = Net::start().await;
+    let by = operator();
     let alert = net.at.alert(AlertForm { exercise: true, ..form("green", &[]) }).await;
     let request = net.at.send_message(&by, message("request", &alert.hyphenated(), "")).await.unwrap();
     net.sync();
@@ -77,7 +79,8 @@ async fn a_request_is_open_until_it_is_answered_and_only_its_sender_gets_the_ans
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_false_positive_report_takes_its_value_out_of_detection_at_the_reporting_hub() {
-    let (net, by) = (Net::start().await, operator());
+    let net = Net::start().await;
+    let by = operator();
     let attribute = |uuid, value| json!({ "uuid": uuid, "type": "domain", "value": value, "to_ids": true });
     let event = json!({ "Event": {
         "uuid": EVENT, "info": "Beacon", "timestamp": "1", "Tag": [{ "name": "tlp:green" }],

@@ -44,7 +44,9 @@ impl Net {
         let hub = |context: &GatewayContext| Hub { alerts: Arc::new(Alerts::new(context)) };
         let peer =
             |services| hub(&GatewayContext::new(services, gateway.context.accounts.clone(), DefaultPap::default()));
-        let (at, ee, lu) = (hub(&gateway.context), peer(&peers[0]), peer(&peers[1]));
+        let at = hub(&gateway.context);
+        let ee = peer(&peers[0]);
+        let lu = peer(&peers[1]);
         gateway.mount(at.alerts.clone());
         Self { at, ee, lu, peers, gateway }
     }

@@ -21,15 +21,18 @@ impl Net {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_role_reaches_its_own_organisation_and_an_operator_every_one() {
     let net = Net::start().await;
-    let (gateway, context) = (&net.gateway, &net.gateway.context);
+    let gateway = &net.gateway;
+    let context = &net.gateway.context;
     let sensor = gateway.account_of("Sensors", AccountKind::Organisation, &[Right::Publishes]);
     let sensor_id = context.accounts.snapshot().all().next().unwrap().id;
     let officer = gateway.account(AccountKind::Person, &[Right::Publishes]);
-    let (critical, report) = (net.alert_by(&officer).await, net.alert_by(&sensor).await);
+    let critical = net.alert_by(&officer).await;
+    let report = net.alert_by(&sensor).await;
     let by_command = net.at.alert(form("green", &[])).await.hyphenated();
 
     let admin = AccountAdmin::new(context.accounts.clone(), context.hub.clone());
-    let (account, role) = (sensor_id.to_string(), AccountRole::Alerts);
+    let account = sensor_id.to_string();
+    let role = AccountRole::Alerts;
     assert!(admin.apply(1_001, AccountRequest::Grant { account: account.clone(), role }).unwrap().accounts[0].alerts);
     assert_eq!(net.post(&sensor, &by_command, "update").await.status, 200);
     for (key, id) in [(&sensor, &critical), (&officer, &report)] {
@@ -54,11 +57,12 @@ mod slow {
     async fn a_key_that_publishes_changes_only_what_it_has_sent() {
         let net = Net::start().await;
         net.give_role("LU", "csirts-network");
-        let (gateway, received) = (&net.gateway, net.ee.alert(form("green", &[])).await.hyphenated());
+        let gateway = &net.gateway;
+        let received = net.ee.alert(form("green", &[])).await.hyphenated();
         net.sync();
         let officer = gateway.account(AccountKind::Person, &[Right::Publishes]);
-        let (critical, by_command) =
-            (net.alert_by(&officer).await, net.at.alert(form("green", &[])).await.hyphenated());
+        let critical = net.alert_by(&officer).await;
+        let by_command = net.at.alert(form("green", &[])).await.hyphenated();
         for organisation in ["Sensors", "CERT Example"] {
             let sensor = gateway.account_of(organisation, AccountKind::Organisation, &[Right::Publishes]);
             let own = net.alert_by(&sensor).await;

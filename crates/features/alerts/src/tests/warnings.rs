@@ -67,7 +67,8 @@ const FOUR_EYES: &str = r#"@id("four-eyes") @words("two people") @obligation("se
 async fn addresses_are_no_way_around_a_second_person() {
     let net = Net::start().await;
     net.at.set_early_warning_channels(vec![Channel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
-    let (first, second) = (net.at.alert(form("amber", &["EE"])).await, net.at.alert(form("amber", &["EE"])).await);
+    let first = net.at.alert(form("amber", &["EE"])).await;
+    let second = net.at.alert(form("amber", &["EE"])).await;
     let sent = net.at.send_early_warning(&operator(), first, EarlyWarningForm::default()).await.unwrap();
     net.adopt(FOUR_EYES);
     let refused = net.at.send_early_warning(&operator(), second, EarlyWarningForm::default()).await.unwrap_err();

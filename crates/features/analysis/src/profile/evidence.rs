@@ -38,7 +38,8 @@ impl Evidence {
         schema: &dyn Schema,
         shown: &AuthorisedView,
     ) -> Result<(), StoreError> {
-        let (handle, view) = (shown.handle(), shown.view());
+        let handle = shown.handle();
+        let view = shown.view();
         let mut visible = context.sightings.visible(reader, handle)?;
         if let Subject::Value { sought, itself, .. } = subject {
             let is_sought =

@@ -42,7 +42,8 @@ pub fn profile(
     reader: &Reader<'_>,
     request: &ProfileRequest,
 ) -> Result<Profile, AnalysisError> {
-    let (subject, limit) = (Subject::of(request)?, request.limit.unwrap_or(LISTED));
+    let subject = Subject::of(request)?;
+    let limit = request.limit.unwrap_or(LISTED);
     if limit > OBJECTS_MAX {
         return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
     }
@@ -51,8 +52,11 @@ pub fn profile(
     let query = Query { terms: vec![subject.terms()], ..Query::default() };
     let timeline = Timeline { query, ..Timeline::default() };
     let matcher = Matcher::new(&timeline.query.terms);
-    let (mut evidence, mut seen_with) = (Evidence::default(), SeenWith::default());
-    let (mut objects, mut units, mut more) = (Vec::new(), 0, false);
+    let mut evidence = Evidence::default();
+    let mut seen_with = SeenWith::default();
+    let mut objects = Vec::new();
+    let mut units = 0;
+    let mut more = false;
     reader.timeline(&timeline, OBJECTS_MAX, |_, shown| {
         let Some(shown) = shown else { return Ok(ControlFlow::Continue(())) };
         more = objects.len() >= OBJECTS_MAX || units >= UNITS_MAX;

@@ -71,7 +71,8 @@ impl SeenWith {
             BTreeSet::from_iter(matching.map(|unit| event_in_batch(&unit).cloned()))
         });
         let events = events.filter(|events| !events.contains(&None));
-        let (mut values, mut named) = (BTreeSet::new(), BTreeSet::new());
+        let mut values = BTreeSet::new();
+        let mut named = BTreeSet::new();
         for unit in view.units().iter() {
             let is_elsewhere = |events: &BTreeSet<_>| {
                 event_in_batch(&unit).is_some_and(|event| !events.contains(&Some(event.clone())))

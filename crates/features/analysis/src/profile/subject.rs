@@ -64,7 +64,8 @@ impl Subject {
 
     /// A CVE id and an ATT&CK id are topics, however they are asked for.
     fn of_value(text: &str) -> Self {
-        let (sought, itself) = (Sought::read(text), Observable::read(text));
+        let sought = Sought::read(text);
+        let itself = Observable::read(text);
         let topic = match &itself {
             Observable::Vulnerability(id) => Topic::new(TopicKind::Vulnerability, &id.to_string()),
             Observable::Text(_) => {

@@ -63,7 +63,8 @@ pub fn search(
     reader: &Reader<'_>,
     request: &SearchRequest,
 ) -> Result<SearchPage, AnalysisError> {
-    let (conditions, reader) = (text::read(&request.text)?, narrowed(reader, request.export));
+    let conditions = text::read(&request.text)?;
+    let reader = narrowed(reader, request.export);
     let search = Search { context, reader, request, conditions, limit: request.page_size()? };
     if let Some(cursor) = &request.cursor {
         let Cursor { after, as_prefixes } = Cursor::decode(cursor)?;
@@ -136,7 +137,8 @@ impl Search<'_, '_> {
             .last()
             .filter(|_| more)
             .map(|(last, _)| Cursor { after: last.handle.position(), as_prefixes }.encode());
-        let (mut hits, access) = (Vec::with_capacity(found.len()), &self.context.access);
+        let mut hits = Vec::with_capacity(found.len());
+        let access = &self.context.access;
         for (Listed { handle, grant }, Hit { object, snippet }) in found {
             hits.push(Hit { object: object.with_origin(&self.reader, &handle, &grant)?, snippet });
         }
@@ -172,7 +174,8 @@ impl Search<'_, '_> {
     }
 
     fn hits(&self, timeline: &Timeline, limit: usize) -> Result<Hits, StoreError> {
-        let (context, mut hits) = (self.context, Hits { found: Vec::new(), more: false });
+        let context = self.context;
+        let mut hits = Hits { found: Vec::new(), more: false };
         self.reader.timeline(timeline, limit + 1, |listed, shown| {
             if hits.found.len() == limit {
                 hits.more = true;
@@ -201,9 +204,12 @@ impl Search<'_, '_> {
             return Ok(false);
         }
         let similar = self.request.timeline(self.context, self.terms(Some(PREFIX_CHARS_INDEXED)))?;
-        let (similar, prefixes) =
-            (Timeline { direction: Direction::NewestFirst, ..similar }, self.terms(Some(usize::MAX)));
-        let (matcher, count, mut seen, mut is_found) = (Matcher::new(&prefixes), prefixes.len(), 0, false);
+        let similar = Timeline { direction: Direction::NewestFirst, ..similar };
+        let prefixes = self.terms(Some(usize::MAX));
+        let matcher = Matcher::new(&prefixes);
+        let count = prefixes.len();
+        let mut seen = 0;
+        let mut is_found = false;
         self.reader.timeline(&similar, self.limit, |_, shown| {
             is_found = shown.is_some_and(|shown| self.reader.values_of(&shown, &matcher, count).len() == count);
             seen += 1;

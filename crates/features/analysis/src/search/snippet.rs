@@ -45,7 +45,9 @@ impl Snippet {
 
     fn of_passage(schema: &dyn Schema, units: &Units, terms: &[&Term]) -> Option<Self> {
         let terms = Vec::from_iter(terms.iter().copied().filter(|it| matches!(it, Term::Words(_) | Term::Topic(_))));
-        let (mut best, mut most, mut seen) = (None, 0, BTreeSet::new());
+        let mut best = None;
+        let mut most = 0;
+        let mut seen = BTreeSet::new();
         for unit in units.iter() {
             if seen.len() == terms.len() {
                 break;
@@ -84,7 +86,8 @@ impl Snippet {
         let before = whole.get(..range.start).unwrap_or_default();
         let after = whole.get(range.start + text.len()..).unwrap_or_default();
         let start = before.char_indices().rev().nth(BEFORE_CHARS - 1).map_or(0, |(at, _)| at);
-        let (shown_before, shown_after) = (before.get(start..).unwrap_or_default(), beginning(after, AFTER_CHARS));
+        let shown_before = before.get(start..).unwrap_or_default();
+        let shown_after = beginning(after, AFTER_CHARS);
         let mark = |shown: &str, all: &str| if shown.len() < all.len() { "…" } else { "" };
         Self {
             field: passage.place.name().to_owned(),

@@ -46,7 +46,9 @@ pub(super) fn read(text: &str) -> Result<Vec<Condition>, QueryError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(fault(TEXT_BYTES_MAX, format!("it has more than {TEXT_BYTES_MAX} bytes; look up a list instead")));
     }
-    let (mut conditions, mut start, mut open_quote) = (Vec::new(), 0, None);
+    let mut conditions = Vec::new();
+    let mut start = 0;
+    let mut open_quote = None;
     for (at, character) in text.char_indices().chain([(text.len(), ' ')]) {
         if QUOTES.contains(&character) {
             open_quote = open_quote.xor(Some(at));

@@ -69,7 +69,8 @@ async fn objects_are_related_by_rare_values_and_techniques_and_say_why() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_common_value_relates_nothing_and_its_objects_are_not_all_opened() {
     let (hub, key) = start().await;
-    let (limit, common) = (COMMON_ABOVE as u8, domains(&["common.example"]));
+    let limit = COMMON_ABOVE as u8;
+    let common = domains(&["common.example"]);
     for number in 1..=limit {
         publish(&hub, number, "Visible", &["tlp:green"], &common).await;
     }
@@ -142,7 +143,8 @@ async fn a_profile_tells_who_reported_a_value_how_it_scores_and_what_it_is_seen_
 
     let principal = hub.context.accounts.snapshot().all().next().unwrap().principal();
     let id = |number| ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
-    let (seen, kind) = (hub.context.hub.now(), SightingKind::FalsePositive);
+    let seen = hub.context.hub.now();
+    let kind = SightingKind::FalsePositive;
     let sighting = Sighting { uuid: id(21), event: id(1), attribute: id(11), seen, kind };
     hub.context.sightings.report(&principal, vec![(sighting, String::new())]).unwrap();
     let answer = profile(&hub, &key, json!({ "value": "a.example" })).await;
@@ -237,11 +239,14 @@ async fn unit42s_campaigns_find_their_siblings_better_with_techniques_than_by_va
             let ids = references.filter_map(|it| it["external_id"].as_str()).filter(|id| id.starts_with('T'));
             let labels = BTreeSet::from_iter(ids.map(|id| format!("attack.{id}")).chain(["tlp:clear".to_owned()]));
             playbooks.push(file.file_stem().unwrap().to_string_lossy().into_owned());
-            let (labels, title) = (Vec::from_iter(labels.iter().map(String::as_str)), playbooks.last().unwrap());
+            let labels = Vec::from_iter(labels.iter().map(String::as_str));
+            let title = playbooks.last().unwrap();
             publish(&hub, playbooks.len() as u8, title, &labels, &Vec::from_iter(values)).await;
         }
     }
-    let (mut with_sibling, mut right, mut by_values) = (0, 0, 0);
+    let mut with_sibling = 0;
+    let mut right = 0;
+    let mut by_values = 0;
     for (playbook, number) in playbooks.iter().zip(1..) {
         if playbooks.iter().filter(|other| *other == playbook).count() > 1 {
             let answer = related(&hub, &key, number).await.json();

@@ -95,7 +95,8 @@ impl Fetches {
     /// Continues the fetches that a restart has interrupted, and deletes those that failed a day ago or have stalled for a
     /// week. It blocks.
     pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
-        let (_changing, now) = (self.changing.lock(), self.context.log.now());
+        let _changing = self.changing.lock();
+        let now = self.context.log.now();
         for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == Kind::Partial) {
             let end = self.all.lock().get_mut(&item.id).map(|fetch| fetch.renew(now));
             match end {
@@ -115,7 +116,8 @@ impl Fetches {
 
     /// How far the fetch of a partial file is.
     pub(crate) fn progress(&self, item: &Item) -> Availability {
-        let (all, bytes) = (self.all.lock(), item.stored());
+        let all = self.all.lock();
+        let bytes = item.stored();
         match all.get(&item.id) {
             Some(Fetch { failed_at: Some(_), problem: Some(problem), .. }) => {
                 Availability::Failed { bytes, problem: problem.clone() }
@@ -146,7 +148,8 @@ impl Fetches {
     }
 
     fn queue(&self, item: Item) {
-        let (cancel, reached) = (CancellationToken::new(), (item.stored(), self.context.log.now()));
+        let cancel = CancellationToken::new();
+        let reached = (item.stored(), self.context.log.now());
         let fetch = Fetch { item, cancel, is_started: false, problem: None, failed_at: None, reached };
         if let Some(replaced) = self.all.lock().insert(fetch.item.id, fetch) {
             replaced.cancel.cancel();
@@ -202,7 +205,8 @@ impl Fetches {
         let stored = block_in_place(|| self.context.stored(&item.id));
         let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
         let stored = stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))?;
-        let (mut pause, mut mismatches) = (PAUSE_MIN, Mismatches::default());
+        let mut pause = PAUSE_MIN;
+        let mut mismatches = Mismatches::default();
         loop {
             let before = item.stored();
             let interruption = match self.take_turn(item, &stored).await {
@@ -299,7 +303,8 @@ mod tests {
         let hub = TestHub::start(|_| ()).await;
         let config = AttachmentsConfig { free_bytes_min: 0, ..AttachmentsConfig::default() };
         let context = Arc::new(Context::new(&hub.services, &config, &hub.config.data_dir));
-        let (fetches, ids) = (Fetches::new(context.clone()), [ObjectUuid([1; 16]), ObjectUuid([2; 16])]);
+        let fetches = Fetches::new(context.clone());
+        let ids = [ObjectUuid([1; 16]), ObjectUuid([2; 16])];
         for id in ids {
             fetches.begin(id, 2 << 20).unwrap();
         }

@@ -57,7 +57,9 @@ pub(super) async fn take(
 ) -> Result<bool, Interruption> {
     let mut stream = context.network.fetch_attachments(*origin).await?;
     let file = block_in_place(|| context.directory.check_margin().and_then(|()| context.directory.open(item)))?;
-    let (layout, file, object) = (file.layout, Arc::new(file), manifest.id);
+    let layout = file.layout;
+    let file = Arc::new(file);
+    let object = manifest.id;
     if layout.size() != manifest.size {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it has another size than the manifest").into());
     }
@@ -70,7 +72,8 @@ pub(super) async fn take(
     // Buffers of chunks that are written. A new one would have to be mapped and cleared.
     let spare = Arc::new(Mutex::new(Vec::<Vec<u8>>::new()));
     let receiving = async {
-        let (mut asked, end) = (first, Instant::now() + TURN);
+        let mut asked = first;
+        let end = Instant::now() + TURN;
         for number in first..layout.count() {
             // The next request is on its way while one is answered.
             while asked < layout.count() && asked - number <= CHUNKS_PER_REQUEST_MAX && Instant::now() < end {
@@ -91,7 +94,8 @@ pub(super) async fn take(
             if number == first {
                 on_answer();
             }
-            let (digests, spare) = (digests.clone(), spare.clone());
+            let digests = digests.clone();
+            let spare = spare.clone();
             let write = move |file: &ContentFile| {
                 if !chunks::is_listed(&digests, number, &chunk) {
                     return Err(WriteError::BadChunk(number));

@@ -52,7 +52,8 @@ impl Download {
     /// The response. Its body breaks off at a damaged chunk and at a withdrawal.
     pub async fn response(self) -> Result<Response, ServiceError> {
         let Self { content, wanted, has_body } = self;
-        let (manifest, size) = (&content.manifest, content.manifest.size);
+        let manifest = &content.manifest;
+        let size = content.manifest.size;
         // The content carries no label of its own.
         let name =
             format!("{}_{}", manifest.tlp.label().replace([':', '+'], "-"), safe_file_name(&manifest.description.name));
@@ -86,7 +87,8 @@ fn entity_tag(content: &Content) -> String {
 
 /// Reads the first piece at once, so that a client which resumes where a body broke off is told the cause.
 async fn body(content: Content, range: Range<u64>) -> Result<Body, ServiceError> {
-    let (id, mut pieces) = (content.manifest.id.hyphenated(), content.read(range));
+    let id = content.manifest.id.hyphenated();
+    let mut pieces = content.read(range);
     let first = pieces.next().await.transpose()?;
     let rest =
         pieces.inspect_err(move |error| tracing::warn!(attachment = id.as_str(), %error, "a download broke off"));

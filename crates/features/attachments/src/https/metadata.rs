@@ -21,8 +21,9 @@ pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
     };
     let mut take = |key: &str| pairs.remove(key).filter(|value| !value.is_empty());
     // Clients for browsers send both spellings, and a path that is of no use here.
-    let (name, media_type, _) =
-        (take("filename").or(take("name")), take("filetype").or(take("type")), take("relativePath"));
+    let name = take("filename").or(take("name"));
+    let media_type = take("filetype").or(take("type"));
+    let _ = take("relativePath");
     let name = name.ok_or("Upload-Metadata needs `filename`.")?;
     let kind = take("kind").as_deref().and_then(AttachmentKind::from_name);
     let geometry = take("geometry").map(|text| serde_json::from_str(&text)).transpose();

@@ -58,8 +58,10 @@ async fn list(
     page: Result<Query<Page>, QueryRejection>,
 ) -> Result<Json<Vec<Summary>>, HttpError> {
     let Query(page) = page.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
-    let (about, limit) = (page.about.as_deref().map(uuid).transpose()?, page.limit.unwrap_or(LISTED).min(LISTED_MAX));
-    let (started, selection) = (Instant::now(), Selection { about, skip: page.offset.unwrap_or(0), limit });
+    let about = page.about.as_deref().map(uuid).transpose()?;
+    let limit = page.limit.unwrap_or(LISTED).min(LISTED_MAX);
+    let started = Instant::now();
+    let selection = Selection { about, skip: page.offset.unwrap_or(0), limit };
     let listed = read(&routes, caller, move |attachments, reader| {
         Ok(attachments.list(reader, selection)?.into_iter().map(|one| summary(attachments, reader, one)).collect())
     });
@@ -120,7 +122,8 @@ fn require_here(summary: &Summary) -> Result<(), HttpError> {
     if summary.state == ContentState::Here {
         return Ok(());
     }
-    let (here, size) = (summary.bytes_here, summary.manifest.size);
+    let here = summary.bytes_here;
+    let size = summary.manifest.size;
     let waits = summary.problem.as_ref().map(|problem| format!(" It waits: {problem}.")).unwrap_or_default();
     let message = format!("The hub is fetching the content from its origin, and has {here} of {size} bytes.{waits}");
     let seconds = (size.saturating_sub(here) / EXPECTED_BYTES_PER_S).clamp(1, RETRY_S_MAX);
@@ -138,7 +141,8 @@ async fn read<T: Send + 'static>(
     caller: Caller,
     work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
-    let (started, attachments) = (Instant::now(), routes.attachments.clone());
+    let started = Instant::now();
+    let attachments = routes.attachments.clone();
     let found = read_as(&routes.access, caller, Output::INTERACTIVE, move |reader| work(&attachments, reader)).await;
     // A hidden attachment must take as long as an absent one.
     let is_absent = found.as_ref().is_err_and(HttpError::is_not_found);

@@ -42,7 +42,8 @@ impl Bench {
     async fn create(&self, key: &str, size: u64, pairs: &[(&str, &str)]) -> Reply {
         let pairs = [&[("filename", "cable 2.html"), ("kind", "imagery"), ("to", "EE")][..], pairs].concat();
         let pairs = pairs.iter().map(|(key, value)| format!("{key} {}", BASE64.encode(value.as_bytes())));
-        let (metadata, size) = (Vec::from_iter(pairs).join(","), size.to_string());
+        let metadata = Vec::from_iter(pairs).join(",");
+        let size = size.to_string();
         self.call(key, "POST", UPLOADS, &[TUS, ("upload-length", &size), ("upload-metadata", &metadata)], b"").await
     }
 
@@ -70,7 +71,8 @@ async fn an_upload_is_resumed_by_its_account_alone_and_published_by_its_last_byt
     let created = bench.create(&bench.key, 10, &[("label", "amber"), ("recorded", "2026-03-01T12:00:00Z")]).await;
     assert_eq!(created.status, 201, "{created:?}");
     assert!(created.header("upload-expires").ends_with(" GMT"));
-    let (location, key) = (created.header("location"), bench.key.as_str());
+    let location = created.header("location");
+    let key = bench.key.as_str();
     assert_eq!(bench.patch(location, 0, b"0123").await.header("upload-offset"), "4");
 
     let stale = bench.patch(location, 0, b"0123").await;
@@ -115,7 +117,8 @@ async fn a_read_only_key_cannot_ask_for_the_offset_of_its_accounts_upload() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_is_repeated_as_it_was_sent_until_the_manifest_has_it() {
-    let (bench, sent) = (Bench::start().await, "label Z3JlZW4, kind b3RoZXI=,filename w7w=,relativePath");
+    let bench = Bench::start().await;
+    let sent = "label Z3JlZW4, kind b3RoZXI=,filename w7w=,relativePath";
     let key = bench.key.as_str();
     let created =
         bench.call(key, "POST", UPLOADS, &[TUS, ("upload-length", "2"), ("upload-metadata", sent)], b"").await;
@@ -130,7 +133,8 @@ async fn metadata_is_repeated_as_it_was_sent_until_the_manifest_has_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_is_refused_before_its_first_byte_or_terminated() {
-    let (bench, amber) = (Bench::start().await, ("label", "amber"));
+    let bench = Bench::start().await;
+    let amber = ("label", "amber");
     let key = bench.key.as_str();
     for rights in [&[Right::Contributes][..], &[Right::Publishes, Right::ReadOnly]] {
         let other = bench.hub.account(AccountKind::Organisation, rights);
@@ -149,8 +153,10 @@ async fn an_upload_is_refused_before_its_first_byte_or_terminated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn content_is_a_download_with_ranges_and_is_never_compressed() {
-    let (bench, content) = (Bench::start().await, b"<p>a page</p>".repeat(100_000));
-    let (target, size) = (format!("{}/content", bench.upload(&content, "amber").await), content.len());
+    let bench = Bench::start().await;
+    let content = b"<p>a page</p>".repeat(100_000);
+    let target = format!("{}/content", bench.upload(&content, "amber").await);
+    let size = content.len();
     let key = bench.key.as_str();
     let whole = bench.call(key, "GET", &target, &[("accept-encoding", "gzip")], b"").await;
     assert!(whole.body == content && !whole.headers.contains_key("content-encoding"));
@@ -174,8 +180,10 @@ async fn content_is_a_download_with_ranges_and_is_never_compressed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hidden_and_withdrawn_attachments_are_like_absent_ones() {
     let bench = Bench::start().await;
-    let (green, red) = (bench.upload(b"green", "green").await, bench.upload(b"red", "red").await);
-    let (cleared, key) = (bench.hub.account(AccountKind::Person, &[Right::Cleared]), bench.key.as_str());
+    let green = bench.upload(b"green", "green").await;
+    let red = bench.upload(b"red", "red").await;
+    let cleared = bench.hub.account(AccountKind::Person, &[Right::Cleared]);
+    let key = bench.key.as_str();
     assert_eq!(bench.hub.get(&cleared, &format!("{red}/content")).await.text(), "red");
     let about = format!("/attachments?about={ALERT}");
     assert_eq!(bench.hub.get(key, &about).await.json(), json!([bench.hub.get(key, &green).await.json()]));

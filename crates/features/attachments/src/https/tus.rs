@@ -47,7 +47,8 @@ pub(super) fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
     responses((status = 204, description = "In `Tus-Version`, `Tus-Extension` and `Tus-Max-Size`."))
 )]
 async fn offer() -> Reply {
-    let (extensions, size) = ("creation,expiration,termination", ATTACHMENT_BYTES_MAX.to_string());
+    let extensions = "creation,expiration,termination";
+    let size = ATTACHMENT_BYTES_MAX.to_string();
     let headers = [(VERSIONS, VERSION), ("tus-extension", extensions), ("tus-max-size", size.as_str())];
     versioned(Ok((StatusCode::NO_CONTENT, headers).into_response()))
 }
@@ -125,7 +126,9 @@ impl AttachmentRoutes {
     }
 
     async fn serve(self: Arc<Self>, caller: Caller, id: String, method: Method, request: Request) -> Reply {
-        let (by, id, (head, body)) = (uploader(&caller)?, uuid(&id)?, request.into_parts());
+        let by = uploader(&caller)?;
+        let id = uuid(&id)?;
+        let (head, body) = request.into_parts();
         // Read-only keys may call every `GET` route, but this one ends a `PATCH` and can publish.
         if head.extensions.get::<KeyScope>() != Some(&KeyScope::Full) {
             return Err(HttpError::forbidden("This key is read-only. Use the key that began the upload."));
@@ -133,7 +136,8 @@ impl AttachmentRoutes {
         if method == Method::GET || method == Method::HEAD {
             let upload = self.attachments.uploads().resume(by, &id).await.map_err(refusal)?;
             let (upload, answer) = Arc::clone(&self).finish_if_complete(caller, upload).await?;
-            let (mut headers, metadata) = (position(&upload), self.attachments.uploads().tus_metadata(by, &id));
+            let mut headers = position(&upload);
+            let metadata = self.attachments.uploads().tus_metadata(by, &id);
             if let Some(metadata) = metadata.map_err(refusal)?.and_then(|text| HeaderValue::from_str(&text).ok()) {
                 headers.insert(METADATA, metadata);
             }
@@ -252,7 +256,8 @@ fn position(upload: &Upload) -> HeaderMap {
 }
 
 fn outcome(upload: &Upload, answer: Option<PublishAnswer>) -> Value {
-    let (id, Upload { offset, size, .. }) = (upload.id.hyphenated(), *upload);
+    let id = upload.id.hyphenated();
+    let Upload { offset, size, .. } = *upload;
     let Some(answer) = answer else {
         return json!({ "id": id, "offset": offset, "size": size, "state": "unfinished" });
     };

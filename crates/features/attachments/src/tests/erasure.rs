@@ -6,8 +6,10 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_withdrawal_ends_downloads_and_destruction_deletes_every_file() {
-    let (pair, backups) = (Pair::start().await, tempfile::tempdir().unwrap());
-    let (origin, receiver) = (pair.origin(), pair.receiver(&config()));
+    let pair = Pair::start().await;
+    let backups = tempfile::tempdir().unwrap();
+    let origin = pair.origin();
+    let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(5 * MIB)).await;
     receiver.get(&id).await;
     assert_eq!(backup::back_up(&pair.at.services.store, origin.directory(), backups.path()).unwrap().files, 1);
@@ -51,7 +53,8 @@ async fn a_withdrawn_file_returns_only_as_a_correction() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_withdrawal_ends_a_fetch() {
     let pair = Pair::start().await;
-    let (id, receiver) = (Side::of(&pair.at).add(new_upload(5)).await, pair.receiver(&config()));
+    let id = Side::of(&pair.at).add(new_upload(5)).await;
+    let receiver = pair.receiver(&config());
     receiver.until_known(&id).await;
     receiver.fetch(&receiver.reader(), &id).unwrap();
     assert!(receiver.path(Kind::Partial, &id).exists());
@@ -61,9 +64,12 @@ async fn a_withdrawal_ends_a_fetch() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_stay() {
-    let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
-    let (side, store) = (Side::of(&hub), &hub.services.store);
-    let (kept, doomed) = (side.add(new_upload(5)).await, side.add(new_upload(6)).await);
+    let hub = TestHub::start(|_| ()).await;
+    let backups = tempfile::tempdir().unwrap();
+    let side = Side::of(&hub);
+    let store = &hub.services.store;
+    let kept = side.add(new_upload(5)).await;
+    let doomed = side.add(new_upload(6)).await;
     let back_up = || backup::back_up(store, side.directory(), backups.path()).unwrap();
     let first = back_up();
     assert_eq!((first.files, first.new_bytes, back_up().new_bytes), (2, first.bytes, 0));
@@ -88,11 +94,13 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_was_remembered_before_its_content_is_erased_too() {
-    let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
+    let hub = TestHub::start(|_| ()).await;
+    let backups = tempfile::tempdir().unwrap();
     let side = Side::of(&hub);
     backup::remember(&hub.services.store, backups.path()).unwrap();
     // As after a restore: a later backup has added the file, which this store does not know.
-    let (id, folder) = (side.add(new_upload(5)).await, backups.path().join("attachments"));
+    let id = side.add(new_upload(5)).await;
+    let folder = backups.path().join("attachments");
     std::fs::create_dir(&folder).unwrap();
     std::fs::copy(side.path(Kind::Own, &id), Kind::Own.path(&folder, &id)).unwrap();
     withdraw(&hub.services, id);
@@ -103,8 +111,11 @@ async fn a_directory_that_was_remembered_before_its_content_is_erased_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_content_of_a_cancelled_hold_leaves_the_backups() {
-    let (hub, backups) = (TestHub::start(|_| ()).await, tempfile::tempdir().unwrap());
-    let (side, mut new, publisher) = (Side::of(&hub), new_upload(5), &hub.services.publisher);
+    let hub = TestHub::start(|_| ()).await;
+    let backups = tempfile::tempdir().unwrap();
+    let side = Side::of(&hub);
+    let mut new = new_upload(5);
+    let publisher = &hub.services.publisher;
     new.query.hold_s = Some(3_600);
     let id = side.add(new).await;
     assert_eq!(backup::back_up(&hub.services.store, side.directory(), backups.path()).unwrap().files, 1);

@@ -4,8 +4,10 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_waits_for_its_origin_and_goes_on_after_a_restart() {
-    let (pair, bytes) = (Pair::start().await, content(9 * MIB + 7));
-    let (id, receiver) = (Side::of(&pair.at).add(new_upload(bytes.len())).await, pair.receiver(&config()));
+    let pair = Pair::start().await;
+    let bytes = content(9 * MIB + 7);
+    let id = Side::of(&pair.at).add(new_upload(bytes.len())).await;
+    let receiver = pair.receiver(&config());
     receiver.until_known(&id).await;
     assert_eq!(receiver.state(&id), Some(Availability::Absent));
     assert_eq!(kind_of(receiver.read(&id, 0..1).await), Some(ErrorKind::Busy));
@@ -14,7 +16,8 @@ async fn a_fetch_waits_for_its_origin_and_goes_on_after_a_restart() {
     until("the fetch says why it waits", waits).await;
     receiver.stop().await;
 
-    let (receiver, origin) = (pair.receiver(&config()), pair.origin());
+    let receiver = pair.receiver(&config());
+    let origin = pair.origin();
     until("the content arrives", || receiver.state(&id) == Some(Availability::Here)).await;
     assert!(receiver.read(&id, 0..u64::MAX).await.unwrap() == bytes);
     assert!(origin.figures().served_bytes > bytes.len() as u64 && receiver.figures().copy_bytes > bytes.len() as u64);
@@ -29,7 +32,8 @@ async fn a_fetch_waits_for_its_origin_and_goes_on_after_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bad_chunk_is_fetched_three_more_times_and_the_chunks_before_it_stay() {
     let pair = Pair::start().await;
-    let (origin, receiver) = (pair.origin(), pair.receiver(&config()));
+    let origin = pair.origin();
+    let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(3 * MIB)).await;
     flip(&origin.path(Kind::Own, &id), 20);
     assert_eq!(origin.verify().unwrap(), [(id, Damage::Wrong)]);
@@ -50,7 +54,8 @@ async fn a_bad_chunk_is_fetched_three_more_times_and_the_chunks_before_it_stay()
 #[tokio::test(flavor = "multi_thread")]
 async fn digests_that_do_not_match_the_root_are_refused() {
     let pair = Pair::start().await;
-    let (origin, receiver) = (pair.origin(), pair.receiver(&config()));
+    let origin = pair.origin();
+    let receiver = pair.receiver(&config());
     let id = origin.add(new_upload(5)).await;
     // The digest precedes the only chunk, of 33 bytes.
     flip(&origin.path(Kind::Own, &id), 34);
@@ -69,9 +74,10 @@ mod slow {
         let pair = Pair::start().await;
         // Nothing is delivered directly until a third hub has confirmed who is a member.
         let _third = pair.at.start_peer("LU", Formats::default()).await;
-        let (origin, receiver) =
-            (pair.origin(), pair.receiver(&AttachmentsConfig { prefetch: vec![AttachmentKind::Imagery], ..config() }));
-        let (mut sample, mut red) = (new_upload(6), new_upload(5));
+        let origin = pair.origin();
+        let receiver = pair.receiver(&AttachmentsConfig { prefetch: vec![AttachmentKind::Imagery], ..config() });
+        let mut sample = new_upload(6);
+        let mut red = new_upload(5);
         (sample.description.kind, red.query.label) = (AttachmentKind::Sample, Some("red".into()));
         let sample = origin.add(sample).await;
         receiver.until_known(&sample).await;
@@ -86,7 +92,8 @@ mod slow {
         assert_eq!(receiver.state(&sample), Some(Availability::Absent));
 
         let reads = || receiver.access.records(0, usize::MAX).unwrap().len();
-        let (before, uncleared) = (reads(), receiver.reader().without_red());
+        let before = reads();
+        let uncleared = receiver.reader().without_red();
         assert_eq!(kind_of(receiver.status(&uncleared, &red)), Some(ErrorKind::NotFound));
         assert_eq!(kind_of(receiver.open(&uncleared, &red)), Some(ErrorKind::NotFound));
         assert_eq!(kind_of(receiver.drop_copy(&uncleared, &red)), Some(ErrorKind::NotFound));

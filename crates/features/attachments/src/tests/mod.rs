@@ -83,7 +83,8 @@ fn kind_of<T>(result: Result<T, ServiceError>) -> Option<ErrorKind> {
 /// Inverts a byte, counted from the end of a file.
 fn flip(path: &Path, from_end: usize) {
     let file = File::options().read(true).write(true).open(path).unwrap();
-    let (at, mut byte) = (file.metadata().unwrap().len() - from_end as u64, [0]);
+    let at = file.metadata().unwrap().len() - from_end as u64;
+    let mut byte = [0];
     file.read_exact_at(&mut byte, at).unwrap();
     file.write_all_at(&[!byte[0]], at).unwrap();
 }
@@ -121,7 +122,9 @@ impl Deref for Side {
 impl Side {
     /// Without its background work.
     fn new(hub: &Services, config: &AttachmentsConfig, data_dir: &Path) -> Self {
-        let (log, policy, catalog) = (hub.log.clone(), hub.policy.clone(), hub.catalog.clone());
+        let log = hub.log.clone();
+        let policy = hub.policy.clone();
+        let catalog = hub.catalog.clone();
         let access = Access::new(log, policy, catalog, NationalSources::default(), DefaultPap::default());
         let attachments = Arc::new(Attachments::new(hub, config, data_dir));
         Self { attachments, access, request: Arc::default(), running: None }
@@ -146,8 +149,8 @@ impl Side {
 
     /// Of a person who is cleared for TLP:RED.
     fn reader(&self) -> Reader<'_> {
-        let (account, client) =
-            (AccountId::of_connector("a test"), Client { cleared: true, ..Client::new(ClientKind::Person) });
+        let account = AccountId::of_connector("a test");
+        let client = Client { cleared: true, ..Client::new(ClientKind::Person) };
         let principal = Principal { account, organisation: ObjectUuid([1; 16]), client, assets: None };
         self.access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&self.request))
     }
@@ -162,7 +165,8 @@ impl Side {
     }
 
     async fn add(&self, new: NewUpload) -> ObjectUuid {
-        let (uploads, bytes) = (self.uploads(), content(new.size as usize));
+        let uploads = self.uploads();
+        let bytes = content(new.size as usize);
         let id = uploads.begin(OPERATOR, new).await.unwrap().id;
         uploads.append(OPERATOR, &id, 0, body(&bytes)).await.unwrap();
         uploads.finish(OPERATOR, &id, Finish::default()).await.unwrap();

@@ -5,7 +5,8 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn the_least_recently_used_copy_makes_room_unless_it_is_held() {
     let pair = Pair::start().await;
-    let (origin, receiver) = (pair.origin(), pair.receiver(&AttachmentsConfig { bytes_max: 2_500, ..config() }));
+    let origin = pair.origin();
+    let receiver = pair.receiver(&AttachmentsConfig { bytes_max: 2_500, ..config() });
     let mut ids = Vec::new();
     for bytes in [1_000, 1_001, 1_002, 2_000] {
         ids.push(origin.add(new_upload(bytes)).await);
@@ -31,10 +32,12 @@ async fn own_content_is_never_evicted_and_a_full_disk_only_pauses() {
     let hub = TestHub::start(|_| ()).await;
     let side = |config: AttachmentsConfig| Side::new(&hub.services, &config, &hub.config.data_dir);
     let small = side(AttachmentsConfig { bytes_max: 2_500, ..config() });
-    let (own, upload) = (small.add(new_upload(1_000)).await, small.uploads().begin(OPERATOR, new_upload(1_000)).await);
+    let own = small.add(new_upload(1_000)).await;
+    let upload = small.uploads().begin(OPERATOR, new_upload(1_000)).await;
     assert_eq!(kind_of(small.uploads().begin(OPERATOR, new_upload(1_000)).await), Some(ErrorKind::DiskFull));
 
-    let (full, id) = (side(AttachmentsConfig { free_bytes_min: u64::MAX, ..config() }), upload.unwrap().id);
+    let full = side(AttachmentsConfig { free_bytes_min: u64::MAX, ..config() });
+    let id = upload.unwrap().id;
     assert_eq!(kind_of(full.uploads().begin(OPERATOR, new_upload(1)).await), Some(ErrorKind::DiskFull));
     let appended = full.uploads().append(OPERATOR, &id, 0, body(b"ab")).await;
     assert_eq!(kind_of(appended.map_err(ServiceError::from)), Some(ErrorKind::DiskFull));

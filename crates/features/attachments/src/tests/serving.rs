@@ -9,7 +9,8 @@ use super::*;
 use crate::serve::Server;
 
 fn fetch_records(hub: &Services) -> Vec<(ObjectUuid, HubId)> {
-    let (logs, log) = (&hub.log.store().logs, &hub.log.id);
+    let logs = &hub.log.store().logs;
+    let log = &hub.log.id;
     let openings = (0..logs.log_size(log).unwrap().0).filter_map(|index| logs.opening(log, LeafIndex(index)).unwrap());
     openings.filter_map(|opening| FetchShare::decode(&opening.share).ok()).map(|it| (it.object, it.hub)).collect()
 }
@@ -17,8 +18,11 @@ fn fetch_records(hub: &Services) -> Vec<(ObjectUuid, HubId)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_active_hubs_that_were_given_the_key_are_served_and_each_is_logged_once() {
     let hub = TestHub::start(|_| ()).await;
-    let (side, services) = (Side::of(&hub), &hub.services);
-    let (ee, lu, id) = (hub_id(services, "EE"), hub_id(services, "LU"), side.add(new_upload(5)).await);
+    let side = Side::of(&hub);
+    let services = &hub.services;
+    let ee = hub_id(services, "EE");
+    let lu = hub_id(services, "LU");
+    let id = side.add(new_upload(5)).await;
     let server = Arc::new(Server::new(side.context.clone()));
     let ask =
         async |hub, id, chunk| server.clone().piece(hub, id, AttachmentPiece::Chunk(chunk)).await.map(|it| it.len());
@@ -32,7 +36,8 @@ async fn only_active_hubs_that_were_given_the_key_are_served_and_each_is_logged_
     assert_eq!(restarted.piece(ee, id, AttachmentPiece::Digests).await.map(|it| it.len()), Ok(32));
     assert_eq!(fetch_records(services), [(id, ee)]);
 
-    let (membership, now) = (&services.log.membership, services.log.now());
+    let membership = &services.log.membership;
+    let now = services.log.now();
     let order = || orders::Order { uid: 1_001, at: now, reason: "a test".into() };
     membership.order(now, |brake| brake.releases = Some(order())).unwrap();
     assert_eq!((ask(ee, id, 0).await, ask(lu, id, 0).await), (Err(Refusal::Busy), Err(Refusal::NotFound)));
@@ -52,9 +57,12 @@ async fn only_active_hubs_that_were_given_the_key_are_served_and_each_is_logged_
 #[tokio::test(flavor = "multi_thread")]
 async fn content_on_hold_is_not_served_and_goes_some_time_after_the_hold_is_cancelled() {
     let hub = TestHub::start(|_| ()).await;
-    let (side, mut new, publisher) = (Side::of(&hub), new_upload(5), &hub.services.publisher);
+    let side = Side::of(&hub);
+    let mut new = new_upload(5);
+    let publisher = &hub.services.publisher;
     new.query.hold_s = Some(3_600);
-    let (id, server) = (side.add(new).await, Arc::new(Server::new(side.context.clone())));
+    let id = side.add(new).await;
+    let server = Arc::new(Server::new(side.context.clone()));
     assert_eq!(server.piece(hub_id(&hub.services, "EE"), id, AttachmentPiece::Digests).await, Err(Refusal::NotFound));
     side.upkeep.tidy(true).unwrap();
     publisher.cancel_hold(publisher.held().unwrap()[0].0).unwrap();

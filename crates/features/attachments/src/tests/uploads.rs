@@ -16,7 +16,8 @@ fn sha256(bytes: &[u8]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pieces_of_any_size_survive_restarts_and_leave_no_plaintext() {
-    let (hub, bytes) = (TestHub::start(|_| ()).await, content(2 * MIB + 10));
+    let hub = TestHub::start(|_| ()).await;
+    let bytes = content(2 * MIB + 10);
     let mut side = Side::of(&hub);
     let id = side.uploads().begin(OPERATOR, new_upload(bytes.len())).await.unwrap().id;
     let mut offset = 0;
@@ -47,7 +48,8 @@ async fn pieces_of_any_size_survive_restarts_and_leave_no_plaintext() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_crash_has_torn_is_sent_again() {
-    let (hub, bytes) = (TestHub::start(|_| ()).await, content(3 * MIB));
+    let hub = TestHub::start(|_| ()).await;
+    let bytes = content(3 * MIB);
     let side = Side::of(&hub);
     let id = side.uploads().begin(OPERATOR, new_upload(bytes.len())).await.unwrap().id;
     for range in [0..2 * MIB + 100, 2 * MIB + 100..2 * MIB + 200] {
@@ -70,7 +72,8 @@ async fn what_a_crash_has_torn_is_sent_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came() {
-    let (hub, bytes) = (TestHub::start(|_| ()).await, content(2 * MIB + 1));
+    let hub = TestHub::start(|_| ()).await;
+    let bytes = content(2 * MIB + 1);
     let side = Side::of(&hub);
     let uploads = side.uploads();
     let id = uploads.begin(OPERATOR, new_upload(2 * MIB)).await.unwrap().id;
@@ -107,7 +110,8 @@ async fn slow_uploads_of_accounts_do_not_keep_an_operator_waiting() {
     let side = Side::of(&hub);
     let by = Uploader::Account { account: AccountId::of_connector("a sensor"), organisation: ObjectUuid([1; 16]) };
     for _ in 0..crate::upload::RECEIVING_MAX {
-        let (uploads, (asked, is_asked)) = (side.uploads().clone(), tokio::sync::oneshot::channel());
+        let uploads = side.uploads().clone();
+        let (asked, is_asked) = tokio::sync::oneshot::channel();
         let id = uploads.begin(by, new_upload(5)).await.unwrap().id;
         let stalls = futures::stream::once(async move {
             asked.send(()).unwrap();
@@ -171,7 +175,8 @@ async fn an_upload_is_found_by_its_fingerprint_until_it_expires() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_saved_plan_releases_the_upload() {
     let hub = TestHub::start(|_| ()).await;
-    let (side, mut new) = (Side::of(&hub), new_upload(2));
+    let side = Side::of(&hub);
+    let mut new = new_upload(2);
     new.query.plan_out = true;
     let id = side.uploads().begin(OPERATOR, new).await.unwrap().id;
     side.uploads().append(OPERATOR, &id, 0, body(b"ab")).await.unwrap();
@@ -185,9 +190,12 @@ async fn a_saved_plan_releases_the_upload() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manifest_is_found_and_read_without_its_key_and_cannot_be_forged() {
     let hub = TestHub::start(|_| ()).await;
-    let (side, mut new, about) = (Side::of(&hub), new_upload(40), ObjectUuid([9; 16]));
+    let side = Side::of(&hub);
+    let mut new = new_upload(40);
+    let about = ObjectUuid([9; 16]);
     new.description.about = Some(about.hyphenated());
-    let (id, _other) = (side.add(new).await, side.add(new_upload(41)).await);
+    let id = side.add(new).await;
+    let _other = side.add(new_upload(41)).await;
     let reader = side.reader();
     assert_eq!(ContentKey::from_view(reader.get(&id).unwrap().unwrap().view()), None);
     assert_eq!(ContentKey::from_view(reader.as_author(true).get(&id).unwrap().unwrap().view()), None);

@@ -28,12 +28,14 @@ fn chunks_and_roots_are_those_of_the_vectors() {
     for case in vectors()["attachments"].as_array().unwrap() {
         AttachmentFormat.parse(case["manifest"].to_string().as_bytes()).unwrap();
         let manifest: Manifest = serde_json::from_value(case["manifest"].clone()).unwrap();
-        let (key, size) = (ContentKey(unhex(&case["manifest"]["key"]).try_into().unwrap()), manifest.size as usize);
+        let key = ContentKey(unhex(&case["manifest"]["key"]).try_into().unwrap());
+        let size = manifest.size as usize;
         let content = Vec::from_iter(0..251u8).repeat(size / 251 + 1);
         let cipher = Cipher::new(&key, manifest.id, Layout::of(manifest.size).unwrap()).unwrap();
         let mut digests = Vec::new();
         for (number, plain) in (0u32..).zip(content[..size].chunks(CHUNK_BYTES as usize)) {
-            let (expected, mut chunk) = (&case["chunks"][number as usize], chunks::buffer());
+            let expected = &case["chunks"][number as usize];
+            let mut chunk = chunks::buffer();
             chunk.extend_from_slice(plain);
             cipher.seal_with(unhex(&expected["nonce"]).try_into().unwrap(), Place::Chunk(number), &mut chunk).unwrap();
             assert!(expected["bytes"] == chunk.len() && chunk.ends_with(&unhex(&expected["tag"])));
@@ -51,7 +53,8 @@ fn chunks_and_roots_are_those_of_the_vectors() {
 
 #[test]
 fn requests_and_the_record_are_those_of_the_vectors() {
-    let (vectors, object) = (vectors(), ObjectUuid([5; 16]));
+    let vectors = vectors();
+    let object = ObjectUuid([5; 16]);
     let request = |chunks| codec::encode(&AttachmentRequest { object, chunks });
     assert_eq!(request(None), unhex(&vectors["request_for_digests"]));
     assert_eq!(request(Some(ChunkRange { first: 4, count: 4 })), unhex(&vectors["request_for_chunks_4_to_7"]));

@@ -124,7 +124,8 @@ impl Uploads {
     pub async fn document_to_approve(self: &Arc<Self>, id: &ObjectUuid, sha256: &str) -> Result<Vec<u8>, ServiceError> {
         let slot = block_in_place(|| self.register.get(id))?.ok_or_else(gone)?;
         let session = slot.session.clone().lock_owned().await;
-        let (uploads, mut turn) = (self.clone(), Turn { slot, session, interrupt: self.stop.child_token() });
+        let uploads = self.clone();
+        let mut turn = Turn { slot, session, interrupt: self.stop.child_token() };
         let reading = tokio::task::spawn_blocking(move || uploads.manifest(&mut turn));
         let (manifest, Secret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
         if !manifest.sha256.eq_ignore_ascii_case(sha256) {
@@ -208,7 +209,9 @@ impl Uploads {
         if new.fingerprint.as_ref().is_some_and(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
             return Err(ServiceError::usage(format!("a fingerprint has {FINGERPRINT_BYTES_MAX} bytes at most")));
         }
-        let (id, uploader, now) = (new_id()?, by.name(), self.context.log.now());
+        let id = new_id()?;
+        let uploader = by.name();
+        let now = self.context.log.now();
         self.try_out(by, id, &new, &new.query)?;
         let _changing = self.changing.lock();
         let mut unfinished = self.register.all()?;
@@ -242,7 +245,8 @@ impl Uploads {
 
     async fn take_turn(&self, by: Uploader, id: &ObjectUuid) -> Result<Turn, ServiceError> {
         let find = || self.slot(by, id);
-        let (slot, interrupt) = (block_in_place(find)?, self.stop.child_token());
+        let slot = block_in_place(find)?;
+        let interrupt = self.stop.child_token();
         std::mem::replace(&mut *slot.interrupt.lock(), interrupt.clone()).cancel();
         let session = slot.session.clone().lock_owned().await;
         // It may have ended while this waited.
@@ -259,13 +263,15 @@ impl Uploads {
         id: &ObjectUuid,
         work: impl FnOnce(&Self, &mut Turn) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let (uploads, mut turn) = (self.clone(), self.take_turn(by, id).await?);
+        let uploads = self.clone();
+        let mut turn = self.take_turn(by, id).await?;
         tokio::task::spawn_blocking(move || work(&uploads, &mut turn)).await.map_err(ServiceError::internal)?
     }
 
     fn session<'t>(&self, turn: &'t mut Turn) -> Result<&'t mut Session, ServiceError> {
         if turn.session.is_none() {
-            let (secret, directory) = (self.register.secret(&turn.slot)?.ok_or_else(gone)?, &self.context.directory);
+            let secret = self.register.secret(&turn.slot)?.ok_or_else(gone)?;
+            let directory = &self.context.directory;
             let item = directory.find(&turn.slot.id)?.ok_or_else(gone)?;
             let session = Session::open(directory.clone(), item, &ContentKey(secret.key));
             *turn.session = Some(session.map_err(|error| directory.error(error))?);
@@ -287,7 +293,8 @@ impl Uploads {
         offset: u64,
         mut body: Body,
     ) -> Result<Upload, AppendError> {
-        let (before, interrupt) = (block_in_place(|| self.state(&mut turn))?, turn.interrupt.clone());
+        let before = block_in_place(|| self.state(&mut turn))?;
+        let interrupt = turn.interrupt.clone();
         if before.offset != offset {
             return Err(AppendError::Offset(before.offset));
         }
@@ -344,11 +351,13 @@ impl Uploads {
                 ServiceError::integrity("the uploaded content has another SHA-256 than the file, and was deleted");
             return Err(error.hint("the file may have changed during the upload; add it again"));
         }
-        let (publisher, item) = (&self.context.publisher, self.session(turn)?.item.clone());
+        let publisher = &self.context.publisher;
+        let item = self.session(turn)?.item.clone();
         let claim = match by {
             Uploader::Operator(_) => None,
             Uploader::Account { organisation, .. } => {
-                let (object, version) = (manifest.id, Some(ObjectVersion(1)));
+                let object = manifest.id;
+                let version = Some(ObjectVersion(1));
                 Some(Claim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version })
             }
         };
@@ -357,7 +366,8 @@ impl Uploads {
             self.context.directory.complete(&item)?;
             claim.iter().try_for_each(|claim| publisher.claim(claim))
         };
-        let (document, plan) = (document(&manifest, key), finish.plan.as_deref());
+        let document = document(&manifest, key);
+        let plan = finish.plan.as_deref();
         let answer = publisher.release_manifest(by.user(), document, &upload.query, plan, prepare)?;
         self.register.close(&turn.slot, answer.clone())?;
         *turn.session = None;

@@ -54,7 +54,8 @@ pub(super) struct Slot {
 
 impl Slot {
     fn new(number: QueueNumber, entry: Entry) -> Arc<Self> {
-        let (id, (session, interrupt)) = (ObjectUuid(entry.id), Default::default());
+        let id = ObjectUuid(entry.id);
+        let (session, interrupt) = Default::default();
         Arc::new(Self { id, number, entry: Mutex::new(entry), session, interrupt })
     }
 

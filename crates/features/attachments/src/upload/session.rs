@@ -84,7 +84,9 @@ impl Session {
         let received = self.receive(body, interrupt, &mut pipeline).await;
         let flushed = if received.is_ok() { pipeline.flush().await } else { Ok(()) };
         let written = pipeline.writer.finish().await.map_err(disk_error);
-        let ((end, rest), (), chunks) = (received?, flushed?, written?);
+        let (end, rest) = received?;
+        let () = flushed?;
+        let chunks = written?;
         block_in_place(|| {
             if end == End::TooLong {
                 return if chunks > self.chunks { self.file.truncate(self.chunks) } else { Ok(()) };
@@ -106,7 +108,9 @@ impl Session {
         interrupt: &CancellationToken,
         pipeline: &mut Pipeline,
     ) -> io::Result<(End, Vec<u8>)> {
-        let (layout, mut offset, mut buffer) = (self.file.layout, self.offset(), chunks::buffer());
+        let layout = self.file.layout;
+        let mut offset = self.offset();
+        let mut buffer = chunks::buffer();
         let end = loop {
             let next = interrupt.run_until_cancelled(tokio::time::timeout(IDLE_MAX, body.next())).await;
             let piece = match next {
@@ -180,7 +184,8 @@ struct Pipeline {
 
 impl Pipeline {
     async fn push(&mut self, chunk: Vec<u8>) -> io::Result<()> {
-        let (hashed, number) = (self.take_hashed().await?, self.next);
+        let hashed = self.take_hashed().await?;
+        let number = self.next;
         let mut hash = self.hash.take();
         self.hashing = Some(Job::start(move || {
             if let Some(hash) = &mut hash {
@@ -207,7 +212,8 @@ impl Pipeline {
     /// Writes the chunk that precedes the one with this number.
     async fn write(&mut self, chunk: Option<Vec<u8>>, following: u32) -> io::Result<()> {
         let Some(mut chunk) = chunk else { return Ok(()) };
-        let (cipher, number) = (self.cipher.clone(), following - 1);
+        let cipher = self.cipher.clone();
+        let number = following - 1;
         let write = move |file: &ContentFile| {
             cipher.seal(Place::Chunk(number), &mut chunk)?;
             file.write_digests(number, &chunks::digest(number, &chunk))?;

@@ -76,7 +76,9 @@ impl Tail {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             stored => stored?,
         };
-        let (mut buffer, mut length, mut rest) = (chunks::buffer(), 0, stored.as_mut_slice());
+        let mut buffer = chunks::buffer();
+        let mut length = 0;
+        let mut rest = stored.as_mut_slice();
         while let Some((head, after)) = rest.split_first_chunk_mut::<4>() {
             let Some((sealed, after)) = after.split_at_mut_checked(u32::from_be_bytes(*head) as usize) else { break };
             let place = Place::Fragment(self.start + (buffer.len() - NONCE_BYTES) as u64);

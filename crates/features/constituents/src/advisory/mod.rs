@@ -117,7 +117,8 @@ impl Advisory {
             groups: list(stated, "group_ids").filter_map(|id| group_ids.get(&id.as_str()).copied()).collect(),
         };
         let finding = |stated: &Value| {
-            let (status, mut statuses) = (stated.get("product_status").unwrap_or(&Value::Null), Vec::new());
+            let status = stated.get("product_status").unwrap_or(&Value::Null);
+            let mut statuses = Vec::new();
             for (key, says) in STATUSES {
                 statuses.extend(positions(status, key).into_iter().map(|at| (at, says)));
             }
@@ -150,7 +151,8 @@ impl Advisory {
         for comparison in &mut compared {
             comparison.take_if(|it| it.fit < best);
         }
-        let (mut reasons, mut known) = (BTreeMap::<Verdict, Reason>::new(), HashSet::new());
+        let mut reasons = BTreeMap::<Verdict, Reason>::new();
+        let mut known = HashSet::new();
         for finding in &self.findings {
             let Some((verdict, products)) = self.judge(finding, &compared, product.version.is_some()) else { continue };
             let label = products.first().and_then(|at| self.tree.entries.get(*at)).map(|entry| &entry.label);
@@ -221,7 +223,8 @@ fn compare(name: &Name, version: Option<&str>, listed: &Listed) -> Option<Compar
 }
 
 fn verdict(stated: Stated, place: Place, Comparison { fit, is_inside, is_older }: Comparison) -> Option<Verdict> {
-    let (is_itself, uncertain) = (place == Place::Itself, |doubt| Some((Status::Uncertain, Some(doubt))));
+    let is_itself = place == Place::Itself;
+    let uncertain = |doubt| Some((Status::Uncertain, Some(doubt)));
     match (stated, is_inside) {
         (Stated::NotAffected, _) => None,
         // Red Hat and others list only what has the fix.

@@ -65,12 +65,14 @@ impl Name {
             return is_same.then_some(Fit::Whole);
         }
         // `redhat` is `Red Hat, Inc.`, and `apache` is in `org.apache.logging`.
-        let (ours, theirs) = (self.vendor.concat(), named.vendor.concat());
+        let ours = self.vendor.concat();
+        let theirs = named.vendor.concat();
         if !ours.contains(&theirs) && !theirs.contains(&ours) {
             return None;
         }
         let vendor = if named.vendor.is_empty() { &self.vendor } else { &named.vendor };
-        let (ours, theirs) = (without(vendor, &self.product), without(vendor, &named.product));
+        let ours = without(vendor, &self.product);
+        let theirs = without(vendor, &named.product);
         let may_go_on = self.notation == Notation::Name && !named.is_package();
         match theirs.strip_prefix(ours)? {
             [] if !ours.is_empty() || self.product.ends_with(&named.product) => Some(Fit::Whole),
@@ -81,7 +83,8 @@ impl Name {
 
 /// The words of a name after those with which it repeats the vendor, or the vendor's first words.
 fn without<'n>(vendor: &[String], name: &'n [String]) -> &'n [String] {
-    let (mut written, mut rest) = (String::new(), name);
+    let mut written = String::new();
+    let mut rest = name;
     let forms: Vec<String> = (1..=vendor.len()).filter_map(|count| Some(vendor.get(..count)?.concat())).collect();
     for (at, word) in name.iter().enumerate() {
         written.push_str(word);

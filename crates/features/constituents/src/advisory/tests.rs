@@ -12,7 +12,8 @@ fn statuses(advisory: &Advisory, asset: &str) -> String {
 #[test]
 fn real_advisories_concern_the_products_that_they_name() {
     let Some(folder) = cresset_test_support::data("corpus/csaf/examples20/csaf_2.0/examples/csaf") else { return };
-    let (cisco, vex) = ("cisco-sa-20180328-smi2", "csaf_vex/2022-evd-uc-06-001");
+    let cisco = "cisco-sa-20180328-smi2";
+    let vex = "csaf_vex/2022-evd-uc-06-001";
     for (file, asset, expected) in [
         (cisco, "cisco ios@12.2(55)se3", "affected"),
         (cisco, "cisco ios xe", "affected"),

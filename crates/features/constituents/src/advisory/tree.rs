@@ -76,7 +76,8 @@ impl Tree {
     /// The parser of JSON limits the depth.
     fn add_branches<'d>(&mut self, parent: &'d Value, above: Branch<'d>) {
         for branch in list(parent, "branches") {
-            let (mut here, name) = (above, text(branch, "name"));
+            let mut here = above;
+            let name = text(branch, "name");
             match text(branch, "category").unwrap_or_default() {
                 "vendor" => here.vendor = name.unwrap_or_default(),
                 "product_family" => here.family = name,
@@ -96,7 +97,8 @@ impl Tree {
     }
 
     fn add(&mut self, product: &Value, branch: Branch<'_>) {
-        let (mut names, mut version) = (Vec::new(), None);
+        let mut names = Vec::new();
+        let mut version = None;
         // Without a product's branch, the full name has to do. Red Hat lists packages so.
         let in_full = branch.product.is_none().then(|| split_version(text(product, "name").unwrap_or_default()));
         for (name, own) in branch.product.map(split_version).into_iter().chain(in_full) {

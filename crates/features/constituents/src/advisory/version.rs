@@ -88,7 +88,9 @@ impl Versions {
     /// Whether a version is one of them.
     pub(super) fn contain(&self, version: &str) -> Option<bool> {
         let constraints = self.constraints.as_ref()?;
-        let (mut alternatives, mut lower, mut is_allowed) = (Vec::new(), None, Some(true));
+        let mut alternatives = Vec::new();
+        let mut lower = None;
+        let mut is_allowed = Some(true);
         for (operator, bound) in constraints {
             let admits = operator.admits(version, bound);
             match operator {
@@ -129,7 +131,8 @@ fn constraints(text: &str) -> Option<Vec<(Operator, String)>> {
         let joins = if sign.starts_with('<') { "~ " } else { "" };
         spaced = spaced.replace(&format!(" {phrase} "), &format!(" {joins}{sign} "));
     }
-    let (mut found, mut pending) = (Vec::<(Operator, String)>::new(), None);
+    let mut found = Vec::<(Operator, String)>::new();
+    let mut pending = None;
     for word in spaced.split_whitespace().filter(|word| !FILLERS.contains(word)) {
         let (operator, version) = Operator::split(word);
         pending = operator.or(pending);
@@ -173,7 +176,8 @@ fn is_span(word: &str) -> bool {
 fn parts(version: &str) -> Option<Vec<Part<'_>>> {
     let version = version.split_once(':').map_or(version, |(_, rest)| rest);
     let mut rest = Some(version).filter(|version| is_version(version))?.trim_start_matches('v');
-    let (mut parts, is_letter) = (Vec::new(), |c: char| c.is_alphabetic() || c == '*');
+    let mut parts = Vec::new();
+    let is_letter = |c: char| c.is_alphabetic() || c == '*';
     while let Some(start) = rest.find(|c: char| c.is_ascii_digit() || is_letter(c)) {
         rest = rest.get(start..)?;
         let is_number = rest.starts_with(|c: char| c.is_ascii_digit());
@@ -198,7 +202,8 @@ fn compare(version: &str, other: &str) -> Option<Ordering> {
     if version == other {
         return Some(Ordering::Equal);
     }
-    let (ours, theirs) = (parts(version)?, parts(other)?);
+    let ours = parts(version)?;
+    let theirs = parts(other)?;
     let rank = |word: &str| PRE_RELEASES.iter().position(|known| *known == word);
     for at in 0..ours.len().max(theirs.len()) {
         let order = match (ours.get(at).copied(), theirs.get(at).copied()) {

@@ -169,7 +169,8 @@ async fn hidden_objects_and_units_change_no_byte() {
 async fn a_cursor_gets_each_object_once_and_whatever_comes_later() {
     let (hub, concerns) = start().await;
     let grid = constituent(&hub, "Grid", &[], &["grid.example"]);
-    let (mut cursor, mut seen) = ("start".to_owned(), Vec::new());
+    let mut cursor = "start".to_owned();
+    let mut seen = Vec::new();
     // Later objects have lower UUIDs, also within one second.
     for (numbers, pause) in [([9, 8], 0), ([7, 6], 2 * 86_400), ([5, 4], 0)] {
         for number in numbers {
@@ -188,7 +189,8 @@ async fn a_cursor_gets_each_object_once_and_whatever_comes_later() {
     for query in ["cursor=1.abc", "cursor=x", "limit=0", "limit=1001", "since=soon", "format=xml"] {
         assert_eq!(hub.get(&grid, &format!("/feeds/mine?{query}")).await.status, StatusCode::BAD_REQUEST, "{query}");
     }
-    let (account, mut selection) = (account(&concerns, "Grid"), crate::Selection { limit: 4, ..Default::default() });
+    let account = account(&concerns, "Grid");
+    let mut selection = crate::Selection { limit: 4, ..Default::default() };
     let first = concerns.newest(&concerns.operator(), &account, &selection).unwrap();
     selection.cursor = Some(first.cursor);
     let second = concerns.newest(&concerns.operator(), &account, &selection).unwrap();

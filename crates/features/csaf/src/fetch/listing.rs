@@ -117,7 +117,9 @@ pub(super) async fn read(
         return Err(Invalid(format!("its metadata must list 1 to {LISTS_MAX} feeds or directories")));
     }
     let since = since.and_then(|day| day.to_zoned(TimeZone::UTC).ok()).map(|start| start.timestamp());
-    let (mut files, mut is_any_open, mut fault) = (BTreeMap::<Url, Listed>::new(), false, None);
+    let mut files = BTreeMap::<Url, Listed>::new();
+    let mut is_any_open = false;
+    let mut fault = None;
     let mut strictest_unread = Tlp::Clear;
     for list in lists {
         let faults = report.faults;

@@ -71,15 +71,19 @@ impl Fetcher {
     /// One run. It fails only if the provider itself is down or asks for a pause, and then keeps what it has taken.
     pub(crate) async fn fetch(&self) -> Result<Report, FetchError> {
         let source = Source::open(&self.config).await?;
-        let (mut report, mut new) = (Report::new(&self.config.name), Vec::new());
+        let mut report = Report::new(&self.config.name);
+        let mut new = Vec::new();
         for file in listing::read(&source, self.config.since, &mut report).await? {
             let (row, mark) = record_of(&file);
             if self.state.get(&row)? == Some(mark) { report.skipped += 1 } else { new.push(file) }
         }
-        let (source, now) = (&source, self.hub.now().0);
+        let source = &source;
+        let now = self.hub.now().0;
         let downloads = new.into_iter().map(|file| async move { (source.verified(&file, now).await, file) });
         let mut downloads = futures::stream::iter(downloads).buffered(DOWNLOADS_MAX);
-        let (mut batch, mut outcome, mut outages) = (Batch::default(), Ok(()), 0);
+        let mut batch = Batch::default();
+        let mut outcome = Ok(());
+        let mut outages = 0;
         while let Some((document, file)) = downloads.next().await {
             outages = if document.as_ref().is_err_and(FetchError::is_outage) { outages + 1 } else { 0 };
             match document {

@@ -122,7 +122,8 @@ impl Fetcher {
 
     /// Claims a revision for this provider, unless it is known or somebody else's: anybody can write any publisher into a document.
     fn claim(&self, advisory: &Advisory) -> Result<Novelty, ServiceError> {
-        let (object, organisation) = (advisory.uuid(), source_organisation(&format!("csaf/{}", self.config.name)));
+        let object = advisory.uuid();
+        let organisation = source_organisation(&format!("csaf/{}", self.config.name));
         // Release 0.2.0 noted a provider's advisories in its own state.
         if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
             self.publisher.adopt(&object, &organisation)?;
@@ -178,7 +179,8 @@ impl Fetcher {
         let order = PublishOrder { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
         let (native, order) =
             self.publisher.take_in(documents, Options { label, ..Options::default() }, None, order).await?;
-        let (native, terms) = (native.into(), Terms::Order(order));
+        let native = native.into();
+        let terms = Terms::Order(order);
         self.publisher.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
     }
 

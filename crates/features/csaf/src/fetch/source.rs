@@ -68,7 +68,9 @@ impl<'a> Source<'a> {
             value.set_sensitive(true);
             Ok::<_, FetchError>(value)
         });
-        let (authorization, servers, misses) = (authorization.transpose()?, Mutex::default(), Mutex::default());
+        let authorization = authorization.transpose()?;
+        let servers = Mutex::default();
+        let misses = Mutex::default();
         let mut source =
             Self { config, authorization, servers, misses, certificates: Vec::new(), url, distributions: Vec::new() };
         let metadata: Metadata = source.json(&source.url, METADATA_BYTES_MAX).await?;
@@ -139,14 +141,17 @@ impl<'a> Source<'a> {
 
     pub(super) async fn json<T: DeserializeOwned>(&self, url: &Url, bytes_max: usize) -> Result<T, FetchError> {
         serde_json::from_slice(&self.get(url, bytes_max).await?).map_err(|error| {
-            let (line, column) = (error.line(), error.column());
+            let line = error.line();
+            let column = error.column();
             Invalid(format!("{url} is not the JSON that CSAF describes (line {line}, column {column})"))
         })
     }
 
     /// Follows redirects. The key and the client certificate go to the configured server only.
     pub(super) async fn get(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>, FetchError> {
-        let (home, mut target, mut is_from_home) = (self.url.origin(), url.clone(), false);
+        let home = self.url.origin();
+        let mut target = url.clone();
+        let mut is_from_home = false;
         for _ in 0..=REDIRECTS_MAX {
             if target.scheme() != "https" {
                 return Err(Invalid(format!("{url} leads to an address without HTTPS")));

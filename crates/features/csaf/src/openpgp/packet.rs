@@ -60,7 +60,8 @@ impl<'a> Fields<'a> {
 
 /// The types and bodies of the packets in binary data.
 pub(super) fn packets(bytes: &[u8]) -> Result<Vec<(u8, &[u8])>, PgpError> {
-    let (mut fields, mut packets) = (Fields(bytes), Vec::new());
+    let mut fields = Fields(bytes);
+    let mut packets = Vec::new();
     while let Ok(header) = fields.byte() {
         packets.push(match (header >> 6, header & 3) {
             (3, _) => (header & 0x3f, fields.body()?),
@@ -111,7 +112,8 @@ pub(super) fn armor(kind: &str, bytes: &[u8]) -> String {
     let lines: Vec<String> = bytes.chunks(48).map(|line| BASE64.encode(line)).collect();
     // Optional, but older GnuPG misreads some texts without it.
     let [_, checksum @ ..] = crc24(bytes).to_be_bytes();
-    let (lines, checksum) = (lines.join("\n"), BASE64.encode(&checksum));
+    let lines = lines.join("\n");
+    let checksum = BASE64.encode(&checksum);
     format!("-----BEGIN PGP {kind}-----\n\n{lines}\n={checksum}\n-----END PGP {kind}-----\n")
 }
 

@@ -58,7 +58,8 @@ impl Certificate {
 
     fn read(packets: &[(u8, &[u8])]) -> Result<Self, PgpError> {
         let Some((&(PUBLIC_KEY, body), rest)) = packets.split_first() else { return Err(Malformed) };
-        let (mut primary, mut subkeys) = (Component { body, binding: None, is_revoked: false }, Vec::new());
+        let mut primary = Component { body, binding: None, is_revoked: false };
+        let mut subkeys = Vec::new();
         // What the following signatures are about, beside the primary key.
         let mut subject = Vec::new();
         for &(kind, packet) in rest {
@@ -120,7 +121,8 @@ impl<'a> Signature<'a> {
     fn read(body: &'a [u8]) -> Result<Self, PgpError> {
         let mut fields = Fields(body);
         let &[4, kind, _, hash] = fields.take(4)? else { return Err(Unsupported) };
-        let (mut area, mut subpackets) = (Fields(fields.counted(2)?), Vec::new());
+        let mut area = Fields(fields.counted(2)?);
+        let mut subpackets = Vec::new();
         let hashed = body.split_at(body.len() - fields.0.len()).0;
         while !area.0.is_empty() {
             let (kind, content) = area.body()?.split_first().ok_or(Malformed)?;
@@ -142,7 +144,8 @@ impl<'a> Signature<'a> {
 
     /// Checks it under the body of a key packet.
     fn check(&self, key: &[u8], data: &[u8]) -> Result<(), PgpError> {
-        let (mut key, mut values) = (Fields(key), Fields(self.values));
+        let mut key = Fields(key);
+        let mut values = Fields(self.values);
         let &[4, _, _, _, _, algorithm] = key.take(6)? else { return Err(Unsupported) };
         let message = packet::message(data, self.hashed);
         let verified = if matches!(algorithm, 1 | 3) {
@@ -153,10 +156,12 @@ impl<'a> Signature<'a> {
                 10 => &signature::RSA_PKCS1_2048_8192_SHA512,
                 _ => return Err(Unsupported),
             };
-            let (n, e) = (key.integer()?, key.integer()?);
+            let n = key.integer()?;
+            let e = key.integer()?;
             RsaPublicKeyComponents { n, e }.verify(parameters, &message, &padded(values.integer()?, n.len())?)
         } else {
-            let (curve, point) = (key.counted(1).map_err(|_| Unsupported)?, key.integer().map_err(|_| Unsupported)?);
+            let curve = key.counted(1).map_err(|_| Unsupported)?;
+            let point = key.integer().map_err(|_| Unsupported)?;
             let mut pair = |bytes| {
                 Ok::<_, PgpError>([padded(values.integer()?, bytes)?, padded(values.integer()?, bytes)?].concat())
             };

@@ -116,7 +116,8 @@ impl Catalogue<'_> {
     fn named(&self, handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>) -> Result<Vec<Entry>, StoreError> {
         let mut handles = handles.collect::<Result<Vec<_>, _>>()?;
         handles.sort_by_key(|handle| (handle.origin != self.hub, handle.object.uuid));
-        let (mut entries, mut taken) = (Vec::new(), HashSet::new());
+        let mut entries = Vec::new();
+        let mut taken = HashSet::new();
         for handle in handles {
             let Some(signed) = self.signed(&handle)? else { continue };
             let stem = format!("{}/{}", signed.advisory.year, file_name(&signed.advisory.id));

@@ -58,7 +58,8 @@ impl Provider {
 /// A ROLIE feed (RFC 8322) at `path`, of entries that have the latest change first.
 pub(super) fn feed(base: &str, path: &str, title: &str, entries: &[Entry]) -> Value {
     let entry = |entry: &Entry| {
-        let (advisory, url) = (&entry.signed.advisory, format!("{base}/{}/{}", entry.directory()?, entry.path));
+        let advisory = &entry.signed.advisory;
+        let url = format!("{base}/{}/{}", entry.directory()?, entry.path);
         let links = [("self", ""), ("hash", ".sha256"), ("hash", ".sha512"), ("signature", ".asc")];
         Some(json!({
             "id": advisory.id,

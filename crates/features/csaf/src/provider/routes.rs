@@ -157,7 +157,8 @@ async fn read(
     caller: Option<Caller>,
     work: impl FnOnce(&Provider, &Catalogue<'_>) -> Reply + Send + 'static,
 ) -> Reply {
-    let (access, ceiling) = (provider.access.clone(), if caller.is_some() { Tlp::AmberStrict } else { Tlp::Clear });
+    let access = provider.access.clone();
+    let ceiling = if caller.is_some() { Tlp::AmberStrict } else { Tlp::Clear };
     let work = move |reader: &Reader<'_>| {
         let reader = reader.clone().of_format(CSAF_MEDIA_TYPE);
         work(&provider, &Catalogue { reader, key: provider.key()?, hub: provider.hub.id(), ceiling })

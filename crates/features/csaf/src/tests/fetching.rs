@@ -35,7 +35,8 @@ async fn index(hub: &TestGateway, directory: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_verified_and_valid_advisories_are_published() {
-    let (hub, vendor) = (provider(false).await, Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
     for name in ["good", "hash", "forged", "unsigned"] {
         vendor.offer(name, &advisory(name, "WHITE"));
     }
@@ -58,7 +59,8 @@ async fn only_verified_and_valid_advisories_are_published() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_resumes_after_an_outage_and_a_restart_and_takes_revisions() {
-    let (hub, vendor) = (provider(false).await, Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
     vendor.offer("a", &advisory("a", "WHITE"));
     vendor.offer("b", &advisory("b", "WHITE"));
     vendor.put("b.json", "shut down".to_owned());
@@ -78,7 +80,9 @@ async fn a_run_resumes_after_an_outage_and_a_restart_and_takes_revisions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_provider_changes_no_other_advisory_and_leads_to_no_other_internal_server() {
-    let (hub, vendor, internal) = (provider(false).await, Vendor::start(), Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
+    let internal = Vendor::start();
     hub.publish(CSAF_MEDIA_TYPE, advisory("ours", "GREEN").to_string()).await;
     vendor.offer("ours", &revised(advisory("ours", "WHITE")));
     assert_eq!(counts(&hub, source(&vendor.server)).await, (0, 1, 0));
@@ -91,7 +95,8 @@ async fn a_provider_changes_no_other_advisory_and_leads_to_no_other_internal_ser
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_hub_fetches_the_feeds_of_another_with_a_key() {
-    let (origin, hub) = (TestGateway::start().await, provider(false).await);
+    let origin = TestGateway::start().await;
+    let hub = provider(false).await;
     let gateway: Arc<dyn Gateway> = Arc::new(CsafGateway::new(&origin.context, ProviderConfig::default(), Vec::new()));
     let server = TestServer::start(cresset_gateway::router(&origin.context, None, &[gateway]));
     for (id, label) in [("w", "WHITE"), ("g", "GREEN"), ("a", "AMBER")] {
@@ -108,7 +113,8 @@ async fn one_hub_fetches_the_feeds_of_another_with_a_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_feed_and_an_invalid_entry_fail_alone_and_are_reported() {
-    let (hub, vendor) = (provider(false).await, Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
     let feeds = ["missing.json", "white.json"].map(|url| json!({ "tlp_label": "WHITE", "url": url }));
     let mut metadata: Value = serde_json::from_str(&vendor.files.lock()["provider-metadata.json"]).unwrap();
     metadata["distributions"] = json!([{ "rolie": { "feeds": feeds } }]);
@@ -133,7 +139,8 @@ async fn a_missing_feed_and_an_invalid_entry_fail_alone_and_are_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_unavailable_file_stops_no_other_and_a_rate_limit_is_passed_on() {
-    let (hub, vendor) = (provider(false).await, Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
     for name in ["a", "b"] {
         vendor.offer(name, &advisory(name, "WHITE"));
     }
@@ -148,7 +155,9 @@ async fn one_unavailable_file_stops_no_other_and_a_rate_limit_is_passed_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_unavailable_files_in_a_row_stop_no_other_and_cause_no_early_run() {
-    let (hub, vendor, mut mirror) = (provider(false).await, Vendor::start(), Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
+    let mut mirror = Vendor::start();
     let elsewhere = format!("see {}/a.json", mirror.server.url());
     mirror.server.stop().await;
     // Files of the same time are fetched in the order of their names.
@@ -169,7 +178,9 @@ async fn many_unavailable_files_in_a_row_stop_no_other_and_cause_no_early_run() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redirects_are_followed_within_the_allow_list_and_without_the_key() {
-    let (hub, vendor, mirror) = (provider(false).await, Vendor::start(), Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
+    let mirror = Vendor::start();
     let mirrored = format!("{}/.well-known/csaf/far.json", mirror.server.url());
     // On loopback, but outside `networks`.
     let internal = std::net::TcpListener::bind("127.0.0.2:0").unwrap();
@@ -184,7 +195,8 @@ async fn redirects_are_followed_within_the_allow_list_and_without_the_key() {
     }
     vendor.put("moved.json", advisory("near", "WHITE").to_string());
     mirror.put("far.json", advisory("far", "WHITE").to_string());
-    let (ca, key_file) = (hub.directory().join("both.pem"), hub.directory().join("vendor.key"));
+    let ca = hub.directory().join("both.pem");
+    let key_file = hub.directory().join("vendor.key");
     let pinned = [&vendor, &mirror].map(|one| std::fs::read_to_string(one.server.egress().ca.unwrap()).unwrap());
     std::fs::write(&ca, pinned.concat()).unwrap();
     std::fs::write(&key_file, "secret").unwrap();
@@ -203,7 +215,8 @@ async fn redirects_are_followed_within_the_allow_list_and_without_the_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_changes_without_a_new_revision_is_reported() {
-    let (hub, vendor) = (provider(false).await, Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
     let offer = |advisory: &Value, day: u8| {
         vendor.offer("a", advisory);
         vendor.put("changes.csv", format!("a.json,2026-10-{day:02}T08:00:00Z\n"));
@@ -228,7 +241,8 @@ async fn a_file_that_changes_without_a_new_revision_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_closed_provider_is_fetched_with_a_client_certificate() {
-    let (hub, vendor) = (provider(false).await, Vendor::on(TestServer::start_closed));
+    let hub = provider(false).await;
+    let vendor = Vendor::on(TestServer::start_closed);
     vendor.offer("a", &advisory("a", "WHITE"));
     let anonymous = SourceConfig { certificate: None, key: None, ..source(&vendor.server) };
     assert!(Fetcher::new(&hub.context, anonymous).fetch().await.is_err());
@@ -237,7 +251,8 @@ async fn a_closed_provider_is_fetched_with_a_client_certificate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_provider_is_reported_and_nothing_is_lost() {
-    let (hub, mut vendor) = (provider(false).await, Vendor::start());
+    let hub = provider(false).await;
+    let mut vendor = Vendor::start();
     vendor.offer("a", &advisory("a", "WHITE"));
     vendor.server.stop().await;
     let sources = vec![SourceConfig { every: 1, ..source(&vendor.server) }];
@@ -263,7 +278,8 @@ async fn a_stopped_provider_is_reported_and_nothing_is_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_advisory_without_a_label_waits_for_a_stricter_feed_and_a_move_there_is_reported() {
-    let (hub, vendor) = (provider(false).await, Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
     let feeds = ["WHITE", "AMBER"].map(|label| json!({ "tlp_label": label, "url": label }));
     let mut metadata: Value = serde_json::from_str(&vendor.files.lock()["provider-metadata.json"]).unwrap();
     metadata["distributions"] = json!([{ "rolie": { "feeds": feeds } }]);
@@ -289,7 +305,10 @@ async fn an_advisory_without_a_label_waits_for_a_stricter_feed_and_a_move_there_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_configured_server_can_redirect_into_the_allowed_networks() {
-    let (hub, vendor, mirror, internal) = (provider(false).await, Vendor::start(), Vendor::start(), Vendor::start());
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
+    let mirror = Vendor::start();
+    let internal = Vendor::start();
     let file_at = |server: &Vendor| format!("{}/.well-known/csaf/a.json", server.server.url());
     vendor.offer("a", &advisory("a", "WHITE"));
     vendor.put("a.json", format!("see {}", file_at(&mirror)));

@@ -52,8 +52,8 @@ async fn nothing_is_public_by_default_and_the_key_survives_a_restart() {
     }
     let certificates = Certificate::read_all(&hub.get(&key, "/csaf/openpgp.asc").await.body).unwrap();
     let hub = mounted(hub.restart().await, false);
-    let (document, signature) =
-        (hub.get(&key, "/csaf/white/2026/w.json").await, hub.get(&key, "/csaf/white/2026/w.json.asc").await);
+    let document = hub.get(&key, "/csaf/white/2026/w.json").await;
+    let signature = hub.get(&key, "/csaf/white/2026/w.json.asc").await;
     assert_eq!(verify(&document.body, &signature.body, &certificates, 0), Ok(()));
     assert_eq!(hub.get(&key, "/csaf/white/changes.csv").await.text(), "\"2026/w.json\",\"2026-09-14T08:00:00Z\"\n");
 }

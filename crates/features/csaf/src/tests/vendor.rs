@@ -32,9 +32,10 @@ impl Vendor {
     }
 
     pub(super) fn on(serve: fn(Router) -> TestServer) -> Self {
-        let (files, requests) =
-            (Arc::new(Mutex::new(BTreeMap::<String, String>::new())), Arc::new(Mutex::new(Vec::new())));
-        let (served, asked) = (files.clone(), requests.clone());
+        let files = Arc::new(Mutex::new(BTreeMap::<String, String>::new()));
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let served = files.clone();
+        let asked = requests.clone();
         let server = serve(Router::new().fallback(move |uri: Uri, headers: HeaderMap| {
             let key = if headers.contains_key(AUTHORIZATION) { " with key" } else { "" };
             asked.lock().push(format!("{}{key}", uri.path()));
@@ -70,7 +71,8 @@ impl Vendor {
     }
 
     pub(super) fn offer(&self, name: &str, advisory: &Value) {
-        let (text, time) = (advisory.to_string(), &advisory["document"]["tracking"]["current_release_date"]);
+        let text = advisory.to_string();
+        let time = &advisory["document"]["tracking"]["current_release_date"];
         self.put(
             &format!("{name}.json.sha256"),
             format!("{}  {name}.json", HEXLOWER.encode(digest(&SHA256, text.as_bytes()).as_ref())),

@@ -25,7 +25,8 @@ pub(super) fn judge(
     source: &Source,
     find_base: impl Fn(&mut Part) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let (mut accepted, mut recent) = (Vec::<&Part>::new(), Vec::<&mut Part>::new());
+    let mut accepted = Vec::<&Part>::new();
+    let mut recent = Vec::<&mut Part>::new();
     for part in parts {
         part.standing = Standing::Listed;
         if source.rejects(&part.table.object.uuid, part.stored) {
@@ -71,7 +72,8 @@ fn admit(accepted: &[&Part], recent: &[&mut Part], limit: usize) -> Vec<Standing
             new.remove(table.text(row));
         }
     }
-    let (mut window, mut used) = (VecDeque::<(u64, usize)>::new(), 0);
+    let mut window = VecDeque::<(u64, usize)>::new();
+    let mut used = 0;
     let mut standings = Vec::with_capacity(recent.len());
     for part in recent {
         let (arrived, _) = part.arrival();

@@ -104,8 +104,10 @@ impl List {
             tables: parts.iter().map(|part| part.table.clone()).collect(),
             entries: Vec::new(),
         };
-        let (mut candidates, mut digest) = (Vec::new(), Digest::default());
-        let (mut done, mut prefetched) = (0, 0);
+        let mut candidates = Vec::new();
+        let mut digest = Digest::default();
+        let mut done = 0;
+        let mut prefetched = 0;
         for same in sorted.chunk_by(|one, other| one.0 == other.0 && value(one.1) == value(other.1)) {
             if done >= prefetched {
                 let next = sorted.get(done..).unwrap_or_default().iter().take(PREFETCH_ROWS);
@@ -115,8 +117,10 @@ impl List {
             done += same.len();
             candidates.clear();
             candidates.extend(same.iter().filter_map(|&(_, position)| {
-                let ((part, row), at) = (locate(position)?, position.row as usize);
-                let (pattern, hub) = (part.table.pattern(row), (!part.table.is_anonymous).then_some(&part.origin));
+                let (part, row) = locate(position)?;
+                let at = position.row as usize;
+                let pattern = part.table.pattern(row);
+                let hub = (!part.table.is_anonymous).then_some(&part.origin);
                 Some(Candidate {
                     position,
                     row,

@@ -59,7 +59,8 @@ impl BlockLists {
 
     /// Whether the newest objects have indicators, and PAP keeps all of them out of the block lists.
     pub fn pap_withholds_newest(&self) -> Result<bool, ServiceError> {
-        let (request, guard) = (Arc::new(()), self.context.publisher.benign.guard());
+        let request = Arc::new(());
+        let guard = self.context.publisher.benign.guard();
         let reader = self.own_reader(Arc::downgrade(&request));
         let probe = Probe { formats: self.context.access.formats(), guard: &guard, wants: |_: Form, _: Tlp| true };
         let mut is_withheld = false;
@@ -74,7 +75,9 @@ impl BlockLists {
 
     /// Carries out an order, durably. Returns the source's domain, and the number of values that the order listed or rejected.
     pub fn order(&self, source: &str, order: GrowthOrder) -> Result<(String, usize), ServiceError> {
-        let (membership, now, request) = (self.context.hub.membership(), self.now(), Arc::new(()));
+        let membership = self.context.hub.membership();
+        let now = self.now();
+        let request = Arc::new(());
         let hub = membership.roster.find(source).map_err(ServiceError::usage)?;
         let read = |view: &View| {
             let parts: Vec<&Part> = view.parts.values().filter(|part| part.origin == hub.id).collect();
@@ -133,7 +136,9 @@ impl BlockLists {
     async fn watch(self: Arc<Self>, stop: CancellationToken) {
         let mut commits = self.context.access.commits();
         loop {
-            let (lists, request, began) = (self.clone(), Arc::new(()), Instant::now());
+            let lists = self.clone();
+            let request = Arc::new(());
+            let began = Instant::now();
             let wanted = Arc::downgrade(&request);
             let mut checking = tokio::task::spawn_blocking(move || lists.check(wanted));
             let checked = stop.run_until_cancelled(&mut checking).await;
@@ -161,7 +166,8 @@ impl BlockLists {
     /// Reads new objects ahead of the requests for them. Records what has left the window as accepted, so that it is not judged again
     /// when the source's older objects are gone.
     pub(super) fn check(&self, request: Weak<()>) -> Result<(), ServiceError> {
-        let (now, decisions) = (self.now(), self.decisions.read()?);
+        let now = self.now();
+        let decisions = self.decisions.read()?;
         self.cache.drop_idle(now);
         let settled = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
         let is_due = |hub: &HubId, parts: &[&Part]| {
@@ -192,7 +198,8 @@ impl BlockLists {
     }
 
     fn own_reader(&self, request: Weak<()>) -> Reader<'_> {
-        let (account, organisation) = (AccountId::of_connector("block lists"), ObjectUuid([0; 16]));
+        let account = AccountId::of_connector("block lists");
+        let organisation = ObjectUuid([0; 16]);
         let principal = Principal { account, organisation, client: Client::ORGANISATION, assets: None };
         self.context.access.reader(principal, Output::machine(Surface::BlockList, Marks::None), request)
     }
@@ -213,7 +220,8 @@ impl BlockLists {
         let mut waiting = self.waiting.lock();
         let earlier = std::mem::replace(&mut *waiting, sources.iter().filter(|it| it.waiting > 0).cloned().collect());
         for new in waiting.iter().filter(|new| earlier.iter().all(|known| known.source != new.source)) {
-            let (source, values) = (new.source.as_str(), new.waiting);
+            let source = new.source.as_str();
+            let values = new.waiting;
             tracing::warn!(source, values, "new values for block lists wait; run `cresset blocklist status`");
         }
         sources

@@ -34,7 +34,8 @@ pub(super) struct Answer<'a> {
 
 impl Answer<'_> {
     pub(super) fn respond(self) -> Response {
-        let (notices, list) = (self.notices(), self.list);
+        let notices = self.notices();
+        let list = self.list;
         let comments = notices.iter().filter(|_| self.has_comments).map(|notice| list.syntax.comment(notice));
         let comments: String = comments.collect();
         // Weak, because it leaves out the serial number of a zone.
@@ -69,7 +70,8 @@ impl Answer<'_> {
 
     /// Why the list is empty or incomplete. They count only what the account may read, and name no source, which may be anonymous.
     fn notices(&self) -> Vec<String> {
-        let (left_out, mut notices) = (&self.list.left_out, Vec::new());
+        let left_out = &self.list.left_out;
+        let mut notices = Vec::new();
         let counted = |(count, reason): (usize, &str)| (count > 0).then(|| format!("Values that {reason}: {count}."));
         if self.list.len() == 0 {
             notices.push("The list is empty.".to_owned());
@@ -95,7 +97,8 @@ impl Answer<'_> {
 
 fn streamed(mut start: String, list: Arc<List>) -> Body {
     let chunks = stream::iter((0..list.len()).step_by(CHUNK_ENTRIES)).map(move |first| {
-        let (list, mut lines) = (list.clone(), std::mem::take(&mut start));
+        let list = list.clone();
+        let mut lines = std::mem::take(&mut start);
         tokio::task::spawn_blocking(move || {
             list.write(first, CHUNK_ENTRIES, &mut lines);
             Bytes::from(lines)

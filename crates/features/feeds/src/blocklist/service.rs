@@ -46,7 +46,8 @@ impl BlockLists {
     }
 
     pub(super) fn list(&self, reader: &Reader<'_>, filter: &Filter) -> Result<Arc<List>, HttpError> {
-        let (client, organisation) = (&reader.principal().client, reader.principal().organisation);
+        let client = &reader.principal().client;
+        let organisation = reader.principal().organisation;
         let audience = Audience { client: client.clone(), organisation, surface: reader.surface() };
         let shared = self.cache.view(audience, self.now());
         let mut view = shared.view.lock();
@@ -90,7 +91,8 @@ impl BlockLists {
     }
 
     pub(super) fn refresh(&self, view: &mut View, reader: &Reader<'_>) -> Result<(), ServiceError> {
-        let (guard, decisions) = (self.context.publisher.benign.guard(), self.decisions.read()?);
+        let guard = self.context.publisher.benign.guard();
+        let decisions = self.decisions.read()?;
         view.refresh(&Inputs { context: &self.context, reader, tables: &self.tables, guard, decisions })
     }
 

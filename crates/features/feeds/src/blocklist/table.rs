@@ -58,10 +58,13 @@ impl Row {
 
 impl Table {
     pub(super) fn new(authorised: &AuthorisedView, formats: &Formats, guard: &Guard) -> Self {
-        let (view, handle) = (authorised.view(), authorised.handle());
-        let (mut rows, mut texts) = (Vec::new(), String::new());
+        let view = authorised.view();
+        let handle = authorised.handle();
+        let mut rows = Vec::new();
+        let mut texts = String::new();
         for indicator in indicators(formats.schema(&view.share().media_type), view).filter(|it| it.to_detect) {
-            let (tlp, report) = (listed_tlp(&indicator), Report::of(&indicator, handle.stored));
+            let tlp = listed_tlp(&indicator);
+            let report = Report::of(&indicator, handle.stored);
             let has_benign = guard.check_indicator(&indicator).is_some();
             for Value { text, pattern, form } in values(&indicator) {
                 // A bad domain often resolves to a shared address, and is listed without it.
@@ -81,7 +84,8 @@ impl Table {
         // Lists read the rows in this order, so their texts follow it.
         let mut sorted = String::with_capacity(texts.len());
         for row in &mut rows {
-            let (start, length) = (row.start as usize, usize::from(row.text_len) + usize::from(row.pattern_len));
+            let start = row.start as usize;
+            let length = usize::from(row.text_len) + usize::from(row.pattern_len);
             row.start = u32::try_from(sorted.len()).unwrap_or(u32::MAX);
             sorted.push_str(texts.get(start..start + length).unwrap_or_default());
         }

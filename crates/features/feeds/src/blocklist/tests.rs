@@ -42,7 +42,8 @@ fn attribute(type_name: &str, value: &str) -> Value {
 }
 
 fn event_of(number: u8, version: u64, attributes: &[Value], tags: &[&str]) -> String {
-    let (uuid, tags) = (uuid(number).hyphenated(), Vec::from_iter(tags.iter().map(|name| json!({ "name": name }))));
+    let uuid = uuid(number).hyphenated();
+    let tags = Vec::from_iter(tags.iter().map(|name| json!({ "name": name })));
     json!({ "Event": { "uuid": uuid, "timestamp": version.to_string(), "info": "x", "Tag": tags, "Attribute": attributes } }).to_string()
 }
 
@@ -106,7 +107,8 @@ async fn the_etag_changes_with_the_visible_list_only() {
 async fn withdrawn_and_expired_indicators_leave_a_cached_list() {
     let (hub, key) = start().await;
     hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", &["tlp:green", "PAP:GREEN"])).await;
-    let (created, now) = ("2020-01-01T00:00:00.000Z", hub.context.hub.now().0);
+    let created = "2020-01-01T00:00:00.000Z";
+    let now = hub.context.hub.now().0;
     let indicator = json!({
         "type": "indicator", "spec_version": "2.1", "id": "indicator--0b1c2d3e-0000-4000-8000-000000000002",
         "created": created, "modified": created, "valid_from": created, "valid_until": time(now + 3_600),
@@ -161,7 +163,8 @@ async fn a_false_positive_leaves_a_cached_list_whoever_else_reports_it() {
     hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &[wrong, attribute("domain", "a.example")], GREEN)).await;
     hub.publish(MISP_MEDIA_TYPE, event(2, 1, "wrong.example", GREEN)).await;
     assert_eq!(hub.get(&key, TEXT).await.text(), "a.example\nwrong.example\n");
-    let (account, seen) = (AccountId::of_connector("a sensor"), UnixSeconds(hub.context.hub.now().0));
+    let account = AccountId::of_connector("a sensor");
+    let seen = UnixSeconds(hub.context.hub.now().0);
     let reporter = Principal { account, organisation: uuid(200), client: Client::ORGANISATION, assets: None };
     let sighting =
         Sighting { uuid: uuid(101), event: uuid(1), attribute: uuid(100), seen, kind: SightingKind::FalsePositive };

@@ -175,12 +175,14 @@ impl Inputs<'_> {
         let rows = table.rows.iter().enumerate().take_while(|_| !summaries.is_empty());
         let sighted =
             rows.filter_map(|(at, row)| Some((at, row.report.with(*summaries.get(&row.indicator)?)))).collect();
-        let (origin, stored) = (handle.origin, handle.stored.0);
+        let origin = handle.origin;
+        let stored = handle.stored.0;
         Ok(Some(Part { table, origin, stored, sighted, standing: Standing::Listed, base: None }))
     }
 
     fn find_base(&self, part: &mut Part, source: &Source) -> Result<(), StoreError> {
-        let (uuid, revision) = (part.table.object.uuid, self.decisions.revision);
+        let uuid = part.table.object.uuid;
+        let revision = self.decisions.revision;
         if part.base.as_ref().is_some_and(|base| base.revision == revision) {
             return Ok(());
         }

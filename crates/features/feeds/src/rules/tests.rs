@@ -21,8 +21,10 @@ async fn start() -> TestGateway {
 
 /// Publishes a file as the control API does, and gives its UUID.
 async fn publish(hub: &TestGateway, file: &[u8], format: Option<&str>, label: &str) -> String {
-    let (format, label) = (format.map(str::to_owned), Some(label.to_owned()));
-    let (not_inspected, to) = (format.as_deref() == Some("file"), Some("LU".to_owned()));
+    let format = format.map(str::to_owned);
+    let label = Some(label.to_owned());
+    let not_inspected = format.as_deref() == Some("file");
+    let to = Some("LU".to_owned());
     let query = PublishQuery { format, not_inspected, label, to, hold_s: Some(0), ..PublishQuery::default() };
     hub.context.publisher.publish_file(None, file.to_vec(), query).await.unwrap().objects.remove(0).uuid
 }
@@ -30,8 +32,8 @@ async fn publish(hub: &TestGateway, file: &[u8], format: Option<&str>, label: &s
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stricter_rule_and_the_rules_that_use_it_reach_only_who_may_have_them() {
     let hub = start().await;
-    let (cleared, constituent) =
-        (hub.account(AccountKind::Person, &[Right::Cleared]), hub.account(AccountKind::Constituent, &[]));
+    let cleared = hub.account(AccountKind::Person, &[Right::Cleared]);
+    let constituent = hub.account(AccountKind::Constituent, &[]);
     let has_green_only = async |key: &str, target: &str| {
         let reply = hub.get(key, target).await;
         assert!(reply.text().contains("beacon.loader.example") && reply.text().contains("CC0-1.0"), "{}", reply.text());
@@ -63,8 +65,8 @@ async fn a_stricter_rule_and_the_rules_that_use_it_reach_only_who_may_have_them(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hidden_or_withdrawn_file_is_absent() {
     let hub = start().await;
-    let (cleared, constituent) =
-        (hub.account(AccountKind::Person, &[Right::Cleared]), hub.account(AccountKind::Constituent, &[]));
+    let cleared = hub.account(AccountKind::Person, &[Right::Cleared]);
+    let constituent = hub.account(AccountKind::Constituent, &[]);
     let bytes = b"\x1f\x8b\x00\xff not gzip";
     let file = publish(&hub, bytes, Some("file"), "amber").await;
     let rules = publish(&hub, b"rule a { condition: true }", None, "amber").await;

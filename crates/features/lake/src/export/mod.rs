@@ -78,7 +78,8 @@ struct Update<'a> {
 impl Exporter<'_> {
     /// Exports the changes up to `head`, which must have been read before this call.
     pub(crate) fn update(&self, memory: &mut Memory, head: Cursor) -> Result<Summary, LakeError> {
-        let (access, remembered) = (&self.context.access, memory.0.take());
+        let access = &self.context.access;
+        let remembered = memory.0.take();
         let unversioned = match self.target.check_unversioned() {
             // Versioning may have been turned on later. Queries must not go on finding rows that are no longer updated.
             Err(LakeError::Versioned) => Err(LakeError::Versioned),
@@ -132,7 +133,8 @@ impl Exporter<'_> {
 
     /// The account that the setting names, given the id of the one whose tables are there. That of a configured lake stays pinned.
     fn account_after(&self, owner: Option<String>) -> Result<Result<Arc<Account>, PinError>, LakeError> {
-        let (accounts, mut pin) = (self.context.accounts.snapshot(), AccountPin { setting: String::new(), id: owner });
+        let accounts = self.context.accounts.snapshot();
+        let mut pin = AccountPin { setting: String::new(), id: owner };
         let Origin::Configuration(lake) = self.origin else { return Ok(pin.resolve(&accounts, self.account)) };
         let pins = self.context.storage.key_values(Dataset::LakeAccounts);
         let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();

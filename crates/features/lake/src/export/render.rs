@@ -41,9 +41,11 @@ pub(super) struct Renderer<'a> {
 impl Renderer<'_> {
     /// Decrypting and verifying is most of the work, so the objects are spread over threads.
     pub(super) fn render(&self, members: &[Member]) -> Result<Rendered, LakeError> {
-        let (files, next) = (Files::default(), AtomicUsize::new(0));
+        let files = Files::default();
+        let next = AtomicUsize::new(0);
         let work = || -> Result<(u64, u64), LakeError> {
-            let (mut batch, mut sums) = (files.batch(), (0, 0));
+            let mut batch = files.batch();
+            let mut sums = (0, 0);
             while let Some(member) = members.get(next.fetch_add(1, Ordering::Relaxed)) {
                 sums = add(sums, self.add_member(&mut batch, member)?);
             }
@@ -99,7 +101,8 @@ impl Renderer<'_> {
     }
 
     fn version(&self, visible: &Visible) -> Result<Version, StoreError> {
-        let (object, membership) = (visible.handle.object, self.scanner.context.hub.membership());
+        let object = visible.handle.object;
+        let membership = self.scanner.context.hub.membership();
         let mut version = Version { number: object.version, stored: visible.handle.stored, leaf: None };
         let Some((hub, log)) = membership.roster.log(&object.log).filter(|_| !visible.is_anonymous) else {
             return Ok(version);

@@ -62,7 +62,8 @@ pub(super) struct Scanner<'a> {
 impl Scanner<'_> {
     /// Scans up to `until`, or until `weight_max` is reached.
     pub(super) fn scan(&self, after: Cursor, until: Cursor, weight_max: u64) -> Result<Scanned, StoreError> {
-        let (mut scanned, mut seen) = (Scanned { members: Vec::new(), until: after, weight: 0 }, BTreeSet::new());
+        let mut scanned = Scanned { members: Vec::new(), until: after, weight: 0 };
+        let mut seen = BTreeSet::new();
         'feed: while scanned.until < until {
             let page = self.context.access.feed(scanned.until, FEED_PAGE)?;
             let mut rows: Vec<_> = page.items.into_iter().take_while(|(cursor, _)| *cursor <= until).collect();

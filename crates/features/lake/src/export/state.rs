@@ -40,7 +40,9 @@ impl State {
         for table in Table::ALL {
             files.extend(target.list(table.name())?.iter().filter_map(|path| Some((table, part_number(table, path)?))));
         }
-        let (mut parts, mut after, mut number) = (Vec::new(), Cursor::START, EMPTY);
+        let mut parts = Vec::new();
+        let mut after = Cursor::START;
+        let mut number = EMPTY;
         if manifest.format != FORMAT {
             files.iter().try_for_each(|(table, number)| target.delete(&file_path(*table, *number)))?;
             files.clear();

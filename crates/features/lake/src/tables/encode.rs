@@ -82,7 +82,8 @@ impl Files {
             Entry::Occupied(file) => file.into_mut(),
             Entry::Vacant(place) => place.insert((writer(table)?, 0)),
         };
-        let (mut output, text) = (writer.next_row_group()?, ByteArray::from(group.text));
+        let mut output = writer.next_row_group()?;
+        let text = ByteArray::from(group.text);
         for values in &group.columns {
             if let Some(mut column) = output.next_column()? {
                 values.write(&text, &mut column)?;

@@ -109,7 +109,8 @@ impl<'a> Object<'a> {
                 SightingKind::FalsePositive => "false-positive",
                 SightingKind::Expired => "expired",
             };
-            let (uuid, attribute) = (sighting.uuid.hyphenated(), sighting.attribute.hyphenated());
+            let uuid = sighting.uuid.hyphenated();
+            let attribute = sighting.attribute.hyphenated();
             let cells = [text(&uuid), text(&attribute), text(kind), Time(Some(sighting.seen.0)), Text(reporter)];
             self.push(batch, Table::Sightings, (self.current, visible.reported.stored.0), &marking, &cells)?;
         }
@@ -118,8 +119,10 @@ impl<'a> Object<'a> {
 
     /// The row of the table `objects`, under the strictest marking of the units that it quotes.
     fn add_summary(&mut self, batch: &mut Batch<'_>) -> Result<()> {
-        let (units, media_type) = (self.view.units(), &self.view.share().media_type);
-        let (schema, mut marking) = (self.formats.schema(media_type), self.outer.clone());
+        let units = self.view.units();
+        let media_type = &self.view.share().media_type;
+        let schema = self.formats.schema(media_type);
+        let mut marking = self.outer.clone();
         let mut quote = |kinds: &[UnitKind], role: FieldRoles, limit: usize| {
             let mut found = Vec::new();
             for unit in kinds.iter().flat_map(|kind| units.of_kind(*kind)) {
@@ -181,7 +184,8 @@ impl<'a> Object<'a> {
 
     /// One row for each topic and each marking under which the object names it.
     fn add_topics(&mut self, batch: &mut Batch<'_>) -> Result<()> {
-        let (schema, mut named) = (self.formats.schema(&self.view.share().media_type), BTreeSet::new());
+        let schema = self.formats.schema(&self.view.share().media_type);
+        let mut named = BTreeSet::new();
         for unit in self.view.units().iter() {
             named.extend(topics(schema, &unit).into_iter().map(|topic| (topic, unit.marking.merge(&self.outer))));
         }

@@ -17,13 +17,15 @@ pub(crate) struct Directory(pub(crate) PathBuf);
 
 impl Target for Directory {
     fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError> {
-        let (path, mut content) = (self.0.join(path), Vec::new());
+        let path = self.0.join(path);
+        let mut content = Vec::new();
         let read = File::open(&path).and_then(|file| file.take(READ_BYTES_MAX as u64).read_to_end(&mut content));
         Ok(if_present(read).map_err(LakeError::file(&path))?.map(|_| content))
     }
 
     fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError> {
-        let (path, unfinished) = (self.0.join(path), self.0.join(UNFINISHED));
+        let path = self.0.join(path);
+        let unfinished = self.0.join(UNFINISHED);
         let folder = path.parent().unwrap_or(&self.0);
         let write = || {
             create_folder(folder)?;
@@ -53,7 +55,8 @@ impl Target for Directory {
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
-        let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
+        let mut files = Vec::new();
+        let mut folders = vec![folder.to_owned()];
         while let Some(folder) = folders.pop() {
             let path = self.0.join(&folder);
             for entry in if_present(fs::read_dir(&path)).map_err(LakeError::file(&path))?.into_iter().flatten() {

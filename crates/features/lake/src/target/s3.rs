@@ -78,7 +78,9 @@ impl Target for Bucket {
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
-        let (prefix, mut paths, mut token) = (self.key(folder) + "/", Vec::new(), None::<String>);
+        let prefix = self.key(folder) + "/";
+        let mut paths = Vec::new();
+        let mut token = None::<String>;
         // Pages are counted too, because they may be empty.
         for _ in 0..LISTED_MAX / 100 {
             let continuation = token.as_deref().map(|token| ("continuation-token", token));
@@ -146,9 +148,11 @@ impl Bucket {
     fn sign(&self, verb: Verb, key: &str, query: &[(&str, &str)]) -> Url {
         let mut url = self.url.clone();
         url.set_path(&format!("{}/{key}", self.url.path().trim_end_matches('/')));
-        let (id, secret) = (self.credentials.key(), self.credentials.secret());
+        let id = self.credentials.key();
+        let secret = self.credentials.secret();
         let now = SystemTime::now().try_into().unwrap_or_default();
-        let (query, headers) = (query.iter().copied(), std::iter::empty());
+        let query = query.iter().copied();
+        let headers = std::iter::empty();
         rusty_s3::signing::sign(&now, verb, url, id, secret, None, &self.region, SIGNATURE_S, query, headers)
     }
 }

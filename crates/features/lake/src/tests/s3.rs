@@ -170,7 +170,8 @@ async fn a_crash_after_any_write_leaves_nothing_behind() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_equals_its_export_and_the_checkpoint_comes_last() {
     let setup = Setup::start().await;
-    let (job, log) = (setup.job("log"), &setup.fixture.hub.hub.services.log);
+    let job = setup.job("log");
+    let log = &setup.fixture.hub.hub.services.log;
     let checkpoint = format!("lake/{}/checkpoint", log.origin);
     setup.fixture.publish(1, 0, &["a.example"]).await;
     setup.allow(Some(1));

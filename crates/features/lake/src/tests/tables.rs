@@ -31,7 +31,8 @@ async fn a_row_has_its_marking_and_leaf_and_red_has_none() {
     assert_eq!(column(&rows, "observable"), ["203.0.113.7", "amber.example", "evil.example"]);
     assert_eq!(column(&rows, "tlp"), ["TLP:AMBER", "TLP:GREEN", "TLP:GREEN"]);
     assert_eq!(column(&rows, "first_seen"), ["1767225600"; 2]);
-    let (object, version) = (&fixture.rows("objects")[0], &fixture.rows("provenance")[0]);
+    let object = &fixture.rows("objects")[0];
+    let version = &fixture.rows("provenance")[0];
     assert_eq!([&object["title"], &object["creator"], &object["format"]], ["A campaign", "CERT Example", "misp"]);
     assert_eq!([&object["marking"], &object["country"]], [r#"["tlp:green","PAP:AMBER"]"#, "AT"]);
     assert!(object["tags"].contains("apt:bear"));
@@ -99,7 +100,8 @@ async fn a_sighting_rewrites_only_its_table_and_goes_with_its_event() {
     let job = fixture.job();
     update(&job);
     let principal = fixture.hub.context.accounts.snapshot().all().next().unwrap().principal();
-    let (seen, kind) = (UnixSeconds(1_780_000_100), SightingKind::FalsePositive);
+    let seen = UnixSeconds(1_780_000_100);
+    let kind = SightingKind::FalsePositive;
     let sighting = Sighting { uuid: uuid(8), event: uuid(1), attribute: uuid(9), seen, kind };
     fixture.hub.context.sightings.report(&principal, vec![(sighting, "sensor".to_owned())]).unwrap();
     assert_eq!(update(&job), 1);
@@ -114,7 +116,8 @@ async fn a_sighting_rewrites_only_its_table_and_goes_with_its_event() {
 async fn a_new_version_does_not_make_its_old_values_new() {
     let fixture = Fixture::start(AccountKind::Organisation, &[]).await;
     let attribute = |value: &str, time: &str| json!({ "type": "domain", "value": value, "timestamp": time });
-    let (old, new) = (attribute("old.example", "1780000000"), attribute("new.example", "1780000005"));
+    let old = attribute("old.example", "1780000000");
+    let new = attribute("new.example", "1780000005");
     fixture.publish_event(1, 0, &["tlp:green"], json!([old])).await;
     fixture.hub.hub.pass(100);
     fixture.publish_event(1, 5, &["tlp:green"], json!([old, new])).await;

@@ -33,7 +33,8 @@ async fn only_the_affected_files_are_replaced_and_small_ones_are_joined() {
 #[tokio::test(flavor = "multi_thread")]
 async fn expiry_policy_and_a_disabled_account_reach_the_files() {
     let fixture = Fixture::start(AccountKind::Organisation, &[]).await;
-    let (job, context) = (fixture.job(), &fixture.hub.context);
+    let job = fixture.job();
+    let context = &fixture.hub.context;
     let attribute = |value: &str| json!([{ "type": "domain", "value": value }]);
     let expiry = format!("cresset:destroy-by=\"{}\"", time(context.hub.now().0 + 3_600));
     fixture.publish_event(1, 0, &["tlp:green", &expiry], attribute("expires.example")).await;
@@ -114,7 +115,8 @@ async fn missing_and_stray_files_and_a_damaged_manifest_are_repaired() {
 async fn a_command_changes_no_other_lake() {
     let fixture = Fixture::start(AccountKind::Constituent, &[]).await;
     fixture.publish(1, 0, &["a.example"]).await;
-    let (context, kept) = (&fixture.hub.context, fixture.folder.path().join("kept"));
+    let context = &fixture.hub.context;
+    let kept = fixture.folder.path().join("kept");
     let config = serde_json::from_value(json!({ "name": "kept", "account": ACCOUNT, "directory": kept })).unwrap();
     let lakes = Lakes::new(context, &fixture.hub.hub.services.log, &[config]);
     let export = |directory: PathBuf, account: &str| {

@@ -48,7 +48,9 @@ impl Net {
         let peers = [ee, gateway.hub.start_peer("LU", Formats::default()).await];
         let accounts = || gateway.context.accounts.clone();
         let peer = |services| Hub::new(&GatewayContext::new(services, accounts(), DefaultPap::default()), None);
-        let (at, ee, lu) = (Hub::new(&gateway.context, Some(config)), peer(&peers[0]), peer(&peers[1]));
+        let at = Hub::new(&gateway.context, Some(config));
+        let ee = peer(&peers[0]);
+        let lu = peer(&peers[1]);
         let net = Self { at, ee, lu, peers, gateway };
         net.give_role(&["AT", "EE"]);
         net

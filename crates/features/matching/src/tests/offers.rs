@@ -71,7 +71,8 @@ async fn beyond_the_limit_the_newest_values_are_taken() {
     let net = Net::holding(&["old.example"]).await;
     net.gateway.hub.pass(1);
     net.hold(&["new.example"]).await;
-    let (reader, key) = (net.at.offer_reader(None).unwrap(), Key::of_seed(&[1; 32]));
+    let reader = net.at.offer_reader(None).unwrap();
+    let key = Key::of_seed(&[1; 32]);
     let sources = net.at.sources(&reader, &mut net.at.offering.lock()).unwrap();
     let tagged = net.at.tags((&reader, &sources), &key, &[net.ee.hub.id()].into(), 1).unwrap();
     assert_eq!((tagged.tags, tagged.is_cut), (vec![crate::values::tag(&key, "domain:example.new")], true));
@@ -117,14 +118,17 @@ async fn the_marking_of_an_event_holds_for_its_values() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_about_a_matchable_object_is_no_source() {
-    let (net, id) = (Net::start(MatchingConfig::default()).await, new_id());
+    let net = Net::start(MatchingConfig::default()).await;
+    let id = new_id();
     let event = json!({ "Event": {
         "uuid": id.hyphenated(), "timestamp": "1790000000", "info": "Shared", "distribution": "2",
         "Tag": [{ "name": "tlp:amber+strict" }], "Attribute": [attribute("domain", "shared.example", &[])],
     }});
     let query = PublishQuery { to: Some("EE".into()), matchable: true, ..PublishQuery::default() };
     net.gateway.publish_with(event.to_string(), query).await.unwrap();
-    let (kind, about, text) = (MessageKind::Request.name().to_owned(), id.hyphenated(), "Seen it?".to_owned());
+    let kind = MessageKind::Request.name().to_owned();
+    let about = id.hyphenated();
+    let text = "Seen it?".to_owned();
     let form = MessageForm { kind, about, text, ..MessageForm::default() };
     net.at.alerts.send_message(&Author::operator(), form).await.unwrap();
     let sources = net.at.sources(&net.at.offer_reader(None).unwrap(), &mut net.at.offering.lock()).unwrap();

@@ -44,7 +44,8 @@ async fn results_equal_a_plain_intersection_of_real_indicators() {
     let all = Vec::from_iter(all.iter().map(String::as_str).step_by(all.len() / 600 + 1));
     assert!(all.len() > 300 && all.iter().any(|value| value.contains('.')), "{}", all.len());
     let every = |step: usize| Vec::from_iter(all.iter().copied().step_by(step));
-    let (held, asked) = (every(2), every(3));
+    let held = every(2);
+    let asked = every(3);
     let respell = |(number, value): (usize, &&str)| match number % 3 {
         0 => value.to_uppercase(),
         1 => value.replace('.', "[.]"),
@@ -108,7 +109,8 @@ async fn silence_is_unknown_and_secrets_are_destroyed_on_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn erasing_a_data_subject_destroys_the_query() {
     let net = Net::holding(&["held.example"]).await;
-    let (erased, kept) = (net.send(&["jane.doe@mail.example"]).await, net.send(&["other.example"]).await);
+    let erased = net.send(&["jane.doe@mail.example"]).await;
+    let kept = net.send(&["other.example"]).await;
     net.ee.search(&Needle::new("Jane.Doe@mail.example").unwrap(), &mut |_| Ok(true)).unwrap();
     assert!(net.ee.show(erased, 0).await.is_err() && net.ee.show(kept, 0).await.is_ok());
 }
@@ -119,11 +121,8 @@ async fn a_revealed_value_reaches_one_hub_with_that_hubs_objects() {
     let own = net.hold(&["https://held.example/a"]).await;
     let id = net.send(&["held.example", "other.example"]).await;
     net.settle();
-    let (operator, form) = (Author::operator(), |value: &str| RevealForm {
-        value: value.into(),
-        to: "AT".into(),
-        text: "Since when?".into(),
-    });
+    let operator = Author::operator();
+    let form = |value: &str| RevealForm { value: value.into(), to: "AT".into(), text: "Since when?".into() };
     assert!(net.ee.reveal(&operator, id, form("other.example")).await.is_err());
     let first = net.ee.reveal(&operator, id, form("HELD[.]example")).await.unwrap();
     net.sync();

@@ -15,7 +15,8 @@ const REFUSED_FOR_QUOTA: (Verdict, HolderState, Option<&str>) = (Verdict::Unknow
 async fn a_person_approves_or_declines_within_the_quota() {
     let net = Net::start(MatchingConfig { answer: Consent::Ask, per_day: 32, ..MatchingConfig::default() }).await;
     net.hold(&["held.example"]).await;
-    let (approved, declined) = (net.send(&["held.example"]).await, net.send(&["held.example"]).await);
+    let approved = net.send(&["held.example"]).await;
+    let declined = net.send(&["held.example"]).await;
     assert_eq!(summary(&net.result(approved).await), (Verdict::Unknown, HolderState::Waiting, None));
     assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
     assert_eq!(net.at.waiting().unwrap().len(), 2);

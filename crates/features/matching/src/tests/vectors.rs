@@ -30,7 +30,8 @@ fn the_function_is_that_of_rfc_9497() {
     for case in cases {
         let text = bytes(&case["input"]);
         let input = Input::new(&text).unwrap();
-        let (blinded, evaluated) = (array::<32>(&case["blinded_element"]), array::<32>(&case["evaluation_element"]));
+        let blinded = array::<32>(&case["blinded_element"]);
+        let evaluated = array::<32>(&case["evaluation_element"]);
         let output = array::<64>(&case["output"]);
         assert_eq!(blind.blind(input), blinded);
         assert_eq!(key.blind_evaluate(&blinded), Some(evaluated));
@@ -48,7 +49,8 @@ fn every_spelling_of_a_value_has_its_key_and_tag() {
     for case in all["values"].as_array().unwrap() {
         let spellings: Vec<String> = serde_json::from_value(case["spellings"].clone()).unwrap();
         let keys = Vec::from_iter(read_values(&spellings).unwrap().into_iter().map(|value| value.key));
-        let (key, tag) = (case["key"].as_str().unwrap(), u64::from_be_bytes(array(&case["tag"])));
+        let key = case["key"].as_str().unwrap();
+        let tag = u64::from_be_bytes(array(&case["tag"]));
         assert_eq!(keys, [key]);
         assert_eq!(values::tag(&secret, key), tag);
         assert_eq!(values::blinded(&blind, key), array::<32>(&case["blinded_element"]));

@@ -47,7 +47,8 @@ pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
 
 /// Parses and checks a new event.
 async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion> {
-    let (now, spare) = (api.hub.now(), random_uuid());
+    let now = api.hub.now();
+    let spare = random_uuid();
     let shared = api.clone();
     let work = move |reader: &EventReader<'_>| {
         let account = reader.account;
@@ -94,7 +95,9 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
         let mut clusters = Revision::default();
         clusters.attach_clusters(&document, None, &|tag| shared.events.clusters.get(&own.uuid, tag))?;
         let document = if clusters.is_empty() { document } else { clusters.apply(&document)? };
-        let (event, authors, source_version) = (uuid, vec![account.id], None);
+        let event = uuid;
+        let authors = vec![account.id];
+        let source_version = None;
         Ok(PendingVersion { event, version, title, is_published, document, before, authors, source_version, _lock })
     };
     api.read(writer, work).await

@@ -78,7 +78,8 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
     let work = move |reader: &EventReader<'_>| {
         let is_wanted =
             |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
-        let (mut lines, mut bytes) = (Vec::new(), 0);
+        let mut lines = Vec::new();
+        let mut bytes = 0;
         reader.passed_on().each_annotation(Listing::Published, &is_wanted, &mut |one| {
             let line = json!({ kind.key(): one.into_portable() });
             bytes += line.to_string().len();
@@ -125,7 +126,8 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versi
         body => serde_json::from_slice(body).map_err(|_| invalid())?,
     };
     let work = move |reader: &EventReader<'_>| {
-        let (queue, organisation) = (&reader.contributions().queue, reader.account.organisation.uuid);
+        let queue = &reader.contributions().queue;
+        let organisation = reader.account.organisation.uuid;
         reader.each_annotation(Listing::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
             let is_own = || matches!(queue.find(&known.own.holder, &organisation), Ok(Some(_)));
             let uuid = known.own.uuid.hyphenated();
@@ -183,7 +185,8 @@ pub(super) async fn add(
     upload: Upload,
 ) -> JsonResult {
     let work = async move {
-        let (kind, subject_type) = (kind_of(&kind)?, subject_kind(Some(&subject_type))?);
+        let kind = kind_of(&kind)?;
+        let subject_type = subject_kind(Some(&subject_type))?;
         let subject = ObjectUuid::parse_hyphenated(&subject).map_err(|_| no_subject())?;
         let uuid = store_all(&api, &upload, kind, upload.fields(kind)?, (subject_type, subject), false).await?;
         shown(api, upload.writer, EventName::Uuid(uuid)).await
@@ -245,7 +248,8 @@ async fn store_all(
     subject: (ElementKind, ObjectUuid),
     is_push: bool,
 ) -> Result<ObjectUuid> {
-    let (mut all, mut next) = (vec![(kind, given, subject)], 0);
+    let mut all = vec![(kind, given, subject)];
+    let mut next = 0;
     while let Some((kind, given, _)) = all.get_mut(next) {
         let parent = (*kind, uuid_in(given.get("uuid")).unwrap_or_else(random_uuid));
         given.insert("uuid".into(), parent.1.hyphenated().into());
@@ -276,13 +280,15 @@ fn store(
     subject: (ElementKind, ObjectUuid),
     is_push: bool,
 ) -> Result<Option<PendingVersion>> {
-    let (organisation, now) = (organisation_of(reader.account), reader.now());
+    let organisation = organisation_of(reader.account);
+    let now = reader.now();
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
     let read = || NewAnnotation::analyst_data(kind, given, subject, annotator, random_uuid());
     let uuid = uuid_in(given.get("uuid"));
     let known = uuid.map_or(Ok(None), |uuid| reader.annotation(&|found| found == kind, EventName::Uuid(uuid)))?;
     let Some(known) = known else {
-        let (new, about) = (read()?, target(reader, subject)?);
+        let new = read()?;
+        let about = target(reader, subject)?;
         let mut annotating = Annotating::begin(reader, EventName::Uuid(about.event))?;
         annotating.add(&about, new);
         return annotating.finish(is_push);

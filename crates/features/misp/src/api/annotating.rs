@@ -30,7 +30,8 @@ impl<'r, 'a> Annotating<'r, 'a> {
         let is_own = own.is_some();
         let found = if is_own { own } else { reader.locate(Listing::AsAuthor, ElementKind::Event, event)? };
         let event = found.and_then(|found| found.target()).ok_or_else(ApiError::event_not_found)?;
-        let (hub, organisation) = (ObjectUuid(reader.events.hub.id().0), &reader.account.organisation.uuid);
+        let hub = ObjectUuid(reader.events.hub.id().0);
+        let organisation = &reader.account.organisation.uuid;
         let holder = if is_own { event.uuid } else { annotation_event_uuid(&event.uuid, &hub, organisation) };
         Ok(Self { reader, event, holder, revision: Revision::default() })
     }
@@ -61,7 +62,8 @@ impl<'r, 'a> Annotating<'r, 'a> {
         if self.revision.is_empty() {
             return Ok(None);
         }
-        let (reader, name) = (self.reader.for_event(&self.holder), EventName::Uuid(self.holder));
+        let reader = self.reader.for_event(&self.holder);
+        let name = EventName::Uuid(self.holder);
         if self.owns_event() {
             let subject = begin_edit(&reader, name)?;
             return match is_push {
@@ -80,7 +82,9 @@ impl<'r, 'a> Annotating<'r, 'a> {
             let pending = begin_edit(&reader, name)?.amend(reader.events, self.revision)?;
             return Ok(pending.map(|pending| PendingVersion { is_published: true, ..pending }));
         }
-        let (lock, account, now) = (lock_event(&reader, self.holder)?, reader.account, reader.now());
+        let lock = lock_event(&reader, self.holder)?;
+        let account = reader.account;
+        let now = reader.now();
         let now = UnixSeconds(now.0.max(replaces.map_or(0, |version| version.0.saturating_add(1))));
         if reader.own_contribution(name)? != known {
             // A colleague has just created it.

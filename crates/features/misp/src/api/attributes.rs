@@ -57,7 +57,8 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     responses((status = 200, description = "The attribute as it is now.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
-    let (name, body) = (upload.name()?, std::mem::take(&mut upload.body));
+    let name = upload.name()?;
+    let body = std::mem::take(&mut upload.body);
     let make = move |attribute: &Element<'_>| Ok(Change::Merge(attribute.change(Edit::Fields(&body))?));
     let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], name, make).await };
     Ok(run_to_completion(work).await?.document())
@@ -100,7 +101,8 @@ pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The new attributes.", body = [Value]))
 )]
 pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>> {
-    let (name, params) = (upload.name()?, upload.fields(ATTRIBUTE)?);
+    let name = upload.name()?;
+    let params = upload.fields(ATTRIBUTE)?;
     if is_true(params.get("returnMetaAttributes")) {
         let list = move |reader: &EventReader<'_>| {
             reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
@@ -114,7 +116,8 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
             .filter_map(|attribute| Some((attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)))
             .collect();
         let adherence = params.get("adhereToWarninglists");
-        let (drops_listed, is_soft) = (is_true(adherence), adherence.is_some_and(|how| how == "soft"));
+        let drops_listed = is_true(adherence);
+        let is_soft = adherence.is_some_and(|how| how == "soft");
         let guard = publisher.benign.guard();
         let attribute = |found: Indicator| {
             let is_listed = !guard.warning_lists().find(found.type_name, &found.value).is_empty();

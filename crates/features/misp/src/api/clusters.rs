@@ -41,7 +41,8 @@ const OTHER_PARAMETERS: [&str; 8] =
 )]
 pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
-        let (writer, pushed) = (&upload.writer, params::parse::<Vec<Value>>(&upload.body)?);
+        let writer = &upload.writer;
+        let pushed = params::parse::<Vec<Value>>(&upload.body)?;
         let read = |cluster| CustomCluster::pushed(cluster, &organisation_of(writer), upload.is_server);
         let clusters: Result<Vec<CustomCluster>, _> = pushed.iter().map(read).collect();
         let clusters = clusters.map_err(|error| forbidden(format!("Could not import galaxy clusters: {error}.")))?;
@@ -104,7 +105,8 @@ pub(super) async fn search(
     if params.get("returnFormat").is_some_and(|format| format != "json") {
         return Err(ApiError::bad_request("Clusters come in the format json."));
     }
-    let (page, is_minimal) = (super::read::page(&params)?, is_true(params.get("minimal")));
+    let page = super::read::page(&params)?;
+    let is_minimal = is_true(params.get("minimal"));
     let is_off = |key: &str| params.get(key).is_some_and(|flag| !is_true(Some(flag)));
     // Every cluster here is custom and published.
     let wants_others = is_off("custom") || is_off("published") || is_true(params.get("default"));
@@ -177,7 +179,8 @@ fn gather(
     events: Option<&[EventName]>,
     is_wanted: &dyn Fn(&ObjectUuid) -> bool,
 ) -> Result<BTreeMap<ObjectUuid, CustomCluster>> {
-    let (mut clusters, mut bytes) = (BTreeMap::<ObjectUuid, CustomCluster>::new(), 0);
+    let mut clusters = BTreeMap::<ObjectUuid, CustomCluster>::new();
+    let mut bytes = 0;
     // Of two visible copies of one version, the one with the wider distribution wins.
     let rank = |cluster: &CustomCluster| (cluster.version, cluster.distribution());
     let mut add = |cluster: CustomCluster| {

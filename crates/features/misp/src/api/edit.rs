@@ -34,7 +34,9 @@ const WITHDRAWN: &str =
 )]
 pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Response> {
     let work = async move {
-        let (name, is_push, change) = (upload.name()?, upload.is_push, std::mem::take(&mut upload.body));
+        let name = upload.name()?;
+        let is_push = upload.is_push;
+        let change = std::mem::take(&mut upload.body);
         let merge = move |reader: &EventReader<'_>| {
             begin_edit_in_portions(reader, name)?.merge(reader.events, change, is_push, Revision::default())
         };
@@ -144,7 +146,8 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     let work = async move {
         let name = upload.name()?;
         let delete_draft = move |reader: &EventReader<'_>| {
-            let (contributions, subject) = (reader.contributions(), own_event(reader, name)?);
+            let contributions = reader.contributions();
+            let subject = own_event(reader, name)?;
             let event = subject.entry.contribution.event;
             if subject.entry.contribution.state == Status::OnHold {
                 contributions.cancel_hold(&subject.entry.contribution)?;

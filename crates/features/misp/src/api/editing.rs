@@ -192,8 +192,10 @@ impl<S> EventEdit<S> {
     /// The event as it is, to be shared.
     pub(super) fn into_published(self) -> PendingVersion {
         let Contribution { event, version, title, source_version, .. } = self.entry.contribution.clone();
-        let (authors, before) = (self.authors, Some(self.entry.contribution));
-        let (document, _lock) = (self.document.document().into_owned(), self.lock);
+        let authors = self.authors;
+        let before = Some(self.entry.contribution);
+        let document = self.document.document().into_owned();
+        let _lock = self.lock;
         PendingVersion { event, version, title, is_published: true, document, before, authors, source_version, _lock }
     }
 
@@ -216,7 +218,8 @@ impl<S> EventEdit<S> {
         let Merged { version, title, is_published, document } = merged;
         let document = if revision.is_empty() { document } else { revision.apply(&document)? };
         let authors = events.contributions.authors_after(&authors, editor, &old, &document);
-        let (event, before) = (before.event, Some(before));
+        let event = before.event;
+        let before = Some(before);
         Ok(PendingVersion { event, version, title, is_published, document, before, authors, source_version, _lock })
     }
 }

@@ -40,7 +40,8 @@ pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap
 
 /// Visible events by UUID, then tombstones. Written as text at once: as JSON values it would take ten times the memory.
 fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
-    let (mut body, mut retired) = ("{".to_owned(), reader.retired_after_fetch()?);
+    let mut body = "{".to_owned();
+    let mut retired = reader.retired_after_fetch()?;
     let fetches = reader.fetches()?;
     let mut add = |uuid: &ObjectUuid, event: &Fields| {
         let separator = if body.len() > 1 { "," } else { "" };

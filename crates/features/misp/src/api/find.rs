@@ -130,11 +130,13 @@ fn holders(
     event: &EventView,
     matcher: &Matcher<'_>,
 ) -> Vec<(usize, Holder)> {
-    let (mut holders, mut empty) = (BTreeMap::<usize, Holder>::new(), None);
+    let mut holders = BTreeMap::<usize, Holder>::new();
+    let mut empty = None;
     for portion in event.readable() {
         for (_, attribute) in portion.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))) {
             let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
-            let (type_name, value) = (text("type"), text("value"));
+            let type_name = text("type");
+            let value = text("value");
             let is_text = MispSchema::type_named(type_name).single() == Some(ValueKind::Text);
             let mentioned = in_text(text("comment")).chain(in_text(if is_text { value } else { "" }));
             for number in matcher.of_observables(of_value(type_name, value).into_iter().chain(mentioned)) {

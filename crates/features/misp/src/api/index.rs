@@ -67,7 +67,8 @@ impl AsRef<str> for Index {
 impl IndexRequest {
     /// Drafts first, then published events by UUID, then tombstones, unless another order is requested.
     pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &Drafts) -> Result<Index> {
-        let (criteria, index) = (&self.criteria, Index { body: "[".to_owned(), count: 0 });
+        let criteria = &self.criteria;
+        let index = Index { body: "[".to_owned(), count: 0 };
         let fetches = if self.is_pull { reader.fetches()? } else { Fetches::default() };
         let mut builder = Builder { reader, request: self, drafts, fetches, index, sorted: BTreeMap::new() };
         // Drafts and tombstones are matched by their lines only.
@@ -105,7 +106,8 @@ impl IndexRequest {
 impl Builder<'_> {
     /// For a visible event. Its line and content are read only if a filter needs them.
     fn is_requested(&self, handle: &ObjectHandle) -> Result<bool> {
-        let (reader, criteria) = (self.reader, &self.request.criteria);
+        let reader = self.reader;
+        let criteria = &self.request.criteria;
         Ok(!self.drafts.lines.contains_key(&handle.object.uuid)
             && criteria.accept_published(handle.object.version, handle.stored)
             && (!criteria.asks_for_event_fields()

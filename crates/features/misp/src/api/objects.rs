@@ -70,7 +70,8 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     responses((status = 200, description = "The object as it is now.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
-    let (name, mut given) = (upload.name()?, upload.fields(OBJECT)?);
+    let name = upload.name()?;
+    let mut given = upload.fields(OBJECT)?;
     let make = move |object: &Element<'_>| {
         // The object's timestamp has to advance with its attributes', or servers that pull skip them.
         given.remove("timestamp");

@@ -47,7 +47,9 @@ pub(super) async fn index(
     let listing = if since.is_some() { Listing::Published } else { Listing::AsAuthor };
     let work = move |reader: &EventReader<'_>| {
         let reader = &if since.is_some() { reader.passed_on() } else { reader.clone() };
-        let (mut lines, mut count, mut bytes) = (Vec::new(), 0, 0);
+        let mut lines = Vec::new();
+        let mut count = 0;
+        let mut bytes = 0;
         let mut add = |one: Annotation| {
             let is_requested = since.is_none_or(|since| number(one.fields.get("timestamp")) >= since)
                 && states.as_ref().is_none_or(|states| states.contains(&one.is_deleted()));
@@ -110,7 +112,8 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Jso
 )]
 pub(super) async fn push(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
-        let (name, pushed) = (upload.name()?, params::parse::<Vec<Fields>>(&upload.body)?);
+        let name = upload.name()?;
+        let pushed = params::parse::<Vec<Fields>>(&upload.body)?;
         let (stored, failed) = write(&api, &upload.writer, move |reader| import(reader, name, &pushed)).await?;
         let message = match (stored, failed) {
             (0, 0) => "Nothing to update.".to_owned(),
@@ -162,9 +165,11 @@ fn import(
             attributes.insert(target.uuid, Some((target, element.fields.clone())));
         }
     }
-    let (organisation, whole_event) = (organisation_of(reader.account), annotating.event.clone());
+    let organisation = organisation_of(reader.account);
+    let whole_event = annotating.event.clone();
     let annotator = Annotator { organisation: &organisation, is_server: true, now: reader.now() };
-    let (mut stored, mut failed) = (0, 0);
+    let mut stored = 0;
+    let mut failed = 0;
     for given in pushed {
         // MISP also pushes proposals on attributes that it has withheld. They repeat the value, so they are not stored.
         let about = match changed(given) {
@@ -238,12 +243,14 @@ async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: F
     let store = move |reader: &EventReader<'_>| {
         let found = reader.locate(Listing::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
         let element = found.element().ok_or_else(ApiError::event_not_found)?;
-        let (about, organisation) = (found.event.target(&element), organisation_of(reader.account));
+        let about = found.event.target(&element);
+        let organisation = organisation_of(reader.account);
         let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.now() };
         let attribute = (kind == ElementKind::Attribute).then_some(element.fields);
         let new = NewAnnotation::proposal(&given, attribute, annotator, random_uuid())?;
-        let (mut annotating, uuid, fields) =
-            (Annotating::begin(reader, EventName::Uuid(about.event))?, new.uuid, new.fields.clone());
+        let mut annotating = Annotating::begin(reader, EventName::Uuid(about.event))?;
+        let uuid = new.uuid;
+        let fields = new.fields.clone();
         // Repeating a discarded proposal reopens it.
         annotating.revision.update(PROPOSAL, uuid, pick_state(&fields));
         annotating.add(&about, new);
@@ -288,7 +295,8 @@ pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, uplo
 async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<()> {
     let name = upload.subject.clone();
     let work = move |reader: &EventReader<'_>| {
-        let (known, now) = (find(reader, &name)?, reader.now());
+        let known = find(reader, &name)?;
+        let now = reader.now();
         let mut annotating = Annotating::begin(reader, EventName::Uuid(known.own.event))?;
         if !annotating.owns_event() && (is_accepted || !annotating.holds(&known)) {
             return Err(forbidden(NOT_THEIRS));
@@ -324,7 +332,8 @@ async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<
 
 /// An open proposal by its number, or by its UUID, which a proposal to change an attribute shares with that attribute.
 fn find(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
-    let (name, mut found) = (EventName::parse(name).ok_or_else(none)?, None);
+    let name = EventName::parse(name).ok_or_else(none)?;
+    let mut found = None;
     let may_be =
         |kind, identity: &ObjectUuid| kind == PROPOSAL && (matches!(name, EventName::Uuid(_)) || name.is_of(identity));
     reader.each_annotation(Listing::AsAuthor, &may_be, &mut |one| {

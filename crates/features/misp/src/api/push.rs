@@ -56,7 +56,8 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
             // Each once, so that repeating an offer does not add up the time that a hidden event takes.
             let offered: BTreeSet<_> =
                 offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
-            let (mut visible, all_formats) = (BTreeSet::new(), reader.with_other_formats());
+            let mut visible = BTreeSet::new();
+            let all_formats = reader.with_other_formats();
             for event in offered.iter().take_while(|_| !reader.is_cancelled()) {
                 // A server that has pulled the event offers it under the mapped UUID.
                 visible.extend(all_formats.sees(&reader.events.stored_uuid(event)?)?.then_some(*event));
@@ -106,7 +107,8 @@ mod tests {
     #[test]
     fn a_server_pushes_what_is_new_or_newer_and_its_own() {
         let [own, foreign, hidden] = [1, 2, 3].map(|n| ObjectUuid([n; 16]));
-        let (versions, visible) = (HashMap::from([(own, 10)]), BTreeSet::from([own, foreign]));
+        let versions = HashMap::from([(own, 10)]);
+        let visible = BTreeSet::from([own, foreign]);
         let check = |uuid: String, time: &str, expected: bool| {
             let event = format!(r#"{{"uuid":"{uuid}","timestamp":{time}}}"#);
             let event: Offered = serde_json::from_str(&event).unwrap();

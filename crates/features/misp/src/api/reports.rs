@@ -25,7 +25,8 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
     let named = |name: &Value| name.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found);
     let event = params.fields.get("event_id").map(named).transpose()?;
     let work = move |reader: &EventReader<'_>| {
-        let (mut lines, mut bytes) = (Vec::new(), 0);
+        let mut lines = Vec::new();
+        let mut bytes = 0;
         let mut add = |event: Option<EventView>| {
             for portion in event.iter().flat_map(EventView::readable) {
                 let reports = portion.elements(&|kind, _| kind == REPORT);
@@ -88,7 +89,8 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     responses((status = 200, description = "The report as it is now.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
-    let (name, mut given) = (upload.name()?, upload.fields(REPORT)?);
+    let name = upload.name()?;
+    let mut given = upload.fields(REPORT)?;
     // Clients send back the time that they were shown.
     given.remove("timestamp");
     let make = move |report: &Element<'_>| Change::fields(report, &given.into());

@@ -70,7 +70,8 @@ pub(super) async fn write<T: Send + 'static>(
 /// An event whose UUID somebody else has published also goes to review. That event may be hidden from the caller, who learns only that an
 /// operator decides.
 pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<Saved> {
-    let (event, organisation) = (pending.event, caller.organisation.uuid);
+    let event = pending.event;
+    let organisation = caller.organisation.uuid;
     let is_of_others = move |api: &ApiState| Ok(api.contributions.is_of_others(&event, &organisation)?);
     let was_addressed = move |api: &ApiState| Ok(api.publisher.was_addressed(&event)?);
     let may_publish = pending.is_published && caller.publishes && !blocking(api, is_of_others).await?;
@@ -116,7 +117,8 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     let state = if report.hold.is_some() { Status::OnHold } else { Status::Published };
     tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "an event of an account is published");
     let contribution = contribution(api, caller, &pending, state.clone());
-    let (contributions, event) = (api.contributions.clone(), pending.event);
+    let contributions = api.contributions.clone();
+    let event = pending.event;
     let is_on_hold = state == Status::OnHold;
     let remember = move || contributions.record_release(contribution, is_on_hold, &document);
     if let Ok(Err(error)) = tokio::task::spawn_blocking(remember).await {

@@ -81,7 +81,9 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -
             "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
         return Err(ApiError::bad_request(message));
     }
-    let (publisher, started, selection) = (api.publisher.clone(), Instant::now(), criteria.selection());
+    let publisher = api.publisher.clone();
+    let started = Instant::now();
+    let selection = criteria.selection();
     // The index also finds hidden events, and ruling one out takes a moment.
     let is_padded = selection.required.iter().flatten().any(|it| matches!(it, Feature::Value(_) | Feature::Element(_)))
         || !criteria.required_words().is_empty();
@@ -90,7 +92,8 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -
         let query = reader.query_for(&criteria)?;
         let guard = publisher.benign.guard();
         let screen = Screen::new(reader, &criteria, &form)?;
-        let (lists, screen) = (guard.warning_lists(), screen.as_ref());
+        let lists = guard.warning_lists();
+        let screen = screen.as_ref();
         let search = Search { reader, query: &query, criteria: &criteria, form: &form, lists, screen };
         let page = search.run()?;
         let is_emptied_by_pap = form.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
@@ -125,7 +128,8 @@ impl Search<'_, '_> {
             Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         };
         // Events are sorted by their records or index lines, before any is opened.
-        let (order, mut ordered) = (criteria.order.as_ref().filter(|order| order.is_by_event()), Vec::new());
+        let order = criteria.order.as_ref().filter(|order| order.is_by_event());
+        let mut ordered = Vec::new();
         // What an index has selected nearly always matches, so it is opened at once. Otherwise its cached line may rule it out.
         let is_selective = !self.query.terms.is_empty() && order.is_none();
         let accept = |handle: &ObjectHandle| criteria.accept_published(handle.object.version, handle.stored);
@@ -315,7 +319,8 @@ fn write_stix(
     let mut separator = "";
     let mut write =
         |object: &Value| write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(write_failed);
-    let (mut converter, mut last) = (EventConverter::default(), None);
+    let mut converter = EventConverter::default();
+    let mut last = None;
     for portion in event.portions() {
         let mut portion = portion.map_err(|_| ApiError::event_not_found())?.into_owned();
         change(&mut portion);

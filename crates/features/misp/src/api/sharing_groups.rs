@@ -68,7 +68,8 @@ fn uuid_of(group: &GroupDocument) -> ObjectUuid {
 
 /// The other members are not disclosed.
 fn line(api: &ApiState, account: &Account, group: &GroupDocument) -> Value {
-    let (host, uuid) = (host(&api.hub), uuid_of(group));
+    let host = host(&api.hub);
+    let uuid = uuid_of(group);
     let own = organisation_of(account);
     let is_host = own.uuid == host.uuid;
     let organisations = [Some(host.clone()), (!is_host).then_some(own)].into_iter().flatten();

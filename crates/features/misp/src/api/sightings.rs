@@ -226,7 +226,8 @@ async fn find(
             Some(_) => reader.with_other_formats(),
             None => reader.with_other_formats().unmarked(),
         };
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         let open = |name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
         let mut add = |event: EventView, attribute: Option<ObjectUuid>| {
             let seen = if is_pull { reader.sightings(event.uuid())? } else { reader.current_sightings(&event)? };
@@ -280,7 +281,8 @@ fn about(
     criteria: &SightingCriteria,
 ) -> impl Iterator<Item = Found> + use<> {
     let uuids: HashSet<String> = seen.iter().map(|seen| seen.sighting.attribute.hyphenated()).collect();
-    let (mut attributes, mut outline) = (HashMap::<String, (Value, Option<Value>)>::new(), None);
+    let mut attributes = HashMap::<String, (Value, Option<Value>)>::new();
+    let mut outline = None;
     // Most events have no sightings.
     let portions = (!seen.is_empty()).then(|| event.readable());
     for portion in portions.into_iter().flatten() {
@@ -346,7 +348,8 @@ pub(super) async fn known(
     responses((status = 200, description = "How many are new.", body = Value))
 )]
 pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<String>, body: Body) -> JsonResult {
-    let (now, body) = (api.hub.now().0, read_body(body, PUSHED_BYTES_MAX).await?);
+    let now = api.hub.now().0;
+    let body = read_body(body, PUSHED_BYTES_MAX).await?;
     let taken = of_event(api, caller, &event, move |reader, event| {
         let seen = pushed_sightings(*event.uuid(), &body, now);
         let seen = seen.map_err(|_| ApiError::bad_request("The body is not a list of sightings."))?;

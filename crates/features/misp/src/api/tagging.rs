@@ -95,7 +95,8 @@ async fn on_event_of_others<T: Send + 'static>(
     name: EventName,
     write: impl FnOnce(&ApiState, ObjectUuid, ObjectUuid) -> Result<T, LocalTagsError> + Send + 'static,
 ) -> Result<Option<T>> {
-    let (shared, organisation) = (api.clone(), caller.organisation.uuid);
+    let shared = api.clone();
+    let organisation = caller.organisation.uuid;
     let work = move |reader: &EventReader<'_>| {
         if reader.locate(Listing::Own, ElementKind::Event, name)?.is_some() {
             return Ok(None);

@@ -72,7 +72,8 @@ pub(super) async fn add(params: Params) -> JsonResult {
 #[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", tag = "Tags", responses((status = 200, description = "Names, of what the caller sees.", body = Value)))]
 pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResult {
     let names = api.read(&caller, |reader| {
-        let (mut organisations, mut tags) = (BTreeSet::new(), BTreeSet::new());
+        let mut organisations = BTreeSet::new();
+        let mut tags = BTreeSet::new();
         reader.index(&Selection::default(), &mut |_, entry| {
             let creator = entry.fields().get("Orgc").and_then(|creator| creator.get("name")?.as_str());
             organisations.extend(creator.map(str::to_owned));

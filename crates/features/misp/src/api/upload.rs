@@ -58,7 +58,8 @@ impl FromRequest<Arc<ApiState>> for Upload {
         let path = parts.extract::<RawPathParams>().await;
         let path = path.map_err(|_| ApiError::bad_request("The path of the request cannot be read."))?;
         let is_server = is_misp_server(&parts.headers);
-        let (mut subject, mut parameters) = (String::new(), Vec::new());
+        let mut subject = String::new();
+        let mut parameters = Vec::new();
         for (name, value) in &path {
             match name {
                 "named" => parameters = value.split('/').map(str::to_owned).collect(),

@@ -54,7 +54,8 @@ impl Survey {
         let shown = self.shown.iter().filter(|(event, fingerprint)| needs_work(event, fingerprint));
         let unfinished = shown.map(|(event, _)| event).chain(&self.hidden).copied();
         let unfinished: BTreeSet<_> = unfinished.take(CARRIED_MAX + 1).collect();
-        let (checkpoint, has_offers) = (self.checkpoint.clone(), self.has_offers);
+        let checkpoint = self.checkpoint.clone();
+        let has_offers = self.has_offers;
         (unfinished.len() <= CARRIED_MAX).then_some(Backlog { checkpoint, unfinished, has_offers })
     }
 }

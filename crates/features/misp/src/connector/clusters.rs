@@ -42,7 +42,8 @@ pub(super) async fn attach(server: &Server, mut document: Vec<u8>, creator: &Org
 /// The document with its clusters, or unchanged with the clusters that have to be fetched first. An invalid document stays as it is, for
 /// the parser to reject.
 fn attach_fetched(document: Vec<u8>, fetched: &Fetched) -> (Vec<u8>, Vec<ObjectUuid>) {
-    let (missing, mut revision) = (RefCell::new(BTreeSet::new()), Revision::default());
+    let missing = RefCell::new(BTreeSet::new());
+    let mut revision = Revision::default();
     let find = |name: &str| {
         let in_tag = name.rsplit('"').nth(1);
         let uuid = ObjectUuid::parse_hyphenated(in_tag.unwrap_or(name)).ok()?;

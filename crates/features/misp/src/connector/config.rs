@@ -106,8 +106,10 @@ impl From<&ServerConfig> for ConnectorConfig {
     fn from(server: &ServerConfig) -> Self {
         let ServerConfig { name, id, url, key_file, pull, push, withdraw, every, organisations, formats, .. } =
             server.clone();
-        let (egress, id) = (server.egress(), id.unwrap_or_else(|| name.clone()));
-        let (kind, key_file) = (Kind::Server, Some(key_file));
+        let egress = server.egress();
+        let id = id.unwrap_or_else(|| name.clone());
+        let kind = Kind::Server;
+        let key_file = Some(key_file);
         Self { kind, name, id, url, key_file, egress, pull, push, withdraw, every, organisations, formats }
     }
 }
@@ -115,7 +117,8 @@ impl From<&ServerConfig> for ConnectorConfig {
 impl From<&FeedConfig> for ConnectorConfig {
     fn from(feed: &FeedConfig) -> Self {
         let FeedConfig { name, id, url, key_file, every, .. } = feed.clone();
-        let (egress, id) = (feed.egress(), id.unwrap_or_else(|| name.clone()));
+        let egress = feed.egress();
+        let id = id.unwrap_or_else(|| name.clone());
         Self { kind: Kind::Feed, name, id, url, key_file, egress, pull: true, every, ..Self::default() }
     }
 }

@@ -35,11 +35,12 @@ pub(super) async fn push(
     state: &mut SyncState,
     shown: &BTreeMap<ObjectUuid, Fingerprint>,
 ) -> Result<()> {
-    let (mut done, mut failures) = (Vec::new(), FailureCounter::default());
+    let mut done = Vec::new();
+    let mut failures = FailureCounter::default();
     for (&event, fingerprint) in shown {
         let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
-        let (marks, with_own) =
-            (Marks { context: digest(entry, fingerprint), ..entry.marks() }, !entry.outcome.is_from_there());
+        let marks = Marks { context: digest(entry, fingerprint), ..entry.marks() };
+        let with_own = !entry.outcome.is_from_there();
         let context = connector.read(move |reader| Ok(reader.context(&event, with_own))).await??;
         let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
         match push_event_context(server, version, &event, context).await {
@@ -78,7 +79,8 @@ async fn push_event_context(
         }
         let wanted = server.wanted_analyst_data(&json!(offered)).await?;
         for one in analyst_data.into_iter().filter(|one| wanted.contains(&one.own.uuid)) {
-            let (kind, mut fields) = (one.own.kind, one.into_portable());
+            let kind = one.own.kind;
+            let mut fields = one.into_portable();
             lower_distribution(&mut fields);
             offer(server, event, "analyst_data/pushAnalystData", None, json!({ kind.key(): fields })).await?;
         }

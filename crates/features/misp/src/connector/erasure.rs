@@ -27,7 +27,8 @@ impl Connector {
     /// Visits the events whose details quote a value.
     pub(crate) fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         // Read from the store: a run locks the copy in memory.
-        let (state, mut chosen) = (SyncState::open(self.stored.clone(), &self.config.id)?, Vec::new());
+        let state = SyncState::open(self.stored.clone(), &self.config.id)?;
+        let mut chosen = Vec::new();
         for (event, _) in state.entries().filter(|(_, entry)| needle.is_in(&entry.detail)) {
             chosen.extend(visit(Item::new("status of connector", &self.config.name, Some(event)))?.then_some(*event));
         }

@@ -36,7 +36,8 @@ impl<'b, T: Deserialize<'b>, K, F: FnMut(&str, T) -> Option<K>> Visitor<'b> for 
     }
 
     fn visit_seq<A: SeqAccess<'b>>(mut self, mut list: A) -> Result<Self::Value, A::Error> {
-        let (mut kept, mut count) = (Vec::new(), 0);
+        let mut kept = Vec::new();
+        let mut count = 0;
         while let Some(member) = list.next_element()? {
             count_one(&mut count)?;
             kept.extend((self.keep)("", member));
@@ -45,7 +46,8 @@ impl<'b, T: Deserialize<'b>, K, F: FnMut(&str, T) -> Option<K>> Visitor<'b> for 
     }
 
     fn visit_map<A: MapAccess<'b>>(mut self, mut object: A) -> Result<Self::Value, A::Error> {
-        let (mut kept, mut count) = (Vec::new(), 0);
+        let mut kept = Vec::new();
+        let mut count = 0;
         while let Some((name, member)) = object.next_entry::<String, T>()? {
             count_one(&mut count)?;
             kept.extend((self.keep)(&name, member));

@@ -39,7 +39,8 @@ pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<()> {
 pub(super) async fn check(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
     let Source::Server(server) = source else { return Ok(()) };
     let waiting = record_withdrawn(connector, state)?;
-    let (mut gone, mut failures) = (Vec::new(), FailureCounter::default());
+    let mut gone = Vec::new();
+    let mut failures = FailureCounter::default();
     for (event, entry) in state.with(&[Outcome::Unlisted]).into_iter().take(CHECKS_MAX) {
         match fate(server, &event, &entry).await {
             Ok(Outcome::Unlisted) if entry.is_edited => {}
@@ -55,14 +56,16 @@ pub(super) async fn check(connector: &Connector, source: &Source, state: &mut Sy
     let listed = state.entries().filter(|(_, entry)| entry.is_theirs && entry.outcome.is_out()).count();
     let is_mass_loss = is_mass_loss(gone.len(), listed, waiting);
     if is_mass_loss {
-        let (server, events) = (&connector.config.name, gone.len());
+        let server = &connector.config.name;
+        let events = gone.len();
         tracing::warn!(server, events, "many events have vanished from a MISP server at once: none is withdrawn");
     }
     for (event, entry) in gone {
         let entry = if connector.config.withdraw && !is_mass_loss {
             withdraw(connector, event, entry).await?
         } else {
-            let (name, uuid) = (&connector.config.name, event.hyphenated());
+            let name = &connector.config.name;
+            let uuid = event.hyphenated();
             let why = if is_mass_loss { "many events vanished at once, check the key; " } else { "" };
             let detail =
                 format!("{why}the other hubs still have it: `cresset misp withdraw {name} {uuid}` empties it there");
@@ -91,7 +94,8 @@ fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
 
 /// Notes the events that an operator has withdrawn by command, and returns how many others still wait for one.
 fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usize> {
-    let (mut withdrawn, mut waiting) = (Vec::new(), 0);
+    let mut withdrawn = Vec::new();
+    let mut waiting = 0;
     for (event, entry) in state.with(&[Outcome::Deleted, Outcome::Unpublished]) {
         match connector.publisher.known_versions(&event)?.last() {
             Some(newest) if !newest.is_live_local() => {
@@ -107,7 +111,8 @@ fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usiz
 /// Withdraws an event as an error, so that holders keep a hidden copy and nothing is lost.
 async fn withdraw(connector: &Connector, event: ObjectUuid, entry: Entry) -> Result<Entry> {
     let detail = format!("{} on the server", entry.outcome.code());
-    let (order, publisher) = (connector.order(event, &detail), connector.publisher.clone());
+    let order = connector.order(event, &detail);
+    let publisher = connector.publisher.clone();
     let withdrawals = connector.events.withdrawals.clone();
     let work = move || {
         for (number, _) in publisher.held()?.iter().filter(|(_, held)| held.objects.iter().all(|one| one.0 == event)) {
@@ -134,7 +139,8 @@ pub(super) fn kept_elsewhere(
     if !earlier.is_empty() && earlier.iter().all(|version| version.notified) {
         return format!("the other hubs were told to stop serving the version before it; {why}");
     }
-    let (name, uuid) = (&connector.config.name, event.hyphenated());
+    let name = &connector.config.name;
+    let uuid = event.hyphenated();
     format!("the other hubs have a version before it: `cresset misp withdraw {name} {uuid}` empties it there; {why}")
 }
 
@@ -158,12 +164,14 @@ impl Connector {
             ServiceError::not_found_text(format!("no event {event} was published for `{name}` and is gone there now"))
                 .hint("`cresset misp status` lists those that were; any other event is changed where it was published")
         })?;
-        let (contributions, now) = (&self.events.contributions, self.hub.now());
+        let contributions = &self.events.contributions;
+        let now = self.hub.now();
         let _lock =
             contributions.try_lock(uuid).ok_or_else(|| ServiceError::usage("somebody is changing this event"))?;
         let incomplete = || ServiceError::not_found_text("the event's complete text is not here");
         let published = contributions.published(&uuid)?.ok_or_else(incomplete)?;
-        let (version, document) = (published.version, published.native.ok_or_else(incomplete)?);
+        let version = published.version;
+        let document = published.native.ok_or_else(incomplete)?;
         // No hold window: what follows would cancel it.
         let at_once = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
         let last = forget_all(&document, now).map_err(ServiceError::integrity)?;

@@ -105,7 +105,8 @@ impl Connectors {
 
     /// Runs each connector on its schedule, until `stop` is cancelled.
     pub(crate) async fn run(&self, stop: CancellationToken) {
-        let (mut followers, mut rounds) = (JoinSet::new(), Vec::new());
+        let mut followers = JoinSet::new();
+        let mut rounds = Vec::new();
         for connector in self.0.values() {
             followers.spawn(connector.clone().follow());
             rounds.push((connector.handle.clone(), Rounds(connector.clone())));
@@ -132,7 +133,8 @@ impl Connectors {
 
 impl Connector {
     pub(crate) fn new(config: ConnectorConfig, context: &GatewayContext, api: &Arc<ApiState>) -> Self {
-        let (hub, publisher) = (context.hub.clone(), context.publisher.clone());
+        let hub = context.hub.clone();
+        let publisher = context.publisher.clone();
         let host = host(&hub);
         let organisation = Organisation { uuid: host.uuid, name: host.name, sector: None, public_body: true };
         let account = Arc::new(Account { publishes: config.pull, ..Account::of_connector(&config.id, organisation) });
@@ -197,7 +199,8 @@ impl Connector {
     pub fn status(&self) -> Result<ConnectorStatus, StoreError> {
         // Read from the store: a first run takes long, and locks the copy in memory.
         let state = SyncState::open(self.stored.clone(), &self.config.id)?;
-        let (outcomes, mut events) = (state.outcomes(), state.noteworthy());
+        let outcomes = state.outcomes();
+        let mut events = state.noteworthy();
         events.truncate(EVENTS_SHOWN_MAX);
         Ok(ConnectorStatus { server: self.info(), outcomes, events, last: self.last.lock().clone() })
     }
@@ -274,7 +277,8 @@ impl Connector {
 
     fn info(&self) -> ConnectorInfo {
         let config = &self.config;
-        let (name, url) = (config.name.clone(), config.url.clone());
+        let name = config.name.clone();
+        let url = config.url.clone();
         ConnectorInfo { name, url, pull: config.pull, push: config.push, every_s: config.every }
     }
 

@@ -25,7 +25,8 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
     let Source::Server(server) = source else { return Ok(()) };
     let now = connector.hub.now().0;
     let since = state.mark().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
-    let (mut listed, mut is_cut_short) = (Vec::new(), true);
+    let mut listed = Vec::new();
+    let mut is_cut_short = true;
     for page in 1..=PAGES_MAX {
         let filter = format!("all:1/timestamp:{since}/sort:timestamp/limit:{PROPOSALS_PAGE}/page:{page}");
         let before = listed.len();

@@ -201,7 +201,9 @@ async fn process(
     };
     // Acquired after the download: a slow server must not keep accounts from writing.
     let _upload = connector.api.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
-    let (own, now, spare) = (host(&connector.hub), connector.hub.now(), *event);
+    let own = host(&connector.hub);
+    let now = connector.hub.now();
+    let spare = *event;
     let publisher = connector.publisher.clone();
     let read = move || {
         let document = publisher.normalise(document)?;

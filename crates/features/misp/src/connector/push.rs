@@ -111,7 +111,8 @@ fn due(
     retries: bool,
 ) -> (Vec<Visible>, Vec<Visible>) {
     let may_retract = retraction::is_time(connector);
-    let (mut updates, mut offers) = (Vec::new(), Vec::new());
+    let mut updates = Vec::new();
+    let mut offers = Vec::new();
     for (event, fingerprint) in shown {
         let Some(entry) = state.get(event) else {
             offers.push((*event, *fingerprint));
@@ -149,7 +150,8 @@ async fn push_all(
             // Recorded first: after a crash in between, nobody would know that the server has it.
             let begun = Entry::new(fingerprint.version, Outcome::Failed, "the hub stopped while it gave this event");
             if state.record(vec![(event, Entry { marks: Some(marks), ..begun })])? > 0 {
-                let (server, event) = (&connector.config.name, event.hyphenated());
+                let server = &connector.config.name;
+                let event = event.hyphenated();
                 tracing::warn!(server, event, "not given: there is no room to note it, and it could not be taken back");
                 continue;
             }

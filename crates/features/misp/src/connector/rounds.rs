@@ -97,14 +97,16 @@ impl Connector {
 
     /// Reports the events that wait for another attempt or for room. They fail alone, so no run ends with their error.
     pub(super) fn report_backlog(&self, state: &SyncState) {
-        let (mut waiting, mut failed) = (0, 0);
+        let mut waiting = 0;
+        let mut failed = 0;
         for (_, entry) in state.entries() {
             if entry.outcome == Outcome::Failed || (entry.outcome == Outcome::Waiting && self.config.pull) {
                 waiting += 1;
                 failed += u64::from(entry.failures > 0);
             }
         }
-        let (name, events) = (&self.config.name, if failed == 1 { "event" } else { "events" });
+        let name = &self.config.name;
+        let events = if failed == 1 { "event" } else { "events" };
         let problem = Problem::hinted(
             format!("{failed} {events} could not be transferred"),
             format!("`cresset misp status {name}` says why"),

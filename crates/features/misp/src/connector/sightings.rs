@@ -28,7 +28,8 @@ pub(super) fn news<'b>(
 ) -> impl Iterator<Item = (ObjectUuid, Marks)> + 'b {
     let known = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
     known.filter_map(|(event, entry)| {
-        let (marks, told) = (entry.marks(), shown.get(event)?.sightings);
+        let marks = entry.marks();
+        let told = shown.get(event)?.sightings;
         (told != 0 && told != marks.told).then_some((*event, Marks { told, ..marks }))
     })
 }
@@ -40,7 +41,8 @@ pub(super) async fn push(
     state: &mut SyncState,
     shown: &BTreeMap<ObjectUuid, Fingerprint>,
 ) -> Result<()> {
-    let (news, mut failures) = (Vec::from_iter(news(state, shown)), FailureCounter::default());
+    let news = Vec::from_iter(news(state, shown));
+    let mut failures = FailureCounter::default();
     for (event, marks) in news {
         let seen = connector.read(move |reader| {
             let event = reader.event(EventName::Uuid(event))?;
@@ -105,7 +107,8 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
     let local_creators = source.local_creators(&connector.config).await?.unwrap_or_default();
     let mut failures = FailureCounter::default();
     for (event, marks) in due {
-        let (local_creators, now) = (&local_creators, connector.hub.now().0);
+        let local_creators = &local_creators;
+        let now = connector.hub.now().0;
         let response = server.sightings(&event).await.and_then(|response| read(event, &response, local_creators, now));
         let seen = match response {
             Ok(seen) => seen,

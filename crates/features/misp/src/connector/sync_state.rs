@@ -222,7 +222,8 @@ impl SyncState {
 
     /// Records outcomes; returns how many events there was no room for.
     pub fn record(&mut self, events: Vec<(ObjectUuid, Entry)>) -> Result<usize, StoreError> {
-        let (mut touched, mut left_out) = (BTreeSet::new(), 0);
+        let mut touched = BTreeSet::new();
+        let mut left_out = 0;
         for (event, mut entry) in events {
             let number = shard_of(&event);
             let Some(shard) = self.shards.get_mut(number) else { continue };
@@ -357,8 +358,10 @@ mod tests {
     #[test]
     fn a_push_is_remembered_when_its_details_are_lost() {
         let folder = tempfile::tempdir().unwrap();
-        let (storage, event) = (storage(&folder), ObjectUuid([1; 16]));
-        let (stored, shard) = (SyncState::location(&storage, "national"), shard_name(shard_of(&event)));
+        let storage = storage(&folder);
+        let event = ObjectUuid([1; 16]);
+        let stored = SyncState::location(&storage, "national");
+        let shard = shard_name(shard_of(&event));
         // As earlier releases stored it.
         stored.set(&shard, &codec::encode(&vec![(event, entry(Outcome::Pushed, "canary"))])).unwrap();
         drop(open(&storage, "national"));
@@ -374,7 +377,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let storage = storage(&folder);
         let mut state = open(&storage, "national");
-        let (one, two) = (ObjectUuid([1; 16]), ObjectUuid([2; 16]));
+        let one = ObjectUuid([1; 16]);
+        let two = ObjectUuid([2; 16]);
         let long = "ü".repeat(DETAIL_BYTES_MAX);
         state.record(vec![(one, entry(Outcome::Refused, &long)), (two, entry(Outcome::Waiting, ""))]).unwrap();
         state.set_mark(IndexMark { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();

@@ -113,7 +113,8 @@ impl Work<'_> {
         let Some(members) = members.as_array_mut() else { return false };
         let places = members.iter().enumerate().filter_map(|(at, member)| Some((uuid_of(member)?, at)));
         let places: HashMap<ObjectUuid, usize> = places.collect();
-        let (mut found, mut differs) = (0, false);
+        let mut found = 0;
+        let mut differs = false;
         for remote in remote {
             let Some(uuid) = remote.uuid else { continue };
             let member = places.get(&uuid).and_then(|at| members.get_mut(*at)).and_then(Value::as_object_mut);
@@ -261,7 +262,8 @@ const UNLABELLED: Strictness = Strictness { tlp: 0, pap: 2 };
 impl Strictness {
     /// The labels within an element that has these tags. Its own PAP replaces the inherited one; TLP can only get stricter.
     fn within<'t>(self, tags: impl Iterator<Item = &'t str>) -> Self {
-        let (mut tlp, mut pap) = (self.tlp, None);
+        let mut tlp = self.tlp;
+        let mut pap = None;
         for tag in tags {
             tlp = tlp.max(place(&TLP, tag).unwrap_or_default());
             pap = pap.max(place(&PAP, tag));

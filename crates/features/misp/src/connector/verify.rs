@@ -36,7 +36,8 @@ impl Missing {
             format!("the server dropped the tag `{}`: give the hub's user the role `Sync user`", quote(tag))
         });
         let elements = self.first_element.map(|first| {
-            let (count, first) = (self.elements, first.hyphenated());
+            let count = self.elements;
+            let first = first.hyphenated();
             format!("the server did not store {count} element(s), first {first}: see its audit log")
         });
         [tag, elements].into_iter().flatten().reduce(|tag, elements| format!("{tag}; {elements}"))

@@ -44,7 +44,8 @@ impl Contributions {
         }
         for entry in self.queue.list(|one| one.published.is_some())? {
             let Contribution { event, organisation, published, state, .. } = entry.contribution;
-            let (known, is_on_hold) = (self.publisher.known_versions(&event)?, state == Status::OnHold);
+            let known = self.publisher.known_versions(&event)?;
+            let is_on_hold = state == Status::OnHold;
             if is_on_hold || known.iter().any(|known| Some(known.version()) == published) {
                 self.publisher.adopt(&event, &organisation)?;
             }

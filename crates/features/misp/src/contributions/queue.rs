@@ -157,7 +157,8 @@ impl ContributionQueue {
 
     /// A damaged entry does not hide the others.
     fn load(&self) -> Result<Index> {
-        let (mut index, mut outdated) = (Index::new(), Vec::new());
+        let mut index = Index::new();
+        let mut outdated = Vec::new();
         for (number, bytes) in self.stored.entries()? {
             match codec::decode::<Contribution>(&bytes, ENTRY_BYTES_MAX) {
                 Ok(contribution) => {
@@ -284,7 +285,8 @@ mod tests {
 
     #[test]
     fn no_account_or_organisation_fills_the_queue() {
-        let (one, other) = ("0000000000000001", "0000000000000002");
+        let one = "0000000000000001";
+        let other = "0000000000000002";
         let mut index: Index = (0..OPEN_PER_ACCOUNT_MAX).map(|event| entry(1, draft(event, one, 1))).collect();
         let is_full = |index: &Index, new: Contribution| check_quota(index, &new).is_err();
         assert!(is_full(&index, draft(OPEN_PER_ACCOUNT_MAX, one, 1)));

@@ -136,7 +136,8 @@ impl Contributions {
             self.disclaim(&contribution, before)?;
             return Ok((report?, None));
         }
-        let (this, released) = (self.clone(), Contribution { since: self.hub.now(), ..contribution });
+        let this = self.clone();
+        let released = Contribution { since: self.hub.now(), ..contribution };
         let record = move || this.record_release(released, is_on_hold, &copy);
         tokio::task::spawn_blocking(record).await.map_err(|_| ServiceError::internal("publishing stopped"))??;
         Ok((report?, Some(event)))

@@ -106,7 +106,8 @@ impl Hub {
     /// Every response that could show an event, to its author and to a server.
     async fn responses(&self) -> String {
         let mut all = String::new();
-        let (view, file) = (format!("/events/view/{}", uuid(10)), format!("/feed/{}.json", uuid(10)));
+        let view = format!("/events/view/{}", uuid(10));
+        let file = format!("/feed/{}.json", uuid(10));
         let pull = format!("{view}/deleted[]:0/deleted[]:1/excludeLocalTags:1");
         let lists = ["/events/index", "/events/index/minimal:1/published:1", "/feed/manifest.json", "/tags"];
         let searches = ["/events/restSearch", "/attributes/restSearch", "/shadow_attributes/index/all:1"];
@@ -124,7 +125,8 @@ impl Hub {
 }
 
 fn find(subjects: &Subjects, rest: &Rest) -> Findings {
-    let (mut objects, mut from) = (Vec::new(), None);
+    let mut objects = Vec::new();
+    let mut from = None;
     loop {
         let request = FindRequest { value: CANARY.to_uppercase(), rest: rest.clone(), from };
         let step = block_in_place(|| subjects.find(&request)).unwrap();
@@ -138,7 +140,8 @@ fn find(subjects: &Subjects, rest: &Rest) -> Findings {
 
 fn erase(subjects: &Subjects, rest: Rest) -> Erasure {
     let found = find(subjects, &rest);
-    let (objects, items) = (found.objects.into_iter().map(|one| one.uuid).collect(), found.items.into_iter().collect());
+    let objects = found.objects.into_iter().map(|one| one.uuid).collect();
+    let items = found.items.into_iter().collect();
     let request = EraseRequest { value: CANARY.into(), rest, reason: "request 7".into(), objects, items };
     block_in_place(|| subjects.erase(&request, 1_001)).unwrap()
 }
@@ -155,7 +158,9 @@ async fn until(condition: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn unpublish_and_delete_withdraw_and_a_pulling_server_follows() {
     let hub = Hub::start().await;
-    let (writer, reader, mut held) = (&hub.writer, &hub.reader, None);
+    let writer = &hub.writer;
+    let reader = &hub.reader;
+    let mut held = None;
     let at = |act: &str| format!("/events/{act}/{}", uuid(10));
     hub.done(writer, "/events/add", event(10)).await;
     assert!(hub.pull(reader, &mut held).await.contains("also.example"));
@@ -191,7 +196,9 @@ async fn unpublish_and_delete_withdraw_and_a_pulling_server_follows() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_of_a_destroyed_event_is_left() {
     let hub = Hub::start().await;
-    let (writer, reader, mut held) = (&hub.writer, &hub.reader, None);
+    let writer = &hub.writer;
+    let reader = &hub.reader;
+    let mut held = None;
     let mut event = event(10);
     // Opens a review case.
     let unknown =
@@ -230,7 +237,8 @@ async fn nothing_of_a_destroyed_event_is_left() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subject_is_erased_and_the_rest_is_published_again() {
     let hub = Hub::start().await;
-    let (subjects, mut held) = (hub.subjects(), None);
+    let subjects = hub.subjects();
+    let mut held = None;
     hub.done(&hub.writer, "/events/add", event(10)).await;
     hub.pull(&hub.reader, &mut held).await;
     // Only LU gets this one, and only its first version has the value.
@@ -247,7 +255,8 @@ async fn a_subject_is_erased_and_the_rest_is_published_again() {
     };
     assert_eq!([summary(0), summary(1)], [(true, 1, 2, 1, None), (false, 1, 1, 0, None)]);
     assert!(!serde_json::to_string(&found).unwrap().contains("Canary"));
-    let (objects, items) = (vec![uuid(10)], Default::default());
+    let objects = vec![uuid(10)];
+    let items = Default::default();
     let careless =
         EraseRequest { value: CANARY.into(), rest: Rest::Withdraw, reason: format!("for {CANARY}"), objects, items };
     assert!(block_in_place(|| subjects.erase(&careless, 1_001)).is_err());
@@ -279,7 +288,8 @@ async fn a_value_is_corrected_unless_that_would_release_more() {
     let mut red = event(20);
     red["Attribute"][0]["Tag"] = json!([{ "name": "tlp:red" }]);
     hub.hub.publish(MISP_MEDIA_TYPE, red.to_string().replace(CANARY, "nobody")).await;
-    let (objects, items) = (vec![uuid(20)], Default::default());
+    let objects = vec![uuid(20)];
+    let items = Default::default();
     let request =
         EraseRequest { value: "tlp:red".into(), rest: Rest::Replace("x".into()), reason: "y".into(), objects, items };
     let done = block_in_place(|| subjects.erase(&request, 1_001)).unwrap().objects.remove(0);

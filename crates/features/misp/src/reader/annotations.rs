@@ -61,7 +61,8 @@ impl EventReader<'_> {
         is_kind: &dyn Fn(ElementKind) -> bool,
         name: EventName,
     ) -> Result<Option<Annotation>, ContributionError> {
-        let (is_wanted, mut found) = (|kind, uuid: &ObjectUuid| is_kind(kind) && name.is_of(uuid), None);
+        let is_wanted = |kind, uuid: &ObjectUuid| is_kind(kind) && name.is_of(uuid);
+        let mut found = None;
         let mut keep = |annotation| {
             found = Some(annotation);
             ControlFlow::Break(())
@@ -96,8 +97,8 @@ impl EventReader<'_> {
         listing: Listing,
         event: &EventView,
     ) -> Result<Vec<Annotation>, ContributionError> {
-        let (query, mut waiting) =
-            (Query { uuids: annotation_events(Some(event.uuid())), ..Query::default() }, Vec::new());
+        let query = Query { uuids: annotation_events(Some(event.uuid())), ..Query::default() };
+        let mut waiting = Vec::new();
         self.for_event(query.uuids.start()).each_listed(listing, &query, &mut |listed| {
             if listed.line()?.and_then(|line| line.annotated_event()).as_ref() == Some(event.uuid()) {
                 waiting.extend(

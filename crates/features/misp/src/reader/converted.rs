@@ -70,7 +70,8 @@ impl EventReader<'_> {
     }
 
     pub(super) fn render_converted(&self, authorised: &AuthorisedView) -> Option<EventView> {
-        let (handle, grant) = (authorised.handle(), authorised.grant());
+        let handle = authorised.handle();
+        let grant = authorised.grant();
         let convert = if self.server_formats.is_some() { to_misp_for_server } else { to_misp };
         let event = convert(self.events.access.formats(), authorised.view());
         let event = event.map_err(|error| log_rebuild_error(&handle.object.uuid, error)).ok()??;

@@ -32,7 +32,8 @@ pub(crate) struct Drafts {
 impl EventReader<'_> {
     /// The contribution of the account's organisation to an event, visible or not.
     pub(crate) fn own_contribution(&self, name: EventName) -> Result<Option<Entry>, ContributionError> {
-        let (contributions, name) = (self.contributions(), self.events.ids.resolve(name)?);
+        let contributions = self.contributions();
+        let name = self.events.ids.resolve(name)?;
         let entry = match name {
             EventName::Uuid(uuid) => contributions.queue.find(&uuid, &self.account.organisation.uuid)?,
             EventName::Number(number) if first_uuid(number).is_none() => None,
@@ -62,7 +63,8 @@ impl EventReader<'_> {
         &self,
         events: &BTreeSet<ObjectUuid>,
     ) -> Result<HashMap<ObjectUuid, u64>, ContributionError> {
-        let (drafts, mut own) = (self.drafts()?.lines, HashMap::new());
+        let drafts = self.drafts()?.lines;
+        let mut own = HashMap::new();
         for entry in self.contributions().queue.list(|one| self.is_own(one) && events.contains(&one.event))? {
             let Contribution { event, version, source_version, .. } = entry.contribution;
             // The version of a colleague's hidden event is hidden, too.
@@ -141,7 +143,8 @@ impl EventReader<'_> {
         &self,
         range: &RangeInclusive<ObjectUuid>,
     ) -> Result<Vec<Entry>, ContributionError> {
-        let (contributions, mut open) = (self.contributions(), Vec::new());
+        let contributions = self.contributions();
+        let mut open = Vec::new();
         let is_open = |one: &Contribution| one.state != Status::Published;
         for entry in contributions.queue.list(|one| is_open(one) && range.contains(&one.event) && self.is_own(one))? {
             open.extend(contributions.refresh(entry)?.filter(|entry| is_open(&entry.contribution)));
@@ -151,7 +154,8 @@ impl EventReader<'_> {
     }
 
     pub(super) fn draft_line(&self, entry: &Entry) -> Result<Option<IndexEntry>, StoreError> {
-        let (load, make) = (|| self.contributions().view(entry), |authorised| self.line(authorised));
+        let load = || self.contributions().view(entry);
+        let make = |authorised| self.line(authorised);
         let line = self.for_document(entry).objects.derive_from_draft(&self.draft_handle(entry), load, make)?;
         Ok(match line.and_then(|line| line.0.unpack()) {
             Some(line) => Some(line.to_draft(entry.contribution.status_json())),

@@ -97,8 +97,10 @@ impl Events {
         output: Output,
         work: impl FnOnce(&EventReader<'_>) -> T + Send + 'static,
     ) -> Option<T> {
-        let (permit, request) = (self.permit().await?, Arc::new(()));
-        let (events, waiting) = (self.clone(), Arc::downgrade(&request));
+        let permit = self.permit().await?;
+        let request = Arc::new(());
+        let events = self.clone();
+        let waiting = Arc::downgrade(&request);
         let work = move || {
             let _permit = permit;
             work(&events.reader(&caller, output, waiting))

@@ -92,7 +92,8 @@ impl EventReader<'_> {
         let Some(uuid) = uuid.filter(|uuid| self.covers(uuid)) else { return Ok(None) };
         let mut versions = self.objects.versions(&uuid)?;
         let Some(newest) = versions.last().cloned() else { return Ok(None) };
-        let (is_feed, fetched) = (self.objects.surface() == Surface::Feed, self.fetched(&uuid)?);
+        let is_feed = self.objects.surface() == Surface::Feed;
+        let fetched = self.fetched(&uuid)?;
         let grant = match newest.is_withdrawn {
             true if fetched.is_empty() => return Ok(None),
             true => None,
@@ -115,7 +116,8 @@ impl EventReader<'_> {
         if !versions.is_empty() && !newest.is_withdrawn {
             history.add(served_version(&newest), false, portions());
         }
-        let (previous, state) = (self.previous_fetch(&uuid, &fetched)?, self.state(&newest, grant.as_ref())?);
+        let previous = self.previous_fetch(&uuid, &fetched)?;
+        let state = self.state(&newest, grant.as_ref())?;
         let served = Served::next(previous, state, self.now().0, |version| history.restricts_after(version));
         if let Some((from, timestamp)) = served.restamp {
             if versions.is_empty() {
@@ -152,12 +154,14 @@ impl EventReader<'_> {
         fetched: &[ObjectVersion],
         with_tags: bool,
     ) -> Result<History, StoreError> {
-        let (mut history, is_feed) = (History::default(), self.objects.surface() == Surface::Feed);
+        let mut history = History::default();
+        let is_feed = self.objects.surface() == Surface::Feed;
         let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
         let outlines = if has_withdrawn { self.outlines(event)? } else { Vec::new() };
         let mut versions = replayed(versions).iter().peekable();
         while let Some(handle) = versions.next() {
-            let (version, was_fetched) = (handle.object.version, fetched.contains(&handle.object.version));
+            let version = handle.object.version;
+            let was_fetched = fetched.contains(&handle.object.version);
             let seconds = ObjectVersion(in_seconds(version.0));
             if let Some((_, outline)) = outlines.iter().find(|(of, _)| handle.is_withdrawn && *of == version) {
                 history.add_outline(seconds, outline);
@@ -188,7 +192,8 @@ impl EventReader<'_> {
 
     /// The events with a [tombstone](Self::tombstone) that the account has fetched. After the first call only changed events are read.
     pub(crate) fn retired_after_fetch(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        let (cache, account) = (&self.events.retired.0, self.account.id);
+        let cache = &self.events.retired.0;
+        let account = self.account.id;
         let known = cache.get(&account);
         let (checkpoint, changed) = self.objects.changed_since(known.as_ref().map(|(checkpoint, _)| checkpoint))?;
         let candidates = match known.zip(changed) {
@@ -281,7 +286,9 @@ impl EventReader<'_> {
 impl Events {
     /// The names of the accounts whose MISP server has pulled an event.
     pub(crate) fn pulled_by(&self, event: &ObjectUuid) -> Result<Vec<String>, StoreError> {
-        let (accounts, mut names, mut from) = (self.accounts.snapshot(), Vec::new(), String::new());
+        let accounts = self.accounts.snapshot();
+        let mut names = Vec::new();
+        let mut from = String::new();
         // Few of a hub's accounts ever pull, so it goes from the rows of one to those of the next.
         while let Some((row, _)) = self.pulled.range("", &from, 1)?.pop() {
             let id = row.split('/').next().unwrap_or_default();

@@ -152,7 +152,8 @@ impl<'a> EventReader<'a> {
         query: &Query,
         visit: Visit<'_, 'a>,
     ) -> Result<Option<BTreeSet<ObjectUuid>>, ContributionError> {
-        let (mut drafted, mut is_done) = (BTreeSet::new(), false);
+        let mut drafted = BTreeSet::new();
+        let mut is_done = false;
         if listing != Listing::Published {
             self.each_draft(&query.uuids, &mut |listed| {
                 drafted.insert(*listed.uuid());
@@ -180,7 +181,8 @@ impl<'a> EventReader<'a> {
     ) -> Result<(), ContributionError> {
         for entry in self.open_contributions(range)? {
             let Some(line) = self.draft_line(&entry)? else { continue };
-            let (handle, content) = (&self.draft_handle(&entry), Cell::new(None));
+            let handle = &self.draft_handle(&entry);
+            let content = Cell::new(None);
             let listed = Listed { reader: self, handle, draft: Some((&entry, &line)), content };
             if !self.is_overtaken(&entry)? && visit(&listed)?.is_break() {
                 break;
@@ -208,7 +210,8 @@ impl<'a> EventReader<'a> {
             ElementKind::Attribute => Selection::any_of([Feature::Element(name)]),
             _ => Selection::with_element(name),
         };
-        let (is_it, mut found) = (|other, uuid: &ObjectUuid| other == kind && name.is_of(uuid), None);
+        let is_it = |other, uuid: &ObjectUuid| other == kind && name.is_of(uuid);
+        let mut found = None;
         self.each_listed(listing, &self.query(&selection)?, &mut |listed| {
             let is_selected = listed.published().is_some() && !selection.is_everything();
             if is_selected

@@ -54,7 +54,8 @@ impl Events {
     /// The names of the accounts whose server has fetched an event, each with the newest version that it has been told of.
     pub(crate) fn holders(&self, event: &ObjectUuid) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
         let ids = BTreeSet::from_iter(self.outlines.stored.names(&format!("{}/account/", event.hyphenated()))?);
-        let (accounts, mut holders) = (self.accounts.snapshot(), Vec::new());
+        let accounts = self.accounts.snapshot();
+        let mut holders = Vec::new();
         for account in ids.iter().filter_map(|id| accounts.get(&AccountId::parse(id)?)) {
             let told = self.last_served(&account.id, event)?.iter().map(|served| served.state.version).min();
             holders.push((account.name.clone(), ObjectVersion(told.unwrap_or_default())));
@@ -77,7 +78,8 @@ impl EventReader<'_> {
     }
 
     fn add_copy(&self, event: &ObjectUuid, copy: Held, outline: impl FnOnce() -> Outline) -> Result<(), StoreError> {
-        let (outlines, row) = (&self.events.outlines, self.account_row(event));
+        let outlines = &self.events.outlines;
+        let row = self.account_row(event);
         if outlines.copies(&row)?.contains(&copy) {
             return Ok(());
         }
@@ -97,7 +99,8 @@ impl EventReader<'_> {
 
     /// The outlines of what the account's server got of an event, by version.
     pub(super) fn outlines(&self, event: &ObjectUuid) -> Result<Vec<(ObjectVersion, Outline)>, StoreError> {
-        let (outlines, mut found) = (&self.events.outlines, Vec::<(ObjectVersion, Vec<u8>)>::new());
+        let outlines = &self.events.outlines;
+        let mut found = Vec::<(ObjectVersion, Vec<u8>)>::new();
         for copy in outlines.copies(&self.account_row(event))? {
             let Some(bytes) = outlines.stored.get(&copy_row(event, &copy))? else { continue };
             match found.last_mut().filter(|(version, _)| version.0 == copy.0) {

@@ -129,7 +129,8 @@ impl<'a> EventReader<'a> {
     pub(crate) fn scan(&self, query: &Query) -> impl Iterator<Item = Result<ObjectHandle, StoreError>> + use<'_, 'a> {
         let mut query = query.clone();
         if self.of_annotations {
-            let (asked, all) = (query.uuids, annotation_events(None));
+            let asked = query.uuids;
+            let all = annotation_events(None);
             query.uuids = *asked.start().max(all.start())..=*asked.end().min(all.end());
         }
         if self.server_formats.as_ref().is_some_and(|formats| formats.is_empty()) {
@@ -192,7 +193,8 @@ impl<'a> EventReader<'a> {
         if is_converted(authorised.handle()) {
             return self.render_converted(&authorised);
         }
-        let (handle, is_anonymous) = (authorised.handle().clone(), authorised.grant().is_anonymous());
+        let handle = authorised.handle().clone();
+        let is_anonymous = authorised.grant().is_anonymous();
         self.render_view(&handle, is_anonymous, authorised.into_view())
     }
 
@@ -205,7 +207,8 @@ impl<'a> EventReader<'a> {
     ) -> Option<EventView> {
         let Events { hub, ids, .. } = self.events;
         let ObjectHandle { object, origin, stored, .. } = *handle;
-        let (host, creator) = (host(hub), member(hub, &origin).filter(|_| !is_anonymous));
+        let host = host(hub);
+        let creator = member(hub, &origin).filter(|_| !is_anonymous);
         let context = ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published: stored };
         let portions = Portions::new(view, context);
         let portions = portions.map(|event| event.with_numbering(ids.numbering().clone()));

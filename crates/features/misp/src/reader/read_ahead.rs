@@ -30,7 +30,9 @@ impl EventReader<'_> {
         expected: usize,
         mut visit: impl FnMut(&ObjectHandle, Option<EventView>) -> Result<ControlFlow<()>, ContributionError>,
     ) -> Result<(), ContributionError> {
-        let (mut handles, mut taken, mut end) = (handles.fuse(), 0_usize, expected.max(1));
+        let mut handles = handles.fuse();
+        let mut taken = 0_usize;
+        let mut end = expected.max(1);
         // Empty at the end of the handles, and while others are pending that may be enough.
         let mut next_batch = |is_idle: bool| {
             if is_idle && taken >= end {
@@ -42,7 +44,8 @@ impl EventReader<'_> {
             Ok::<_, StoreError>(batch)
         };
         scope(|scope| {
-            let (mut running, mut batch) = (VecDeque::new(), next_batch(true)?);
+            let mut running = VecDeque::new();
+            let mut batch = next_batch(true)?;
             let mut events = self.render_small(&batch)?;
             let mut is_first = true;
             loop {

@@ -95,7 +95,8 @@ impl EventReader<'_> {
             // Its attributes have other UUIDs on servers.
             return Ok(Vec::new());
         }
-        let (host, snapshot) = (host(&self.events.hub), self.events.hub.membership());
+        let host = host(&self.events.hub);
+        let snapshot = self.events.hub.membership();
         let hubs: HashSet<ObjectUuid> = snapshot.roster.body().hubs.iter().map(|hub| hub_uuid(&hub.id)).collect();
         let mut seen = self.sightings(event)?;
         for sighting in &mut seen {
@@ -205,7 +206,8 @@ impl EventReader<'_> {
     /// Gives sightings their ids and reporters. This hub stands in for a reporter that the account may not know of.
     fn serve(&self, visible: Vec<VisibleSighting>) -> Vec<ServedSighting> {
         self.events.ids.register(&visible.iter().map(|one| one.reported.sighting.uuid).collect::<Vec<_>>());
-        let (host, mut names) = (host(&self.events.hub), HashMap::new());
+        let host = host(&self.events.hub);
+        let mut names = HashMap::new();
         let serve = |VisibleSighting { reported, is_attributable }| {
             let (reporter, source) = match reported.reporter {
                 Reporter::Hub { hub, is_passed_on, .. } => {

@@ -69,7 +69,8 @@ impl EventReader<'_> {
         let mut add = |handle: Result<ObjectHandle, StoreError>| {
             let handle = handle?;
             let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(()) };
-            let (version, sightings) = (handle.object.version.0, self.sightings_digest(&handle)?);
+            let version = handle.object.version.0;
+            let sightings = self.sightings_digest(&handle)?;
             all.insert(handle.object.uuid, Fingerprint { version, view: grant.digest(), sightings, annotations: 0 });
             Ok::<_, StoreError>(())
         };
@@ -108,7 +109,8 @@ impl EventReader<'_> {
         let Some(event) = handle.map_or(Ok(None), |handle| self.content(&handle))? else {
             return Ok(EventContext::default());
         };
-        let (mut context, mut seen) = (EventContext::default(), BTreeSet::new());
+        let mut context = EventContext::default();
+        let mut seen = BTreeSet::new();
         if with_own {
             for portion in event.readable() {
                 let mut portion = portion.into_owned();

@@ -72,13 +72,15 @@ impl Served {
         restricts_after: impl FnOnce(ObjectVersion) -> bool,
     ) -> Self {
         let Some(previous) = previous else { return Self::first(state) };
-        let (before, after) = (previous.state, previous.timestamp.saturating_add(1));
+        let before = previous.state;
+        let after = previous.timestamp.saturating_add(1);
         let is_same_view = before.view == state.view || (before.view == Some(UNKNOWN_VIEW) && state.view.is_some());
         if before.version == state.version && is_same_view {
             let timestamp = if before.sightings == state.sightings { previous.timestamp } else { after };
             return Self { state, timestamp, ..previous };
         }
-        let (version, fetched) = (in_seconds(state.version), in_seconds(before.version));
+        let version = in_seconds(state.version);
+        let fetched = in_seconds(before.version);
         let overrides = state.view.is_none() || version < after || restricts_after(ObjectVersion(fetched));
         let timestamp = if overrides { version.max(after).max(now) } else { version };
         // No version tells which elements the server has emptied, or lacks, because policy hid them.
@@ -159,7 +161,8 @@ impl EventReader<'_> {
         if previous == Some(served) {
             return;
         }
-        let (table, row) = (&self.events.served, codec::encode(&served));
+        let table = &self.events.served;
+        let row = codec::encode(&served);
         let mark = previous.map(|_| (self.served_prefix(), Some([&event.0[..], &row].concat())));
         let rows = [(self.served_prefix() + &event.hyphenated(), Some(row))].into_iter().chain(mark);
         if let Err(error) = table.apply(rows)

@@ -27,7 +27,8 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     }
     let page = FeedPage::read(channel, POSITION)?;
     let of_type = |media_type| page.stored.iter().filter(move |handle| handle.media_type() == Some(media_type));
-    let (mut items, mut state) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut state = Vec::new();
     if wants_alerts {
         (items, state) = alerts(channel, of_type(ALERT_MEDIA_TYPE))?;
     }
@@ -44,7 +45,10 @@ fn alerts<'a>(
     let now = channel.sources.hub.now().0;
     let before: BTreeMap<String, u64> = channel.outbox.state(HIDDEN)?.unwrap_or_default();
     let waiting = before.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);
-    let (mut items, mut state, mut hidden, mut handled) = (Vec::new(), Vec::new(), BTreeMap::new(), BTreeSet::new());
+    let mut items = Vec::new();
+    let mut state = Vec::new();
+    let mut hidden = BTreeMap::new();
+    let mut handled = BTreeSet::new();
     for (id, since) in waiting.chain(stored.map(|handle| (handle.object.uuid.hyphenated(), now))) {
         if !handled.insert(id.clone()) {
             continue;

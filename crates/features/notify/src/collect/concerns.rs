@@ -34,7 +34,9 @@ struct Round<'a> {
 
 /// Handles all changes since the last round, unless that was too recently; returns whether there are more.
 pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
-    let (config, outbox, now) = (&channel.config, &channel.outbox, channel.sources.hub.now().0);
+    let config = &channel.config;
+    let outbox = &channel.outbox;
+    let now = channel.sources.hub.now().0;
     if !config.wants(Topic::Concerns) {
         return forget(channel, POSITION);
     }
@@ -61,7 +63,8 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
             break;
         }
     }
-    let (mut items, mut state) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut state = Vec::new();
     for (account, objects) in &round.digests {
         let objects: Vec<String> = objects.iter().map(ObjectUuid::hyphenated).collect();
         let digest =
@@ -76,8 +79,10 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
 impl Round<'_> {
     /// Adds a version to the digests of those who are not `told` yet.
     fn add(&mut self, handle: &ObjectHandle, mut told: BTreeSet<String>) -> Result<(), ServiceError> {
-        let (sources, uuid) = (&self.channel.sources, handle.object.uuid);
-        let (concerned, accounts) = (sources.concerns.news_for(handle, self.only)?, sources.concerns.accounts());
+        let sources = &self.channel.sources;
+        let uuid = handle.object.uuid;
+        let concerned = sources.concerns.news_for(handle, self.only)?;
+        let accounts = sources.concerns.accounts();
         for id in concerned {
             let has_address = self.only.is_some() || accounts.get(&id).is_some_and(|account| account.email.is_some());
             if has_address && told.insert(id.to_string()) {

@@ -36,9 +36,11 @@ pub(super) fn overdue(channel: &Channel) -> Result<(), ServiceError> {
 
 /// All that become due together are one notice: a hub that loses its network sends one mail, and not one for each peer.
 pub(super) fn conditions(channel: &Channel, topic: Topic) -> Result<(), ServiceError> {
-    let (name, now) = (format!("state/{topic}"), channel.sources.hub.now().0);
+    let name = format!("state/{topic}");
+    let now = channel.sources.hub.now().0;
     let before: BTreeMap<String, Progress> = channel.outbox.state(&name)?.unwrap_or_default();
-    let (mut after, mut keys) = (BTreeMap::new(), Vec::new());
+    let mut after = BTreeMap::new();
+    let mut keys = Vec::new();
     for condition in channel.sources.conditions.current(topic)? {
         let mut progress = before.get(&condition.key).copied().unwrap_or(Progress { since: now, is_reported: false });
         if !progress.is_reported && now.saturating_sub(progress.since) >= condition.after_s {

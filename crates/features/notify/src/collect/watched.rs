@@ -29,7 +29,8 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     if channel.outbox.backlog() >= BACKLOG_MAX {
         return Ok(false);
     }
-    let (sources, page) = (&channel.sources, FeedPage::read(channel, POSITION)?);
+    let sources = &channel.sources;
+    let page = FeedPage::read(channel, POSITION)?;
     let before: BTreeMap<String, Embargo<usize>> = channel.outbox.state(EMBARGOED)?.unwrap_or_default();
     let mut embargoed = before.clone();
     let mut handles = Vec::new();

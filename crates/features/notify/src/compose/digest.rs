@@ -34,7 +34,8 @@ pub(super) fn digest(
         tracing::warn!(channel = config.name, account = id, "a digest was not accepted for a week and is dropped");
         return Ok(None);
     }
-    let (reader, mut items) = (sources.concerns.reader_of(&account), Vec::new());
+    let reader = sources.concerns.reader_of(&account);
+    let mut items = Vec::new();
     for uuid in objects.iter().filter_map(|uuid| ObjectUuid::parse_hyphenated(uuid).ok()) {
         if let Some(handle) = reader.current(&uuid)? {
             items.extend(sources.concerns.item(&reader, &account, &handle)?);

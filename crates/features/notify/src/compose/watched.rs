@@ -16,7 +16,10 @@ pub(super) fn matches(
     ids: &[String],
 ) -> Result<Option<Notice>, ServiceError> {
     let reader = sources.reader();
-    let (mut lines, mut content, mut labels, mut are_exercises) = (Vec::new(), Vec::new(), Vec::new(), true);
+    let mut lines = Vec::new();
+    let mut content = Vec::new();
+    let mut labels = Vec::new();
+    let mut are_exercises = true;
     for id in ids {
         let Some(object) = ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |id| reader.get(&id))? else { continue };
         let values = Vec::from_iter(sources.watched_in(&object));

@@ -5,7 +5,8 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn content_above_the_ceiling_is_left_out() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
     let running = Running::start(&hub.context, &receiver.channel("chat", ""));
     running.send(AlertForm { exercise: true, ..alert("Scans from evil.example", "green") }).await;
     running.send(alert("canary", "amber")).await;
@@ -27,7 +28,8 @@ async fn content_above_the_ceiling_is_left_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filters_choose_alerts_and_a_reported_one_is_followed_to_its_end() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
     let running = Running::start(&hub.context, &receiver.channel("chat", "severity = 'high'\nsectors = ['energy']"));
     running.send(AlertForm { severity: "medium".into(), ..alert("mild", "green") }).await;
     running.send(AlertForm { sectors: vec!["health".into()], ..alert("hospitals", "green") }).await;
@@ -47,7 +49,8 @@ async fn filters_choose_alerts_and_a_reported_one_is_followed_to_its_end() {
 /// Also: a new channel reports no history, and a withdrawal reaches what still waits.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_and_a_restart_lose_nothing() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
     let earlier = Running::start(&hub.context, "notify = []");
     earlier.send(alert("history", "green")).await;
     earlier.stop().await;
@@ -84,7 +87,9 @@ async fn an_outage_and_a_restart_lose_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hanging_channel_and_a_rejected_message_delay_no_other() {
-    let (hub, slow, picky) = (TestGateway::start().await, Receiver::start(), Receiver::start());
+    let hub = TestGateway::start().await;
+    let slow = Receiver::start();
+    let picky = Receiver::start();
     slow.respond(HANG);
     picky.respond(400);
     let running = Running::start(&hub.context, &(picky.channel("picky", "") + &slow.channel("slow", "")));
@@ -100,14 +105,17 @@ async fn a_hanging_channel_and_a_rejected_message_delay_no_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() {
-    let (hub, csirts, cyclone) = (TestGateway::start().await, Receiver::start(), Receiver::start());
+    let hub = TestGateway::start().await;
+    let csirts = Receiver::start();
+    let cyclone = Receiver::start();
     let settings = csirts.channel("csirts", "subscribe = ['early-warning']\nceiling = 'amber'")
         + &cyclone.channel("cyclone", "subscribe = ['early-warning']");
     let running = Running::start(&hub.context, &settings);
     let id = running.send(alert("Outage in three countries", "amber")).await;
     let warning =
         running.alerts.send_early_warning(&Author::operator(), id, EarlyWarningForm::default()).await.unwrap();
-    let (full, empty) = (csirts.accepted(1).await.remove(0), cyclone.accepted(1).await.remove(0));
+    let full = csirts.accepted(1).await.remove(0);
+    let empty = cyclone.accepted(1).await.remove(0);
     assert_eq!(
         (&full["cresset"]["id"], &empty["cresset"]["id"]),
         (&warning.id.as_str().into(), &warning.id.as_str().into())

@@ -19,8 +19,10 @@ fn critical(title: &str) -> AlertForm {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_applies_at_once_survives_a_restart_and_can_be_undone() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
-    let (settings, by) = (receiver.channel("chat", "subscribe = ['peers']"), AccountId::of_connector("anna"));
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
+    let settings = receiver.channel("chat", "subscribe = ['peers']");
+    let by = AccountId::of_connector("anna");
     let running = Running::start(&hub.context, &settings);
     running.send(critical("before")).await;
     let wanted = Subscription { severity: Some(Severity::Critical), ..of(&[Topic::Alerts]) };
@@ -47,7 +49,9 @@ async fn a_change_applies_at_once_survives_a_restart_and_can_be_undone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_is_checked_as_the_configuration_is_and_never_leads_outside() {
-    let (hub, receiver, by) = (TestGateway::start().await, Receiver::start(), AccountId::of_connector("anna"));
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
+    let by = AccountId::of_connector("anna");
     let outside = |name| receiver.channel(name, "subscribe = ['early-warning']");
     let running = Running::start(&hub.context, &(receiver.channel("chat", "") + &outside("network")));
     let before = running.notifier.subscription("chat").unwrap();
@@ -73,7 +77,8 @@ async fn a_change_is_checked_as_the_configuration_is_and_never_leads_outside() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tags_and_topics_can_be_watched_and_are_stored_encrypted() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
     let running = Running::start(&hub.context, &receiver.channel("chat", ""));
     let watch =
         ["actor:sand worm", "tag:Ransomware", "technique:T1486", "malware:Unreported"].map(str::to_owned).into();

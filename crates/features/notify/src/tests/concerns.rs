@@ -76,8 +76,10 @@ async fn each_constituent_is_mailed_its_own_news_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_webhook_gets_the_digests_of_one_account() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
-    let (grid, _) = (constituent(&hub, "grid", &[]), constituent(&hub, "rail", &[]));
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
+    let grid = constituent(&hub, "grid", &[]);
+    let _ = constituent(&hub, "rail", &[]);
     let channel = |keys: &str| receiver.channel("grid", keys);
     let running = Running::start(&hub.context, &channel(&format!("subscribe = ['concerns']\naccount = '{grid}'")));
     publish(&hub, (1, 0), "green", &["www.rail.example"]).await;
@@ -102,10 +104,12 @@ async fn a_webhook_gets_the_digests_of_one_account() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn digests_wait_during_an_emergency_stop() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
     let grid = constituent(&hub, "grid", &[]);
     let settings = receiver.channel("grid", &format!("subscribe = ['concerns']\naccount = '{grid}'"));
-    let (membership, at) = (&hub.hub.services.log.membership, hub.context.hub.now());
+    let membership = &hub.hub.services.log.membership;
+    let at = hub.context.hub.now();
     let set_stop = |order: Option<Order>| {
         tokio::task::block_in_place(|| membership.order(at, |brake| brake.releases = order)).unwrap();
     };

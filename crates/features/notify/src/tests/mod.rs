@@ -56,9 +56,11 @@ impl Running {
     }
 
     fn with_conditions(context: &GatewayContext, settings: &str, conditions: Arc<Scripted>) -> Self {
-        let (alerts, configs) = (Arc::new(Alerts::new(context)), parse(settings).unwrap());
+        let alerts = Arc::new(Alerts::new(context));
+        let configs = parse(settings).unwrap();
         let notifier = Arc::new(Notifier::new(context, alerts.clone(), conditions.clone(), &configs).unwrap());
-        let (stop, mut tasks) = (CancellationToken::new(), JoinSet::new());
+        let stop = CancellationToken::new();
+        let mut tasks = JoinSet::new();
         tasks.spawn(alerts.clone().run(stop.clone()));
         tasks.spawn(notifier.clone().run(stop.clone()));
         Self { alerts, notifier, conditions, stop, tasks }
@@ -90,8 +92,10 @@ struct Receiver {
 
 impl Receiver {
     fn start() -> Self {
-        let (status, calls) = (Arc::new(AtomicU16::new(200)), Arc::new(Mutex::new(Vec::new())));
-        let (responds, records) = (status.clone(), calls.clone());
+        let status = Arc::new(AtomicU16::new(200));
+        let calls = Arc::new(Mutex::new(Vec::new()));
+        let responds = status.clone();
+        let records = calls.clone();
         let handler = move |headers: HeaderMap, body: String| async move {
             let status = responds.load(Ordering::SeqCst);
             records.lock().push((status, headers, serde_json::from_str(&body).unwrap()));
@@ -111,7 +115,9 @@ impl Receiver {
     }
 
     fn channel(&self, name: &str, settings: &str) -> String {
-        let (url, ca, key) = (self.server.url(), self.server.egress().ca.unwrap(), self.directory.path().join("key"));
+        let url = self.server.url();
+        let ca = self.server.egress().ca.unwrap();
+        let key = self.directory.path().join("key");
         format!(
             "[[notify]]\nname = {name:?}\nurl = \"{url}/hooks/secret\"\nca = {ca:?}\nkey_file = {key:?}\n\
              networks = [\"127.0.0.1\"]\n{settings}\n"
@@ -144,7 +150,9 @@ fn parse(settings: &str) -> Result<Vec<ChannelConfig>, String> {
 }
 
 fn alert(title: &str, label: &str) -> AlertForm {
-    let (title, label, to) = (title.to_owned(), label.to_owned(), vec!["EE".to_owned()]);
+    let title = title.to_owned();
+    let label = label.to_owned();
+    let to = vec!["EE".to_owned()];
     AlertForm { title, label, to, severity: "high".into(), ..AlertForm::default() }
 }
 

@@ -6,7 +6,8 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_overdue_acknowledgement_is_reported_once() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
     let running = Running::start(&hub.context, &receiver.channel("chat", "subscribe = ['overdue']"));
     let first = running.send(AlertForm { acknowledge_by: "10m".into(), ..alert("first", "green") }).await;
     running.send(AlertForm { acknowledge_by: "30m".into(), ..alert("second", "green") }).await;
@@ -20,12 +21,15 @@ async fn an_overdue_acknowledgement_is_reported_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_hubs_request_is_reported() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
     let formats = hub.hub.services.catalog.formats.clone();
     let peer = hub.hub.start_peer("EE", formats).await;
     let context = GatewayContext::new(&peer, hub.context.accounts.clone(), Default::default());
     let running = Running::start(&context, &receiver.channel("chat", "subscribe = ['requests']"));
-    let (kind, label, text_) = ("request".into(), "green".into(), "Seen at 198.51.100.7?".into());
+    let kind = "request".into();
+    let label = "green".into();
+    let text_ = "Seen at 198.51.100.7?".into();
     let form = MessageForm { kind, label, text: text_, ..MessageForm::default() };
     Arc::new(Alerts::new(&hub.context)).send_message(&Author::operator(), form).await.unwrap();
     tokio::task::block_in_place(|| cresset_hub::startup::fixture::replicate(&hub.hub.services, &peer));
@@ -37,7 +41,8 @@ async fn another_hubs_request_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watched_value_is_reported_once_and_within_the_ceiling() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
     let settings = receiver.channel("chat", "subscribe = ['watch']\nwatch = ['*.cert.example']");
     let running = Running::start(&hub.context, &settings);
     let uuid = |number: u8| format!("5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d{number:02}");
@@ -66,7 +71,8 @@ async fn a_watched_value_is_reported_once_and_within_the_ceiling() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_condition_is_reported_once_after_it_has_lasted() {
-    let (hub, receiver) = (TestGateway::start().await, Receiver::start());
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
     let condition = |key: &str, after_s| Condition { key: key.into(), text: format!("{key} is away"), after_s };
     let conditions = Arc::new(Scripted(Mutex::new(vec![condition("EE", 0), condition("LU", 0), condition("FI", 600)])));
     let settings = receiver.channel("chat", "subscribe = ['peers']");

@@ -67,7 +67,8 @@ impl Mailer {
         addresses.retain(|address| route.security != Security::None || address.ip().is_loopback());
         let message = self.message(recipient, delivery, notice);
         let message = message.ok_or_else(|| Failure::Rejected(format!("cannot compose a mail to {recipient}")))?;
-        let (mailer, recipient) = (self.clone(), recipient.to_owned());
+        let mailer = self.clone();
+        let recipient = recipient.to_owned();
         let session = tokio::task::spawn_blocking(move || {
             let mut connection = mailer.connect(&addresses)?;
             match connection.send(message.envelope(), &message.formatted()) {

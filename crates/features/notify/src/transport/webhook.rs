@@ -47,7 +47,8 @@ impl Webhook {
     }
 
     pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), Failure> {
-        let (body, now) = (body(notice).to_string(), jiff::Timestamp::now().as_second());
+        let body = body(notice).to_string();
+        let now = jiff::Timestamp::now().as_second();
         let request = self
             .remote
             .request_with_query(Method::POST, &self.path, self.query.as_deref())

@@ -82,8 +82,12 @@ impl Counted {
         let mut facts: Vec<Arc<Fact>> = facts.cloned().collect();
         facts.sort_by_cached_key(|fact| fact.time);
         let participation = Participation::of(&facts, sampling, at.0 / DAY_S);
-        let (mut numbers, mut classes, mut sizes, mut terms) = (BTreeMap::new(), Vec::new(), BTreeMap::new(), 0);
-        let (mut live, mut withdrawn) = (Vec::with_capacity(facts.len()), Vec::new());
+        let mut numbers = BTreeMap::new();
+        let mut classes = Vec::new();
+        let mut sizes = BTreeMap::new();
+        let mut terms = 0;
+        let mut live = Vec::with_capacity(facts.len());
+        let mut withdrawn = Vec::new();
         for fact in &facts {
             let class = *numbers.entry(fact.class()).or_insert_with(|| {
                 classes.push(fact.clone());

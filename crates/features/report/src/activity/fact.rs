@@ -100,9 +100,11 @@ impl Fact {
         lists: &WarningLists,
         sampling: u32,
     ) -> Option<Self> {
-        let (view, handle) = (authorised.view(), authorised.handle());
+        let view = authorised.view();
+        let handle = authorised.handle();
         let media_type = view.share().media_type.as_str();
-        let (schema, units) = (formats.schema(media_type), view.units());
+        let schema = formats.schema(media_type);
+        let units = view.units();
         let marking = units.of_kind(UnitKind::Container).next()?.marking.clone();
         let alert = (media_type == ALERT_MEDIA_TYPE).then(|| formats.rebuild(view).ok()).flatten();
         let alert: Option<Alert> = alert.and_then(|document| serde_json::from_slice(&document).ok());
@@ -111,7 +113,9 @@ impl Fact {
         if is_reference {
             return None;
         }
-        let (mut parts, mut terms, mut is_report) = (Vec::new(), Vec::new(), false);
+        let mut parts = Vec::new();
+        let mut terms = Vec::new();
+        let mut is_report = false;
         part_of(&mut parts, &marking);
         for unit in units.iter() {
             let Some((number, part)) = part_of(&mut parts, &unit.marking) else { continue };
@@ -122,7 +126,9 @@ impl Fact {
         }
         let mut has_context = alert.as_ref().is_some_and(|alert| !alert.description.is_empty())
             || parts.iter().any(|part| part.sectors != Sectors::default());
-        let (mut values, mut first_seen, mut listed) = (Vec::new(), None, 0);
+        let mut values = Vec::new();
+        let mut first_seen = None;
+        let mut listed = 0;
         for indicator in indicators(schema, view) {
             let Some((number, part)) = part_of(&mut parts, &indicator.marking) else { continue };
             values.extend(indicator.observables.iter().map(|observable| hash(&observable.key())));

@@ -88,7 +88,8 @@ impl Participation {
     /// Of facts in the order of their time. Those before the first week only take away first reports.
     pub(super) fn of(facts: &[Arc<Fact>], sampling: u32, today: u64) -> Self {
         let mut known = HashSet::new();
-        let (mut hubs, mut contributors) = (BTreeMap::<_, Sums<'_>>::new(), BTreeMap::<_, Sums<'_>>::new());
+        let mut hubs = BTreeMap::<_, Sums<'_>>::new();
+        let mut contributors = BTreeMap::<_, Sums<'_>>::new();
         for fact in facts {
             let new =
                 fact.values.iter().filter(|value| fact.withdrawn.is_none() && known.insert(**value)).count() as u64;

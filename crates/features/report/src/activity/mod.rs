@@ -183,7 +183,8 @@ impl Activity {
         viewer: Arc<Viewer>,
         work: impl FnOnce(&Reader<'_>, &Sources) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let (sources, alive) = (self.sources.clone(), Arc::downgrade(&self.alive));
+        let sources = self.sources.clone();
+        let alive = Arc::downgrade(&self.alive);
         let principal = viewer.principal.lock().clone();
         let read =
             move || work(&sources.access.reader(principal, Output::staff(Surface::Misp, Marks::None), alive), &sources);

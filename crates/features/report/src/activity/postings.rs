@@ -29,7 +29,9 @@ impl Postings {
         hub: impl Fn(u32) -> H,
     ) -> Self {
         let order = |posting: &Posting| (posting.term.key(), posting.object);
-        let (passes, mut sorted, mut kept) = (terms.div_ceil(PASS_TERMS) as u64, Vec::new(), Vec::new());
+        let passes = terms.div_ceil(PASS_TERMS) as u64;
+        let mut sorted = Vec::new();
+        let mut kept = Vec::new();
         for pass in 0..passes {
             sorted.clear();
             for (fact, object) in facts.clone().zip(0..) {
@@ -57,8 +59,8 @@ impl Postings {
 
     /// Those of one key; `None` if it is not among the kept ones, whatever objects have it.
     pub(crate) fn of_key(&self, key: Key) -> Option<&[Posting]> {
-        let (start, end) =
-            (self.0.partition_point(|it| it.term.key() < key), self.0.partition_point(|it| it.term.key() <= key));
+        let start = self.0.partition_point(|it| it.term.key() < key);
+        let end = self.0.partition_point(|it| it.term.key() <= key);
         self.0.get(start..end).filter(|postings| !postings.is_empty())
     }
 }

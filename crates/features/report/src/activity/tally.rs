@@ -127,7 +127,8 @@ impl Tally {
             None => {
                 let Some(view) = reader.open_superseded(&handle)? else { return Ok(counted) };
                 let guard = sources.publisher.benign.guard();
-                let (formats, lists) = (sources.access.formats(), guard.warning_lists());
+                let formats = sources.access.formats();
+                let lists = guard.warning_lists();
                 let Some(mut fact) = Fact::of(&view, time, formats, lists, self.sampling) else { return Ok(counted) };
                 fact.source = self.sources.get(&fact.source).cloned().unwrap_or(fact.source);
                 self.sources.insert(fact.source.clone());
@@ -206,7 +207,8 @@ fn visible(reader: &Reader<'_>, uuid: &ObjectUuid) -> Result<Option<(ObjectHandl
 }
 
 fn changed_since(access: &Access, time: UnixSeconds) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-    let (mut objects, mut cursor) = (BTreeSet::new(), access.cursor_at(time)?);
+    let mut objects = BTreeSet::new();
+    let mut cursor = access.cursor_at(time)?;
     loop {
         let page = access.changed_objects(&cursor, FEED_PAGE)?;
         objects.extend(page.objects);

@@ -48,7 +48,8 @@ impl Key {
 
     pub(crate) fn of_cve(id: &str) -> Option<Self> {
         let (year, number) = id.strip_prefix("CVE-")?.split_once('-')?;
-        let (year, number) = (year.parse::<u64>().ok()?, number.parse::<u64>().ok()?);
+        let year = year.parse::<u64>().ok()?;
+        let number = number.parse::<u64>().ok()?;
         let fits = year < 10_000 && number >> CVE_NUMBER_BITS == 0;
         fits.then(|| Self::new(Kind::Vulnerability, (year << CVE_NUMBER_BITS) | number))
     }
@@ -88,7 +89,8 @@ impl Term {
 
 /// Calls `visit` once for each key, with the distinct numbers that came with it, ascending. `pairs` is read once in each pass.
 fn group<I: Iterator<Item = (Key, u32)>>(pairs: impl Fn() -> I, mut visit: impl FnMut(Key, &[u32])) {
-    let (mut sorted, mut numbers) = (Vec::new(), Vec::new());
+    let mut sorted = Vec::new();
+    let mut numbers = Vec::new();
     for pass in 0..PASSES {
         sorted.clear();
         sorted.extend(pairs().filter(|(key, _)| key.0 % PASSES == pass));

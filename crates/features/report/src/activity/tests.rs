@@ -61,7 +61,8 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     bench.hub.hub.pass(8 * DAY_S);
     bench.publish(2, "Hospital", &["tlp:clear"], vec![domain("TWO"), domain("three")]).await;
 
-    let (grid, hospital) = (bench.contributor("Grid").await, bench.contributor("Hospital").await);
+    let grid = bench.contributor("Grid").await;
+    let hospital = bench.contributor("Hospital").await;
     assert_eq!((grid.values, grid.first_reported, grid.with_context), (2, 2, 1));
     assert_eq!((hospital.values, hospital.first_reported, hospital.with_context), (2, 1, 0));
     assert_eq!((grid.sectors["energy"], grid.to_release.unwrap().median), (1, 600));
@@ -106,7 +107,9 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
         "timestamp": peer.hub.now().0.to_string(), "Attribute": [domain("common"), domain("three")],
     }});
     peer.publisher.publish(None, event.to_string().into_bytes(), Default::default()).await.unwrap();
-    let (sources, alive, mut tally) = (Sources::new(&peer), Arc::new(()), Tally::default());
+    let sources = Sources::new(&peer);
+    let alive = Arc::new(());
+    let mut tally = Tally::default();
     let reader =
         peer.access.reader(bench.viewer.clone(), Output::staff(Surface::Misp, Marks::None), Arc::downgrade(&alive));
     let counted = tokio::task::block_in_place(|| {

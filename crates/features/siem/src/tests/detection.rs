@@ -40,7 +40,8 @@ fn report(hub: &TestGateway, number: u8, kind: SightingKind) {
 
 /// The values that the threat query and filters of Elastic's indicator-match rules select.
 fn matched_by_elastic(server: &MockSearch, now: u64) -> Vec<String> {
-    let (engine, oldest) = (server.engine.lock(), time(now - 30 * DAY));
+    let engine = server.engine.lock();
+    let oldest = time(now - 30 * DAY);
     let is_selected = |document: &&Value| {
         let event = &document["event"];
         document["@timestamp"].as_str().unwrap() >= oldest.as_str()
@@ -113,7 +114,8 @@ async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_a_minimum_score_a_value_ages_out_and_a_sighting_brings_it_back() {
-    let (hub, server) = (start_hub().await, MockSearch::start());
+    let hub = start_hub().await;
+    let server = MockSearch::start();
     let mut driven = Driven::new(&hub, &SiemConfig { min_score: 70, ..server.config() });
     publish_now(&hub, 1, &["sighted.example"]).await;
     publish_now(&hub, 2, &["quiet.example", "sighted.example"]).await;

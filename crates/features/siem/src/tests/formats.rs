@@ -77,7 +77,8 @@ fn each_kind_of_value_is_in_its_field() {
 #[test]
 fn text_cannot_become_cef_syntax() {
     let record = records("url", "http://evil.example/?a=b", Some("x|y\\ act=withdrawal\r\nCEF:0|\0")).remove(0);
-    let (header, id) = (format!("CEF:0|Cresset|Hub|{}", env!("CARGO_PKG_VERSION")), uuid(1));
+    let header = format!("CEF:0|Cresset|Hub|{}", env!("CARGO_PKG_VERSION"));
+    let id = uuid(1);
     let common = format!("cs1Label=id cs1={id}_0 cn1Label=revision cn1=7");
     let expected = format!(
         "{header}|indicator|Threat indicator|5|rt=1790000000000 act=indicator {common} cs2Label=value cs2=http://evil.example/?a\\=b \

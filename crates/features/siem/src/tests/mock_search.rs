@@ -99,7 +99,8 @@ impl Engine {
     fn index(&mut self, action: &str, document: &str) -> Value {
         self.received.push(document.to_owned());
         let action = &serde_json::from_str::<Value>(action).unwrap()["index"];
-        let (id, version) = (action["_id"].as_str().unwrap(), action["version"].as_u64().unwrap());
+        let id = action["_id"].as_str().unwrap();
+        let version = action["version"].as_u64().unwrap();
         let error = |status: u16, kind| json!({ "status": status, "error": { "type": kind, "reason": document } });
         if self.busy_items > 0 {
             self.busy_items -= 1;

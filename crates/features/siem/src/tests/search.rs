@@ -13,7 +13,8 @@ use super::mock_search::MockSearch;
 use super::*;
 
 pub(super) async fn start() -> (TestGateway, MockSearch, Driven) {
-    let (hub, server) = (start_hub().await, MockSearch::start());
+    let hub = start_hub().await;
+    let server = MockSearch::start();
     let driven = Driven::new(&hub, &server.config());
     (hub, server, driven)
 }
@@ -125,7 +126,8 @@ async fn a_stricter_policy_and_a_disabled_account_withdraw_indicators() {
 #[tokio::test(flavor = "multi_thread")]
 async fn expiry_and_retention_withdraw_indicators() {
     let (hub, server, mut driven) = start().await;
-    let (created, now) = ("2020-01-01T00:00:00.000Z", hub.context.hub.now().0);
+    let created = "2020-01-01T00:00:00.000Z";
+    let now = hub.context.hub.now().0;
     let indicator = json!({
         "type": "indicator", "spec_version": "2.1", "id": format!("indicator--{}", uuid(1)), "labels": OPEN,
         "created": created, "modified": created, "valid_from": created, "valid_until": time(now + 3_600),
@@ -157,7 +159,8 @@ async fn more_objects_than_one_page_are_swept() {
 
 #[tokio::test]
 async fn a_probe_names_wrong_credentials() {
-    let (server, folder) = (MockSearch::start(), tempfile::tempdir().unwrap());
+    let server = MockSearch::start();
+    let folder = tempfile::tempdir().unwrap();
     let key_file = folder.path().join("key");
     std::fs::write(&key_file, "secret\n").unwrap();
     let by_key = SiemConfig { key_file: Some(key_file), ..server.config() };
@@ -178,7 +181,8 @@ async fn invalid_settings_are_named() {
         settings["ca"] = json!(server.config().ca);
         crate::check(&config(settings)).unwrap_err().to_string()
     };
-    let (search, syslog) = ("https://search.example", "tls://syslog.example");
+    let search = "https://search.example";
+    let syslog = "tls://syslog.example";
     for (settings, named) in [
         (json!({ "url": "http://search.example" }), "`url`"),
         (json!({ "url": "https://hub:secret@search.example" }), "without a password"),
@@ -283,10 +287,11 @@ mod slow {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn under_the_runner_an_outage_is_reported_and_loses_nothing() {
-        let (hub, server) = (start_hub().await, MockSearch::start());
+        let hub = start_hub().await;
+        let server = MockSearch::start();
         server.engine.lock().is_away = true;
-        let (gateway, stop) =
-            (std::sync::Arc::new(SiemGateway::new(&hub.context, &[server.config()])), CancellationToken::new());
+        let gateway = std::sync::Arc::new(SiemGateway::new(&hub.context, &[server.config()]));
+        let stop = CancellationToken::new();
         let running = tokio::spawn(gateway.clone().run(stop.clone()));
         let until = async |holds: fn(&cresset_gateway::TargetStatus) -> bool| {
             let wait = async {

@@ -48,7 +48,8 @@ impl MockSyslog {
             () = serve => {}
             settled = driven.settle() => settled.unwrap(),
         }
-        let (mut messages, mut rest) = (Vec::new(), bytes.as_str());
+        let mut messages = Vec::new();
+        let mut rest = bytes.as_str();
         while let Some((length, after)) = rest.split_once(' ') {
             let message;
             (message, rest) = after.split_at(length.parse().unwrap());
@@ -66,7 +67,8 @@ impl MockSyslog {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_are_framed_and_sent_again_after_an_early_close() {
-    let (hub, server) = (start_hub().await, MockSyslog::start().await);
+    let hub = start_hub().await;
+    let server = MockSyslog::start().await;
     let mut driven = Driven::new(&hub, &server.config());
     let mut first = event(1, 1, &["a.example", "b.example"], &OPEN);
     first["Event"]["Attribute"][0]["comment"] = json!("Grüße\n12 <0>1 forged");
@@ -91,7 +93,8 @@ async fn messages_are_framed_and_sent_again_after_an_early_close() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_message_exceeds_the_default_size_of_rsyslog() {
-    let (hub, server) = (start_hub().await, MockSyslog::start().await);
+    let hub = start_hub().await;
+    let server = MockSyslog::start().await;
     let urls = [3_000, 6_000, 8_000].map(|length| format!("https://long.example/{}", "a".repeat(length)));
     let mut long = event(1, 1, &[], &OPEN);
     let attribute = |url: &String| json!({ "type": "url", "value": url, "to_ids": true, "comment": "ü ".repeat(300) });

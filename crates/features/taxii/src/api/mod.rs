@@ -62,7 +62,8 @@ impl Server {
         filter: Filter,
         make: impl FnOnce(Page) -> T + Send + 'static,
     ) -> Result<T, HttpError> {
-        let (library, account) = (self.library.clone(), caller.clone());
+        let library = self.library.clone();
+        let account = caller.clone();
         read_as(&self.library.access, caller, Output::machine(Surface::Taxii, Marks::Exercise), move |reader| {
             let page = Session::new(&library, reader)?.page(&collection, &filter)?;
             for &slot in &page.ahead {

@@ -100,7 +100,8 @@ pub(super) async fn list(State(server): State<Arc<Server>>, call: Call) -> Resul
 )]
 pub(super) async fn manifest(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
     let record = |found: Found<'_>| {
-        let (id, added) = (&found.object.id, found.added.to_string());
+        let id = &found.object.id;
+        let added = found.added.to_string();
         let media_type = format!("application/stix+json;version={}", found.object.spec_version);
         json!({ "id": id, "date_added": added, "version": found.version(), "media_type": media_type }).to_string()
     };
@@ -143,7 +144,8 @@ async fn search(
     call: Call,
     make: impl FnOnce(Page) -> Response + Send + 'static,
 ) -> Result<Response, HttpError> {
-    let (started, collection) = (Instant::now(), server.collection(&call.caller, &call.collection)?);
+    let started = Instant::now();
+    let collection = server.collection(&call.caller, &call.collection)?;
     let filter = Filter::parse(call.query.as_deref(), Versions::last())?;
     let response = server.read(call.caller, collection, filter, make).await;
     pad_search(started).await;
@@ -157,7 +159,8 @@ async fn look_up(
     filter: Filter,
     make: impl FnOnce(Page) -> Response + Send + 'static,
 ) -> Result<Response, HttpError> {
-    let (started, collection) = (Instant::now(), server.collection(&call.caller, &call.collection)?);
+    let started = Instant::now();
+    let collection = server.collection(&call.caller, &call.collection)?;
     let filter = Filter { ids: [call.id.clone()].into(), ..filter };
     let make = |page: Page| (page.is_empty(), make(page));
     let (is_empty, response) = server.read(call.caller.clone(), collection, filter, make).await?;

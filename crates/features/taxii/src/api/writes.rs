@@ -43,7 +43,8 @@ pub(super) async fn add(
     drop(arriving);
     let caller = call.caller;
     blocking(move || {
-        let (_permit, envelope) = (permit, Envelope::parse(&body)?);
+        let _permit = permit;
+        let envelope = Envelope::parse(&body)?;
         if envelope.objects.is_empty() {
             return Err(HttpError::bad_request("invalid envelope: it has no `objects`"));
         }
@@ -80,7 +81,9 @@ pub(super) async fn status(State(server): State<Arc<Server>>, call: Call) -> Res
 )]
 pub(super) async fn delete(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
     check_writable(&server, &call)?;
-    let (started, shared, caller) = (Instant::now(), server.clone(), call.caller.clone());
+    let started = Instant::now();
+    let shared = server.clone();
+    let caller = call.caller.clone();
     let filter = Filter { ids: [call.id.clone()].into(), ..Filter::parse(call.query.as_deref(), Versions::all())? };
     let conflict = |error: ServiceError| match error.kind {
         ErrorKind::Invalid => HttpError::new(StatusCode::CONFLICT, error.message),

@@ -202,7 +202,8 @@ impl Poller {
     }
 
     async fn take_pages(&self, state: &mut PollState, mut pass: Pass) -> Result<(), PollError> {
-        let (is_resumed, mut received) = (pass.next.is_some(), 0);
+        let is_resumed = pass.next.is_some();
+        let mut received = 0;
         let mut fetched = self.fetch_pages(state, &mut pass, &mut received).await;
         // Servers let their tokens expire.
         if is_resumed && received == 0 && fetched.as_ref().is_err_and(|error| error.cause == Cause::Rejected) {
@@ -265,9 +266,12 @@ impl Poller {
         if pages.is_empty() {
             return Ok(());
         }
-        let (writer, account, label) = (self.writer.clone(), self.account(), self.config.label);
+        let writer = self.writer.clone();
+        let account = self.account();
+        let label = self.config.label;
         let work = move || {
-            let (mut all, mut seen) = (Envelope { more: false, next: None, objects: Vec::new() }, HashSet::new());
+            let mut all = Envelope { more: false, next: None, objects: Vec::new() };
+            let mut seen = HashSet::new();
             for page in &pages {
                 all.objects.extend(Envelope::parse(page)?.objects.into_iter().filter(|raw| seen.insert(raw.get())));
             }

@@ -74,7 +74,8 @@ impl RemotePage {
     fn parse(Response { status, headers, body }: Response) -> Result<Self, PollError> {
         let body = if status == StatusCode::NO_CONTENT { b"{}".to_vec() } else { body };
         let envelope = Envelope::parse(&body).map_err(|error| Cause::Rejected.error(quote(&error.message)))?;
-        let (objects, more) = (envelope.objects.len(), envelope.more);
+        let objects = envelope.objects.len();
+        let more = envelope.more;
         let next = envelope.next.filter(|next| !next.is_empty());
         if next.as_ref().is_some_and(|next| next.len() > NEXT_BYTES_MAX) {
             return Err(Cause::Rejected.error(format!("the server's `next` has more than {NEXT_BYTES_MAX} bytes")));
@@ -105,7 +106,8 @@ impl RemoteCollection {
     }
 
     pub(super) async fn page(&self, after: Option<Timestamp>, next: Option<&str>) -> Result<RemotePage, PollError> {
-        let (query, mut waits) = (query(after, next), 0);
+        let query = query(after, next);
+        let mut waits = 0;
         loop {
             let mut request = self.remote.request_with_query(Method::GET, "objects/", Some(&query));
             if let Some(value) = &self.authorization {

@@ -52,7 +52,8 @@ impl<'a> Session<'a> {
     /// It sees everything that was stored before.
     pub(crate) fn new(library: &'a Library, reader: &'a Reader<'a>) -> Result<Self, StoreError> {
         library.timeline.catch_up()?;
-        let (seniority, owners) = (library.publisher.seniority(), HashMap::new());
+        let seniority = library.publisher.seniority();
+        let owners = HashMap::new();
         Ok(Self { library, reader, seniority, owners, known: HashMap::new(), open: HashMap::new(), open_bytes: 0 })
     }
 
@@ -148,7 +149,8 @@ impl<'a> Session<'a> {
         let mut rivals = rivals.iter().map(Rc::as_ref);
         let mut compared: Vec<&Holder> = [holder].into_iter().chain(rivals.by_ref().take(COMPARED_MAX)).collect();
         compared.extend(rivals.next_back().filter(|_| versions.first));
-        let (mut has_older, mut has_newer) = (false, false);
+        let mut has_older = false;
+        let mut has_newer = false;
         for other in compared {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open(other)? };
             if let Some(opened) = &opened {

@@ -68,7 +68,8 @@ pub(crate) struct Filter {
 impl Filter {
     /// Reads a query string. `versions` applies unless it has `match[version]`.
     pub(crate) fn parse(query: Option<&str>, versions: Versions) -> Result<Self, HttpError> {
-        let (mut after, mut limit) = (Micros::default(), LIMIT_DEFAULT);
+        let mut after = Micros::default();
+        let mut limit = LIMIT_DEFAULT;
         let [mut ids, mut types, mut spec_versions, mut named] = <[BTreeSet<String>; 4]>::default();
         let mut properties = Properties::default();
         for (name, value) in url::form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {

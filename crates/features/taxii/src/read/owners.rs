@@ -73,7 +73,8 @@ impl Session<'_> {
         holders: Holders,
         accepts: impl Fn(Owner) -> bool,
     ) -> Result<(Holders, Holders), StoreError> {
-        let (mut accepted, mut others) = (Holders::new(), Holders::new());
+        let mut accepted = Holders::new();
+        let mut others = Holders::new();
         for holder in holders {
             match self.seniority.owner(&holder.slot.document)?.is_some_and(&accepts) {
                 true => accepted.push(holder),

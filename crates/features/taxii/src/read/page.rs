@@ -171,7 +171,8 @@ impl Session<'_> {
         if filter.types.is_empty() || !holder.slot.is_stix || filter.types.contains("marking-definition") {
             return Ok(true);
         }
-        let (terms, uuid) = (vec![filter.types.iter().cloned().map(Term::Type).collect()], holder.slot.document);
+        let terms = vec![filter.types.iter().cloned().map(Term::Type).collect()];
+        let uuid = holder.slot.document;
         Ok(self.reader.scan(&Query { terms, uuids: uuid..=uuid, ..Query::default() }).next().transpose()?.is_some())
     }
 
@@ -186,7 +187,8 @@ impl Session<'_> {
     fn add_document(&mut self, holder: &Holder, search: &mut Search<'_>) -> Result<(), StoreError> {
         let Search { collection, filter, by_id, page, began } = search;
         let Some(document) = self.open(holder)? else { return Ok(()) };
-        let (slot, start) = (holder.slot, holder.slot.position_after(filter.after));
+        let slot = holder.slot;
+        let start = holder.slot.position_after(filter.after);
         let objects = document.objects.iter().enumerate().skip(start);
         let mut wanted = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
         let mut is_red = false;

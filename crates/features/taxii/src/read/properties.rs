@@ -213,7 +213,8 @@ fn texts(value: &Value) -> Vec<Operand> {
 
 /// The strings of the wanted properties at any depth.
 fn nested_texts(object: &Value, is_wanted: impl Fn(&str) -> bool) -> Vec<Operand> {
-    let (mut found, mut unread) = (Vec::new(), vec![object]);
+    let mut found = Vec::new();
+    let mut unread = vec![object];
     while let Some(value) = unread.pop() {
         unread.extend(value.as_array().into_iter().flatten());
         for (key, member) in value.as_object().into_iter().flatten() {

@@ -125,7 +125,8 @@ impl Timeline {
             return Ok(false);
         }
         let slots = self.rows.prefetch(changed.objects.iter().map(by_document));
-        let (mut seen, _prefetch) = (BTreeSet::new(), slots.and(self.access.prefetch(&changed.objects)));
+        let mut seen = BTreeSet::new();
+        let _prefetch = slots.and(self.access.prefetch(&changed.objects));
         for document in released.iter().chain(&changed.objects).filter(|document| seen.insert(**document)) {
             self.place(document, released.contains(document), &mut position.end, &mut changes)?;
         }
@@ -137,7 +138,8 @@ impl Timeline {
 
     /// Documents of which more can be read now. They are added again, or clients that poll would never get the rest.
     fn ended_embargoes(&self, changes: &mut Changes) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        let (mut documents, end) = (BTreeSet::new(), format!("{:016x}", self.hub.now().0.saturating_add(1)));
+        let mut documents = BTreeSet::new();
+        let end = format!("{:016x}", self.hub.now().0.saturating_add(1));
         // Usually nothing is due, which the first row shows.
         let is_due = self.rows.range(EMBARGOES, "", 1)?.iter().any(|(name, _)| *name < end);
         let rows = if is_due { self.rows.range(EMBARGOES, "", CHANGES_PAGE)? } else { Vec::new() };
@@ -156,7 +158,8 @@ impl Timeline {
         end: &mut Micros,
         changes: &mut Changes,
     ) -> Result<(), StoreError> {
-        let (before, live) = (self.slot(document)?, self.access.live_version(document)?);
+        let before = self.slot(document)?;
+        let live = self.access.live_version(document)?;
         let placed = before.map(|slot| (slot.version, slot.leaf));
         if !is_released && placed == live.as_ref().map(|live| (live.handle.object.version, live.handle.object.index)) {
             return Ok(());
@@ -187,7 +190,8 @@ impl Timeline {
     }
 
     fn slot_after(&self, end: Micros, live: &LiveVersion) -> Slot {
-        let (object, is_stix) = (live.handle.object, live.media_type == STIX_MEDIA_TYPE);
+        let object = live.handle.object;
+        let is_stix = live.media_type == STIX_MEDIA_TYPE;
         let objects = live.handle.units.saturating_mul(if is_stix { 1 } else { CONVERTED_PER_UNIT });
         // Random gaps, so that the distance between two dates does not count the hidden objects between them.
         let [before, after] = [0, 1].map(|side| self.random.hash_one((end.0, side)));

@@ -52,7 +52,8 @@ async fn hidden_objects_answer_like_absent_ones() {
         let (hidden, absent) = tokio::join!(get(4), get(5));
         assert_eq!((hidden.status.as_u16(), hidden.body), (404, absent.body));
     }
-    let (hidden, absent) = (format!("{}/", id(4)), format!("{}/", id(5)));
+    let hidden = format!("{}/", id(4));
+    let absent = format!("{}/", id(5));
     let (hidden, absent) = tokio::join!(bench.delete(key, &hidden), bench.delete(key, &absent));
     assert_eq!((hidden.status.as_u16(), hidden.body), (404, absent.body));
     for number in [4, 5] {

@@ -105,7 +105,8 @@ async fn what_a_refused_object_restricts_is_refused_with_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hidden_object_is_neither_revealed_nor_replaced() {
     let bench = Bench::start().await;
-    let (key, submissions) = (&bench.contributor(), &bench.hub.context.submissions);
+    let key = &bench.contributor();
+    let submissions = &bench.hub.context.submissions;
     bench.add(&[indicator(1, AMBER), indicator(2, RED)]).await;
     for (key, number) in [(key, 1), (key, 5), (&bench.sensor(), 2)] {
         assert_eq!(bench.add_as(key, &[revoked(number, 9)]).await["pending_count"], 1, "{number}");
@@ -131,7 +132,8 @@ async fn an_approval_looks_at_what_was_published_since_the_submission() {
 #[tokio::test(flavor = "multi_thread")]
 async fn another_hub_does_not_supersede_the_owners_version() {
     let bench = Bench::start().await;
-    let (here, there) = (&bench.hub.hub.services, bench.hub.hub.start_peer("EE", Formats::default()).await);
+    let here = &bench.hub.hub.services;
+    let there = bench.hub.hub.start_peer("EE", Formats::default()).await;
     let arrive = async |document: Vec<u8>| {
         bench.hub.hub.pass(1);
         let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };

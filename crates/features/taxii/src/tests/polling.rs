@@ -39,7 +39,8 @@ pub(super) async fn poll(bench: &Bench, source: &SourceConfig, from_start: bool)
 
 /// Gives prepared responses in turn, and keeps the `added_after` and `next` that it was asked with.
 pub(super) fn scripted(responses: Vec<Response>) -> (TestServer, Arc<Mutex<Vec<String>>>) {
-    let (responses, asked) = (Arc::new(Mutex::new(VecDeque::from(responses))), Arc::<Mutex<Vec<String>>>::default());
+    let responses = Arc::new(Mutex::new(VecDeque::from(responses)));
+    let asked = Arc::<Mutex<Vec<String>>>::default();
     let log = asked.clone();
     let answer = move |Query(query): Query<HashMap<String, String>>| async move {
         log.lock().push(["added_after", "next"].map(|name| query.get(name).map_or("-", String::as_str)).join(" "));

@@ -25,7 +25,9 @@ async fn a_client_finds_its_way_from_discovery() {
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_have_the_status_and_body_of_the_specification() {
     let bench = Bench::start().await;
-    let (hub, key, objects) = (&bench.hub, bench.writer.as_str(), format!("{ALL}/objects/"));
+    let hub = &bench.hub;
+    let key = bench.writer.as_str();
+    let objects = format!("{ALL}/objects/");
     let check = |reply: Reply, status: u16, cause: &str| {
         let error = reply.json();
         assert_eq!((reply.status.as_u16(), &error["http_status"]), (status, &json!(status.to_string())), "{error}");
@@ -80,15 +82,18 @@ async fn errors_have_the_status_and_body_of_the_specification() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bundle_may_come_as_stix_or_json_and_a_path_without_its_last_slash() {
     let bench = Bench::start().await;
-    let (hub, objects) = (&bench.hub, format!("{ALL}/objects"));
+    let hub = &bench.hub;
+    let objects = format!("{ALL}/objects");
     for (number, media_type) in ["application/stix+json; version=2.1", "application/json"].into_iter().enumerate() {
         let bundle = json!({ "type": "bundle", "objects": green([number]) }).to_string();
         assert_eq!(hub.post(&bench.writer, &objects, media_type, bundle).await.json()["success_count"], 1);
     }
     let read_only = hub.account(AccountKind::Person, &[Right::Publishes, Right::ReadOnly]);
-    let (one, versions) = (format!("{objects}/{}", id(1)), format!("{objects}/{}/versions", id(1)));
+    let one = format!("{objects}/{}", id(1));
+    let versions = format!("{objects}/{}/versions", id(1));
     for path in ["/taxii2/cti", "/taxii2/cti/collections", ALL, objects.as_str(), one.as_str(), versions.as_str()] {
-        let (short, full) = (hub.get(&read_only, path).await, hub.get(&read_only, &format!("{path}/")).await);
+        let short = hub.get(&read_only, path).await;
+        let full = hub.get(&read_only, &format!("{path}/")).await;
         assert_eq!((short.status.as_u16(), short.json()), (200, full.json()), "{path}");
     }
     assert_eq!(hub.get(&read_only, "/taxii2").await.status, 200);

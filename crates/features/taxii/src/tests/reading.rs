@@ -13,7 +13,8 @@ async fn pages_hold_every_object_once_by_next_or_by_time() {
         bench.add(&green(numbers)).await;
     }
     for by_time in [false, true] {
-        let (mut found, mut from) = (Vec::new(), String::new());
+        let mut found = Vec::new();
+        let mut from = String::new();
         loop {
             let reply =
                 bench.hub.get(&bench.reader, &format!("{ALL}/objects/?match[type]=indicator&limit=10&{from}")).await;

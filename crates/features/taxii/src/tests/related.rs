@@ -64,7 +64,8 @@ async fn a_revocation_takes_the_value_out_and_serves_nothing_else_again() {
     let bench = Bench::start().await;
     let status = bench.add(&green(1..5)).await;
     let since = format!("added_after={}", bench.latest(&bench.reader).await);
-    let (request, context) = (Arc::new(()), &bench.hub.context);
+    let request = Arc::new(());
+    let context = &bench.hub.context;
     let principal = context.accounts.snapshot().all().find(|account| account.publishes).unwrap().principal();
     let reader: Reader<'_> =
         context.access.reader(principal, Output::machine(Surface::Taxii, Marks::Exercise), Arc::downgrade(&request));

@@ -47,7 +47,8 @@ async fn served(bench: &Bench) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rate_limit_skips_nothing_at_a_server_that_filters_by_created() {
-    let (bench, allowed) = (Bench::start().await, Arc::<AtomicUsize>::default());
+    let bench = Bench::start().await;
+    let allowed = Arc::<AtomicUsize>::default();
     let server = by_created(allowed.clone());
     let gateway = TaxiiGateway::new(&bench.hub.context, &[source(&server, "/feed")]);
     for is_last in [false, false, true] {
@@ -122,7 +123,8 @@ async fn a_stopped_server_is_reported_and_nothing_is_lost() {
     let mut server = by_created(Arc::new(AtomicUsize::new(usize::MAX)));
     server.stop().await;
     let source = SourceConfig { every: 1, ..source(&server, "/feed") };
-    let (gateway, stop) = (Arc::new(TaxiiGateway::new(&bench.hub.context, &[source])), CancellationToken::new());
+    let gateway = Arc::new(TaxiiGateway::new(&bench.hub.context, &[source]));
+    let stop = CancellationToken::new();
     let running = tokio::spawn(gateway.clone().run(stop.clone()));
     let health = || gateway.targets().remove(0);
     let outage = async {

@@ -28,7 +28,8 @@ async fn a_deleted_object_is_refused_alone_until_an_operator_allows_it() {
 async fn an_erased_value_is_refused_under_any_id() {
     let bench = Bench::start().await;
     let objects = vec![bench.add(&green(1..3)).await["x_cresset_object"].as_str().unwrap().to_owned()];
-    let (value, reason) = ("beacon1.example.org".to_owned(), "request 7".to_owned());
+    let value = "beacon1.example.org".to_owned();
+    let reason = "request 7".to_owned();
     let request = EraseRequest { value, rest: Rest::Republish, reason, objects, items: Default::default() };
     block_in_place(|| bench.hub.context.subjects.erase(&request, 1_001)).unwrap();
     let mut renamed = indicator(1, GREEN);
@@ -42,7 +43,8 @@ async fn an_erased_value_is_refused_under_any_id() {
 async fn what_a_refused_object_restricts_is_refused_with_it() {
     let bench = Bench::start().await;
     let objects = vec![bench.add(&green([1])).await["x_cresset_object"].as_str().unwrap().to_owned()];
-    let (value, reason) = ("beacon1.example.org".to_owned(), "request 7".to_owned());
+    let value = "beacon1.example.org".to_owned();
+    let reason = "request 7".to_owned();
     let request = EraseRequest { value, rest: Rest::Republish, reason, objects, items: Default::default() };
     block_in_place(|| bench.hub.context.subjects.erase(&request, 1_001)).unwrap();
     let mut report = red_report(2);

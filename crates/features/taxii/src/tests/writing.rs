@@ -88,7 +88,8 @@ async fn an_unmarked_object_stays_at_the_hub_and_its_author_is_told() {
 async fn a_constituent_publishes_nothing_without_an_operator() {
     let bench = Bench::start().await;
     let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
-    let (refused, approved) = (bench.add_as(key, &green([9])).await, bench.add_as(key, &green(1..3)).await);
+    let refused = bench.add_as(key, &green([9])).await;
+    let approved = bench.add_as(key, &green(1..3)).await;
     assert_eq!((&approved["status"], column(&approved["pendings"], "id")), (&json!("pending"), ids(1..3)));
     assert_eq!(bench.indicators(&bench.writer, "").await, ids([]));
 

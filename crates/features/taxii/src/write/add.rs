@@ -104,7 +104,8 @@ impl Writer {
 
     /// Takes out the objects that were erased or withdrawn, unless the account can still read them elsewhere.
     fn refuse_withdrawn(&self, reader: &Reader<'_>, admission: &mut Admission<'_>) -> Result<(), ServiceError> {
-        let (mut causes, mut suspects) = (HashMap::new(), Vec::new());
+        let mut causes = HashMap::new();
+        let mut suspects = Vec::new();
         for (object, cause) in admission.objects.iter().zip(self.suppressed(&admission.objects)?) {
             let Some(cause) = cause else { continue };
             causes.insert(object.json, cause);
@@ -119,7 +120,8 @@ impl Writer {
     }
 
     fn add_valid(&self, by: &Account, reader: &Reader<'_>, admission: &Admission<'_>) -> Result<Receipt, ServiceError> {
-        let (objects, label) = (admission.objects.as_slice(), admission.label);
+        let objects = admission.objects.as_slice();
+        let label = admission.label;
         let novelty = self.compare(reader, objects, label.is_some())?;
         let of_kind = |is_wanted: fn(Novelty) -> bool| {
             objects.iter().zip(&novelty).filter(move |(_, novelty)| is_wanted(**novelty)).map(|(one, _)| &one.detail)

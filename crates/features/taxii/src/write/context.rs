@@ -9,7 +9,8 @@ use super::envelope::Posted;
 /// The new objects, with the known ones that restrict them and all that these refer to: a marking depends on definitions, on the ends
 /// of relationships, on containers, and on who is a target.
 pub(super) fn with_context<'e>(objects: &[Posted<'e>], is_new: &[bool]) -> Vec<&'e str> {
-    let (mut known, mut kept) = (HashMap::<&str, Vec<usize>>::new(), BTreeSet::new());
+    let mut known = HashMap::<&str, Vec<usize>>::new();
+    let mut kept = BTreeSet::new();
     let mut restrictors = HashMap::<String, Vec<usize>>::new();
     for (position, (object, is_new)) in objects.iter().zip(is_new).enumerate() {
         if *is_new {

@@ -43,7 +43,8 @@ impl Writer {
         let objects = own.iter().flat_map(|own| &own.shown.objects);
         let times: BTreeSet<_> = objects.filter(|object| filter.accepts(object)).map(|object| object.time).collect();
         let is_deleted = |object: &Object| {
-            let (has_older, has_newer) = (times.first() != Some(&object.time), times.last() != Some(&object.time));
+            let has_older = times.first() != Some(&object.time);
+            let has_newer = times.last() != Some(&object.time);
             filter.accepts(object) && object.time.is_none_or(|time| filter.versions.select(time, has_older, has_newer))
         };
         self.remove(by, &own, |_, object| is_deleted(object), Class::Error, "an object was deleted over TAXII")
@@ -119,17 +120,19 @@ impl Writer {
     ) -> Result<Vec<Own>, ServiceError> {
         let mut own = Vec::new();
         for (queue, draft) in self.pending(by, pending)? {
-            let (owner, shown) =
-                (Owner { organisation: by.organisation.uuid, account: by.id }, self.preview(&draft, &[])?);
+            let owner = Owner { organisation: by.organisation.uuid, account: by.id };
+            let shown = self.preview(&draft, &[])?;
             own.push(Own { uuid: draft.uuid, owner, shown: Arc::new(shown), pending: Some((queue, draft)) });
         }
         if published.is_empty() {
             return Ok(own);
         }
         let terms = vec![published.iter().copied().filter_map(uuid_of).map(Term::Element).collect()];
-        let (format, origins) = (Some(STIX_MEDIA_TYPE.to_owned()), vec![self.publisher.me]);
+        let format = Some(STIX_MEDIA_TYPE.to_owned());
+        let origins = vec![self.publisher.me];
         for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
-            let (handle, formats) = (handle?, &self.library.formats);
+            let handle = handle?;
+            let formats = &self.library.formats;
             let uuid = handle.object.uuid;
             let Some(owner) = self.own_record(by, &uuid)? else { continue };
             let author = reader.as_author(owner.account == by.id);
@@ -150,7 +153,8 @@ impl Writer {
     ) -> Result<bool, ServiceError> {
         let is_removed = |own: &Own, object: &Object| !object.is_derived && is_removed(own, object);
         let affected = documents.iter().filter(|own| own.shown.objects.iter().any(|object| is_removed(own, object)));
-        let (mut planned, withdrawn) = (Vec::new(), Vec::from_iter(affected.map(|own| own.uuid)));
+        let mut planned = Vec::new();
+        let withdrawn = Vec::from_iter(affected.map(|own| own.uuid));
         for own in documents {
             let removed = own.shown.objects.iter().filter(|object| is_removed(own, object));
             let removed: BTreeSet<_> = removed.map(|object| (&*object.id, object.version.as_deref())).collect();

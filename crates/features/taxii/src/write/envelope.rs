@@ -85,7 +85,8 @@ impl<'e> Envelope<'e> {
 
     /// The valid objects, and why the others are not. `now` is the version of those that have none.
     pub(super) fn validate(&self, now: &str) -> (Vec<Posted<'e>>, Vec<Detail>) {
-        let (mut valid, mut failures) = (Vec::new(), Vec::new());
+        let mut valid = Vec::new();
+        let mut failures = Vec::new();
         for (position, raw) in self.objects.iter().enumerate() {
             let parsed = json::parse(raw.get().as_bytes());
             let text = |key| Some(shortened(&parsed.as_ref().ok()?.get(key)?.text()?));

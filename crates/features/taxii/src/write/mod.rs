@@ -138,7 +138,8 @@ impl Writer {
     fn draft_of(&self, organisation: &ObjectUuid, objects: &[&str], intake: Intake) -> Result<Draft, ServiceError> {
         let id = uuid::Uuid::from_bytes(self.publisher.mint_uuid(organisation).0);
         let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
-        let (uuid, format) = (ObjectUuid(id.into_bytes()), self.publisher.format(Some(STIX_MEDIA_TYPE)));
+        let uuid = ObjectUuid(id.into_bytes());
+        let format = self.publisher.format(Some(STIX_MEDIA_TYPE));
         let (native, amendments) = match intake {
             Intake::Full(label) => {
                 take_in(&self.publisher, format, bundle.into_bytes(), Options { label, ..Options::default() }, None)?
@@ -198,7 +199,8 @@ impl Writer {
                 Err(error) => return Err(error),
             }
         }
-        let (version, title) = (self.parse(draft)?.version, format!("{} STIX objects over TAXII", draft.objects));
+        let version = self.parse(draft)?.version;
+        let title = format!("{} STIX objects over TAXII", draft.objects);
         let submission = NewSubmission { media_type: STIX_MEDIA_TYPE, object: draft.uuid, version, title };
         self.submissions.submit(by, submission, draft.native.to_vec())?;
         Ok(None)

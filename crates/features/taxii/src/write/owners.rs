@@ -31,7 +31,8 @@ impl Writer {
         let unknown = self.unknown(reader, &stored, admission.label.is_some())?;
         let replaced = self.publisher.replaced_stix(unknown, Some(Owner::Organisation(by.organisation.uuid)))?;
         let mut session = Session::new(&self.library, reader)?;
-        let (mut foreign, mut replaces_hidden) = (BTreeSet::new(), false);
+        let mut foreign = BTreeSet::new();
+        let mut replaces_hidden = false;
         for one in replaced {
             // A restore has lost the owner of this document.
             if one.owner == Owner::Operator && self.publisher.was_minted_for(&one.object, &by.organisation.uuid) {

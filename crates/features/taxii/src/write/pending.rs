@@ -34,7 +34,8 @@ impl Writer {
                 Queue::Review(number) => self.submissions.document(number)?,
             };
             if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
-                let (native, order) = (Arc::new(native), PublishOrder::default());
+                let native = Arc::new(native);
+                let order = PublishOrder::default();
                 found.push((queue, Draft { uuid, native, order, objects: 0 }));
             }
         }

@@ -60,7 +60,8 @@ impl Statuses {
     }
 
     pub(crate) fn create(&self, account: AccountId, receipt: Receipt) -> Result<Status, ServiceError> {
-        let (id, expires) = (Uuid::new_v4(), self.context.hub.now().0.saturating_add(KEPT_S));
+        let id = Uuid::new_v4();
+        let expires = self.context.hub.now().0.saturating_add(KEPT_S);
         let row = serde_json::to_vec(&receipt).map_err(|error| ServiceError::internal(error.to_string()))?;
         let name = format!("{account}/{id}");
         self.rows.apply([

@@ -19,7 +19,8 @@ const DESTROYED: &str = "this version was withdrawn; send one with a later `modi
 impl Writer {
     /// For each object, why it must not be published again.
     pub(super) fn suppressed(&self, objects: &[Posted<'_>]) -> Result<Vec<Option<String>>, StoreError> {
-        let (mut screening, destroyed) = (self.publisher.suppressions.screening()?, self.destroyed_before()?);
+        let mut screening = self.publisher.suppressions.screening()?;
+        let destroyed = self.destroyed_before()?;
         let cause = |object: &Posted<'_>| {
             // Every producer uses the same definitions.
             if is_definition(&object.detail.id) {

@@ -157,7 +157,8 @@ impl Batch<'_, '_> {
 
     /// Adds what the receiver has to learn about an object. Returns `false` if some of it must wait for the next file.
     fn examine(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
-        let (old, number) = (self.ledger.entry(uuid)?, self.number());
+        let old = self.ledger.entry(uuid)?;
+        let number = self.number();
         let mut delivered = old.delivered.clone();
         if let Some(lost) = self.ledger.state.lost
             && let Some(version) = self.reader.possibly_delivered(uuid, &delivered, lost.published_until())?

@@ -77,7 +77,8 @@ impl ExportConfig {
             let message = format!("`key_file` `{}`: {cause}", self.key_file.display());
             Problem::hinted(message, "use the file that `cresset transfer key --out` writes at the receiver")
         };
-        let (limit, mut bytes) = (KEY_FILE_BYTES_MAX as u64 + 1, Vec::new());
+        let limit = KEY_FILE_BYTES_MAX as u64 + 1;
+        let mut bytes = Vec::new();
         let read = File::open(&self.key_file).and_then(|file| file.take(limit).read_to_end(&mut bytes));
         read.map_err(|error| invalid(error.to_string()))?;
         ReceiverKey::parse(&String::from_utf8_lossy(&bytes)).map_err(|error| invalid(error.to_string()))

@@ -98,7 +98,8 @@ impl Job {
         earlier: &[ExportConfig],
     ) -> Self {
         let schedule = Schedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
-        let (account, directory) = (config.account.clone(), config.directory.display().to_string());
+        let account = config.account.clone();
+        let directory = config.directory.display().to_string();
         Self {
             config: config.clone(),
             earlier: earlier.to_vec(),
@@ -146,7 +147,8 @@ impl Job {
         let open = || Ledger::open(&self.context.storage, &key.receiver);
         let mut ledger = open()?;
         let outcome = self.advance(&mut memory, &key, &mut ledger, permit);
-        let (mut state, mut backlog) = (ledger.state, 0);
+        let mut state = ledger.state;
+        let mut backlog = 0;
         if outcome != Ok(Progress::Idle) {
             state = open()?.state;
             let cursor = state.positions.as_ref().map_or("", |at| at.changes.as_str());
@@ -164,12 +166,14 @@ impl Job {
         ledger: &mut Ledger,
         permit: P,
     ) -> Result<Progress, Failure> {
-        let (log, access) = (&*self.log, &*self.context.access);
+        let log = &*self.log;
+        let access = &*self.context.access;
         // Read before the chain, so that the roster which reinstates an origin crosses no later than its objects.
         let membership = log.membership.snapshot();
         let members = partner_members(&self.context.storage, key.receiver.consortium)?;
         let receiver_suspension = members.suspension(&key.receiver.hub, log.now());
-        let (chain, accounts) = (log.membership.chain(), self.context.accounts.snapshot());
+        let chain = log.membership.chain();
+        let accounts = self.context.accounts.snapshot();
         let parties = Parties {
             config: &self.config,
             receiver: &key.receiver,
@@ -194,13 +198,16 @@ impl Job {
             memory.is_recovered = recovery::advance(ledger, log, &directory)?;
             return Ok(Progress::More);
         }
-        let (request, mut checkpoints, now) = (Arc::new(()), Checkpoints::new(log), log.now());
+        let request = Arc::new(());
+        let mut checkpoints = Checkpoints::new(log);
+        let now = log.now();
         let reader = access
             .reader(terms.principal, Output::outside(Surface::Feed, Marks::All), Arc::downgrade(&request))
             .across(terms.boundary);
         let mut gathered = Gathered::default();
         let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
-        let (is_paused, started) = (terms.paused.is_some(), Instant::now());
+        let is_paused = terms.paused.is_some();
+        let started = Instant::now();
         let batch = Batch {
             access,
             membership: &membership,
@@ -240,7 +247,8 @@ impl Job {
     fn write(&self, file: Outgoing<'_>, ledger: &mut Ledger, memory: &mut Memory) -> Result<(), Failure> {
         let Outgoing { key, link, chain, directory, mut checkpoints, gathered } = file;
         let Gathered { mut draft, objects, withdrawals, bytes, fills, .. } = gathered;
-        let (number, time) = (ledger.state.number + 1, self.log.now());
+        let number = ledger.state.number + 1;
+        let time = self.log.now();
         draft.repeat_withdrawals(ledger.repeats(time)?);
         let header = Header { to: key, link, roster: &chain.effective(), number, time, fills };
         let closed = draft.close(&header).map_err(Problem::new)?;
@@ -311,7 +319,8 @@ impl Job {
     }
 
     fn show(&self, state: &State) {
-        let (mut status, totals) = (self.status.lock(), state.totals);
+        let mut status = self.status.lock();
+        let totals = state.totals;
         status.last_file = state.written.map(|(number, _)| number);
         status.last_written = state.written.map(|(_, time)| time.0);
         status.restored = state.lost.map(|lost| lost.until.0);
@@ -328,7 +337,8 @@ fn add_rosters(
     sent: Option<SentRosters>,
     now: UnixSeconds,
 ) -> Result<SentRosters, DraftError> {
-    let (count, newest) = (chain.iter().count() as u64, chain.current().version());
+    let count = chain.iter().count() as u64;
+    let newest = chain.current().version();
     let bytes: u64 = chain.iter().map(|roster| roster.signed().body.len() as u64).sum();
     let every = (bytes / ROSTER_BYTES_PER_S).clamp(3_600, 86_400);
     let sent = sent.filter(|sent| now.0.abs_diff(sent.whole_at.0) < every);

@@ -203,7 +203,8 @@ impl Ledger {
         if old == new {
             return;
         }
-        let (before, mut after) = (index_rows(uuid, old), index_rows(uuid, new));
+        let before = index_rows(uuid, old);
+        let mut after = index_rows(uuid, new);
         for name in before.into_keys() {
             if after.remove(&name).is_none() {
                 self.changes.insert(name, None);
@@ -211,7 +212,8 @@ impl Ledger {
         }
         self.changes.extend(after.into_iter().map(|(name, value)| (name, Some(value))));
         self.changes.insert(format!("{OBJECT}{uuid}"), (*new != Entry::default()).then(|| codec::encode(new)));
-        let (objects, live) = (&mut self.state.totals.objects, |entry: &Entry| entry.delivered.live.is_some());
+        let objects = &mut self.state.totals.objects;
+        let live = |entry: &Entry| entry.delivered.live.is_some();
         *objects = (*objects + u64::from(live(new))).saturating_sub(u64::from(live(old)));
     }
 

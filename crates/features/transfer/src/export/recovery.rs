@@ -33,7 +33,8 @@ pub(super) fn advance(ledger: &mut Ledger, local: &LocalLog, directory: &Directo
         read => read?,
     };
     let next = generations.iter().skip_while(|id| **id != log).nth(1).copied().unwrap_or(local.id);
-    let (is_end, state) = (read < PAGE, &mut ledger.state);
+    let is_end = read < PAGE;
+    let state = &mut ledger.state;
     let is_done = is_end && log == local.id;
     state.logged = Some(if is_end && !is_done { (next, LeafIndex(0)) } else { (log, LeafIndex(from.0 + read as u64)) });
     if is_done {

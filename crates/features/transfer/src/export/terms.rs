@@ -117,6 +117,7 @@ impl Parties<'_> {
 
 /// Stands in for a revoked account.
 fn nobody() -> Principal {
-    let (account, client) = (AccountId::of_connector("a transfer"), Client::new(ClientKind::Anyone));
+    let account = AccountId::of_connector("a transfer");
+    let client = Client::new(ClientKind::Anyone);
     Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None }
 }

@@ -36,7 +36,8 @@ pub(super) struct Importer<'a> {
 impl Importer<'_> {
     /// After an error the file is still needed. Its withdrawals do not wait for its objects.
     pub(super) fn apply(&self, mut file: Transfer) -> Result<(), ServiceError> {
-        let (mut state, number) = (self.rows.state()?, file.number);
+        let mut state = self.rows.state()?;
+        let number = file.number;
         let sender = state.senders.entry(file.sender.hub.to_string()).or_default();
         sender.domain.clone_from(&file.sender.domain);
         if let Some(first) = sender.left_out_from.take_if(|_| !self.entry.is_replaced) {
@@ -164,7 +165,8 @@ impl Importer<'_> {
         }
         let source = Source { partner: &self.entry.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
         let uuids = Vec::from_iter(objects.iter().map(|object| object.share.uuid));
-        let (mut skipped, mut later) = (Vec::new(), None);
+        let mut skipped = Vec::new();
+        let mut later = None;
         for (uuid, outcome) in uuids.into_iter().zip(self.imports.import(&source, objects)?) {
             match outcome {
                 ImportOutcome::Published | ImportOutcome::StaysHere => state.totals.objects += 1,
@@ -181,7 +183,8 @@ impl Importer<'_> {
             });
         }
         for (uuid, cause) in skipped {
-            let (partner, uuid) = (self.entry.partner.name.as_str(), uuid.hyphenated());
+            let partner = self.entry.partner.name.as_str();
+            let uuid = uuid.hyphenated();
             tracing::warn!(partner, file = file.number, uuid, cause, "an object of a transfer is skipped");
             state.totals.skipped += 1;
             push_newest(&mut state.skipped, Skipped { uuid, file: file.number, cause }, SKIPPED_MAX);
@@ -190,7 +193,8 @@ impl Importer<'_> {
     }
 
     fn group(&self, setting: &str) -> Result<GroupId, ServiceError> {
-        let (membership, id) = (self.hub.membership(), setting.parse::<GroupId>().ok());
+        let membership = self.hub.membership();
+        let id = setting.parse::<GroupId>().ok();
         let mut named = membership.groups.values().filter(|group| group.name == setting || Some(group.id) == id);
         match (named.next(), named.next()) {
             (Some(group), None) => Ok(group.id),

@@ -63,7 +63,8 @@ impl Directory {
 
     /// Lists the files, and deletes those that were set aside and are not to be kept.
     pub(super) fn list(&mut self, now: u64, is_kept: impl Fn(&str) -> bool) -> io::Result<Listing> {
-        let (mut listing, mut before) = (Listing::default(), std::mem::take(&mut self.waiting));
+        let mut listing = Listing::default();
+        let mut before = std::mem::take(&mut self.waiting);
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
             // It follows no link, and fails for a file that is gone by now.
@@ -79,7 +80,8 @@ impl Directory {
                 }
             } else if is_file_name(&name) {
                 listing.files += 1;
-                let (stamp, mut is_due) = (Stamp::of(&file), true);
+                let stamp = Stamp::of(&file);
+                let mut is_due = true;
                 if let Some(mut waiting) = before.remove(&name) {
                     if waiting.stamp != stamp || waiting.since > now {
                         waiting = Waiting { stamp, since: now, due: now + 1, problem: None };

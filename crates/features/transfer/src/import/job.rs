@@ -111,9 +111,12 @@ impl Job {
     /// Imports the files that are due. It blocks.
     pub(super) fn poll(&self, stop: &CancellationToken) -> Result<Progress, ServiceError> {
         let mut guard = self.work.lock();
-        let (work, entry) = (&mut *guard, self.entry()?);
+        let work = &mut *guard;
+        let entry = self.entry()?;
         let rows = Rows::new(&self.storage, entry.partner.consortium);
-        let (mut state, now, membership) = (rows.state()?, self.hub.now().0, self.hub.membership());
+        let mut state = rows.state()?;
+        let now = self.hub.now().0;
+        let membership = self.hub.membership();
         self.report(&rows, &state, work)?;
         let terms = (membership.roster.version(), self.log.may_release().is_ok(), self.status.lock().paused.is_some());
         if std::mem::replace(&mut work.terms, terms) != terms {
@@ -134,7 +137,8 @@ impl Job {
             return self.key.check().map(|()| Progress::Idle);
         }
 
-        let (key, mut backlog) = (self.key.get()?, listing.files);
+        let key = self.key.get()?;
+        let mut backlog = listing.files;
         for (name, stamp) in listing.due {
             if stop.is_cancelled() {
                 return Ok(Progress::Postponed(Duration::from_secs(POLL_S)));
@@ -155,8 +159,10 @@ impl Job {
 
     /// Lets the import go on after a fork: the next checkpoint of that log is believed. It blocks.
     pub(crate) fn resume(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
-        let (work, rows) = (self.work.lock(), Rows::new(&self.storage, self.entry()?.partner.consortium));
-        let (mut state, mut heads) = (rows.state()?, rows.heads()?);
+        let work = self.work.lock();
+        let rows = Rows::new(&self.storage, self.entry()?.partner.consortium);
+        let mut state = rows.state()?;
+        let mut heads = rows.heads()?;
         let Some(fork) = state.forks.last_mut().filter(|fork| fork.resumed.is_none()) else {
             return Err(ServiceError::usage(format!("the import from `{}` is not stopped", self.config.partner)));
         };
@@ -220,7 +226,9 @@ impl Job {
         if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != rows.partner) {
             work.chain = rows.chain()?;
         }
-        let (partner, heads, now) = (&entry.partner, rows.heads()?, self.hub.now());
+        let partner = &entry.partner;
+        let heads = rows.heads()?;
+        let now = self.hub.now();
         let known = Known { partner, chain: work.chain.as_ref(), heads: &heads, now, verifier: &self.verifier };
         let opened = work.directory.open(name).map_err(FileError::Unreadable);
         let (problem, patience) = match opened.and_then(|file| verify(BufReader::new(file), key, &known)) {
@@ -239,7 +247,8 @@ impl Job {
             Err(FileError::TwoHistories { log, origin, size }) => {
                 let known = heads.all().iter().find(|head| head.log == log);
                 let root = known.map(|head| head.root.to_string()).unwrap_or_default();
-                let (log, file) = (log.to_string(), format!("{name}{EVIDENCE}"));
+                let log = log.to_string();
+                let file = format!("{name}{EVIDENCE}");
                 let fork = Fork { origin, log, size: size.0, root, file: file.clone(), time: now.0, resumed: None };
                 return self
                     .put_away(work, rows, (name, &file), |state| push_newest(&mut state.forks, fork, LISTED_MAX));
@@ -258,7 +267,8 @@ impl Job {
         if work.directory.wait(name, stamp, now.0, patience, (patience == KEEP_S).then(|| problem.clone())) {
             return Ok(false);
         }
-        let (partner, file) = (partner.name.as_str(), format!("{name}{SET_ASIDE}"));
+        let partner = partner.name.as_str();
+        let file = format!("{name}{SET_ASIDE}");
         tracing::warn!(partner, file = name, cause = problem.message, "a transfer file is set aside");
         let refusal = Refusal { file: file.clone(), time: Some(now.0), cause: problem.message, hint: problem.hint };
         self.put_away(work, rows, (name, &file), |state| {

@@ -59,7 +59,8 @@ struct Receiver {
 
 /// Both hubs, and the first file, which has the sender's roster.
 async fn start() -> (Sender, Receiver, Parcel) {
-    let (hub, receiver) = (TestGateway::start().await, TestGateway::start().await);
+    let hub = TestGateway::start().await;
+    let receiver = TestGateway::start().await;
     let log = &receiver.hub.services.log;
     let partner = Partner {
         name: "north".into(),
@@ -104,7 +105,8 @@ impl Sender {
 
     fn run(hub: TestGateway, folder: TempDir) -> Self {
         let stop = CancellationToken::new();
-        let (key_file, directory) = (folder.path().join("inside.key"), folder.path().to_owned());
+        let key_file = folder.path().join("inside.key");
+        let directory = folder.path().to_owned();
         let config =
             ExportConfig { name: "inside".into(), account: "a client".into(), key_file, directory, partner: None };
         let transfers = Arc::new(Transfers::new(&hub.context, &hub.hub.services, &[config], &[]));
@@ -244,7 +246,8 @@ fn warning(status: &ImportStatus) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_and_its_withdrawal_cross_and_a_repeated_file_brings_nothing_back() {
     let (sender, receiver, first) = start().await;
-    let (key, object) = (receiver.transfers.key().unwrap(), sender.publish(1).await);
+    let key = receiver.transfers.key().unwrap();
+    let object = sender.publish(1).await;
     receiver.deliver(&[&first, &object]);
     assert_eq!(receiver.serves(), [1]);
     receiver.deliver(&[&sender.withdraw(1).await]);
@@ -313,7 +316,8 @@ async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
     // As if the first file had come from a twin of the sender.
     let rows = Rows::new(&receiver.hub.context.storage, sender.hub.hub.services.log.consortium);
     let twin = Vec::from_iter(rows.heads().unwrap().all().iter().map(|head| Head { root: NodeHash([9; 32]), ..*head }));
-    let (heads, state) = (Heads::from_bytes(&codec::encode(&twin)).unwrap(), rows.state().unwrap());
+    let heads = Heads::from_bytes(&codec::encode(&twin)).unwrap();
+    let state = rows.state().unwrap();
     rows.write(&state, Changes { heads: Some(&heads), ..Changes::default() }).unwrap();
     drop(rows);
 
@@ -343,7 +347,8 @@ async fn a_uuid_that_has_an_owner_is_skipped_and_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_imported_alert_is_another_hubs() {
     let (sender, receiver, first) = start().await;
-    let (by, id) = (Author::operator(), uuid(1));
+    let by = Author::operator();
+    let id = uuid(1);
     let form = AlertForm {
         id: id.hyphenated(),
         title: "Wiper in energy grids".into(),
@@ -419,7 +424,8 @@ mod slow {
         let status = receiver.deliver(&[&sender.resend(&warning(&status)).await]);
         assert_eq!((receiver.serves(), warning(&status).as_str(), names(&receiver.folder).len()), (vec![1], "", 0));
 
-        let (lost, _also_lost) = (sender.publish(2).await, sender.withdraw(1).await);
+        let lost = sender.publish(2).await;
+        let _also_lost = sender.withdraw(1).await;
         let status = receiver.deliver(&[&sender.publish(3).await]);
         assert_eq!((receiver.serves(), status.missing_files()), (vec![3], 2), "the next file repeats the withdrawal");
         let status = receiver.deliver(&[&sender.resend(&status.missing[0].resend).await, &lost]);
@@ -429,7 +435,9 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_withdrawal_that_overtakes_its_object_keeps_it_out() {
         let (sender, receiver, first) = start().await;
-        let (one, two, withdrawal) = (sender.publish(1).await, sender.publish(2).await, sender.withdraw(1).await);
+        let one = sender.publish(1).await;
+        let two = sender.publish(2).await;
+        let withdrawal = sender.withdraw(1).await;
         assert_eq!(receiver.deliver(&[&first, &withdrawal]).missing[0].gaps, [(2, 3)]);
         let status = receiver.deliver(&[&two, &one]);
         assert_eq!((receiver.serves(), status.totals.objects, status.missing_files()), (vec![2], 1, 0));

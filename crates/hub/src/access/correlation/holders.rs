@@ -53,7 +53,8 @@ impl Holders {
         let tallies = vec![Tally::default(); sought.len()];
         let mut found = Self { numbers, tallies, holders: Vec::new(), examined: HashSet::from([subject]) };
 
-        let (catalog, terms) = (&reader.access.catalog, Vec::from_iter(sought.iter().map(|(_, it)| term(it))));
+        let catalog = &reader.access.catalog;
+        let terms = Vec::from_iter(sought.iter().map(|(_, it)| term(it)));
         let candidates = catalog.few_candidates(&terms, COMMON_ABOVE)?;
         let few = BTreeSet::from_iter(candidates.iter().flatten().flatten().copied().filter(|uuid| *uuid != subject));
         for uuids in Vec::from_iter(few).chunks(BATCH_MAX).take_while(|_| !reader.is_cancelled()) {

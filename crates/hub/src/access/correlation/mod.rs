@@ -90,11 +90,13 @@ impl Reader<'_> {
     /// The objects of any format that are related to one. TLP:RED in other objects never counts, and exercises are related only to
     /// each other.
     pub fn related(&self, subject: &AuthorisedView, guard: &Guard) -> Result<Correlation, StoreError> {
-        let (catalog, mut selection) = (&self.access.catalog, Selection::default());
+        let catalog = &self.access.catalog;
+        let mut selection = Selection::default();
         let schema = self.access.schema_of(subject.view());
         let own = Signature::of(schema, subject.view(), |key, feature| selection.offer(key, feature, guard));
         let Selection { techniques, values, is_cut, .. } = selection;
-        let (has_values, has_techniques) = (!catalog.is_indexing(), !self.access.is_indexing());
+        let has_values = !catalog.is_indexing();
+        let has_techniques = !self.access.is_indexing();
         let techniques = techniques.into_iter().filter(|_| has_techniques);
         let mut sought = Vec::from_iter(techniques.chain(values.into_iter().filter(|_| has_values)));
         let is_cut = is_cut || sought.len() > FEATURES_MAX;
@@ -139,7 +141,8 @@ fn hit(score: f64, holder: &Holder, mut shared: Vec<(usize, &Feature)>) -> Hit {
 }
 
 fn score(one: Counts, other: Counts, shared: &[(usize, &Feature)]) -> f64 {
-    let (mut values, mut techniques) = (0.0_f64, 0.0_f64);
+    let mut values = 0.0_f64;
+    let mut techniques = 0.0_f64;
     for (objects, feature) in shared {
         let sum = if matches!(feature, Feature::Value(_)) { &mut values } else { &mut techniques };
         *sum += (2.0 * COMMON_ABOVE as f64 / *objects as f64).log(COMMON_ABOVE as f64);

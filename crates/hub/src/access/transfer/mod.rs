@@ -105,7 +105,8 @@ impl TransferReader<'_> {
 
     /// Changes with everything that answers depend on, other than the object and the time.
     pub fn basis(&self) -> Result<[u8; 32], StoreError> {
-        let (checkpoint, boundary) = (self.reader.checkpoint()?, codec::encode(&self.boundary));
+        let checkpoint = self.reader.checkpoint()?;
+        let boundary = codec::encode(&self.boundary);
         Ok(domain::NATIVE.digest(&[&checkpoint.basis, &boundary]))
     }
 

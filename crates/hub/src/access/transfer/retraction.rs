@@ -103,7 +103,9 @@ impl TransferReader<'_> {
             return Ok(false);
         }
         // One version at a time, since either may be large.
-        let (hasher, mut withheld, mut shown) = (RandomState::new(), HashSet::new(), HashSet::new());
+        let hasher = RandomState::new();
+        let mut withheld = HashSet::new();
+        let mut shown = HashSet::new();
         self.visit_fields(&later.handle, &later.grant, &hasher, |field, is_shown| {
             if is_shown {
                 shown.insert(field)

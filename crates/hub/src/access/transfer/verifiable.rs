@@ -64,11 +64,13 @@ impl TransferReader<'_> {
     }
 
     fn try_open(&self, offer: &Offer) -> Result<Opened, StoredViewError> {
-        let (access, Offer { handle, grant, .. }) = (self.reader.access, offer);
+        let access = self.reader.access;
+        let Offer { handle, grant, .. } = offer;
         let Some(stored) = access.log.store.objects.read_payload(&handle.object)? else {
             return Ok(Opened::Unreadable);
         };
-        let ((share, mut rest), mut payload) = (stored_view::split(stored)?, Vec::new());
+        let (share, mut rest) = stored_view::split(stored)?;
+        let mut payload = Vec::new();
         // One hop means no loops.
         if !self.boundary.is_air_gap() && (share.origin_proof.is_some() || self.is_kept_here(offer)?) {
             return Ok(Opened::Withheld);
@@ -118,7 +120,8 @@ impl TransferReader<'_> {
         };
         let cut = verify(&payload, whole.share()).ok()?;
         // What leaves is compared with what any other read would show. Only a redacted copy keeps its order of units.
-        let (was_full, shown) = (whole.is_full(), grant.redact(whole, schema)?);
+        let was_full = whole.is_full();
+        let shown = grant.redact(whole, schema)?;
         let size = |view: &VerifiedView| (view.units().len(), view.units().values());
         let is_exact = if was_full { size(&cut) == size(&shown) } else { cut.units() == shown.units() };
         let has_container = cut.units().of_kind(UnitKind::Container).next().is_some();
@@ -133,9 +136,11 @@ impl TransferReader<'_> {
 
     /// Of the views that this hub got of a version, the one whose share tells least and still covers a marking. All have the same root.
     fn publication(&self, stored: &PublishShare, marking: &Marking) -> Result<Option<(Tlp, Publication)>, StoreError> {
-        let (store, mut found) = (&self.reader.access.log.store, Vec::new());
+        let store = &self.reader.access.log.store;
+        let mut found = Vec::new();
         for record in store.catalog.object_records(&stored.uuid)? {
-            let (log, index) = (record.object.log, record.object.index);
+            let log = record.object.log;
+            let index = record.object.index;
             if (record.object.version, record.object_root) == (stored.version, stored.object_root)
                 && record.standing == ObjectStatus::Admitted
                 && let Some(opening) = store.logs.opening(&log, index)?

@@ -62,7 +62,8 @@ impl<'j> Incoming<'j> {
             created: Option<String>,
         }
         let Name { id, modified, created } = serde_json::from_str(json).ok()?;
-        let (id, time) = (id.to_ascii_lowercase(), modified.or(created)?.parse().ok()?);
+        let id = id.to_ascii_lowercase();
+        let time = modified.or(created)?.parse().ok()?;
         let element = ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()?;
         is_owned(&id, Some(time)).then_some(Self { id, element, time, json })
     }
@@ -128,7 +129,8 @@ impl Comparison<'_> {
         let Some((object, owner)) = self.first(new, &live)?.filter(|(_, owner)| Some(*owner) != except) else {
             return Ok(None);
         };
-        let (hash, mut is_superseded) = (content_hash(new.json), true);
+        let hash = content_hash(new.json);
+        let mut is_superseded = true;
         for (record, _) in live.iter().rev().filter(|(_, by)| by.may_change(owner)).take(COMPARED_MAX) {
             for (time, stored) in self.copies(record)?.get(&new.id).into_iter().flatten() {
                 if *stored == hash {

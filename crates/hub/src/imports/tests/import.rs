@@ -108,7 +108,8 @@ async fn admit_removes_units_and_a_refused_version_withdraws_the_one_before() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_uuid_has_one_owner_and_nobody_here_versions_an_imported_object() {
     let world = World::new(Link::Bridge).await;
-    let (hub, local) = (world.hub(), |number| event(number, 300, GREEN, &[GREEN]));
+    let hub = world.hub();
+    let local = |number| event(number, 300, GREEN, &[GREEN]);
     publish(hub, &local(1)).await.unwrap();
     publish(&world.peer, &local(2)).await.unwrap();
     replicate(&world.peer, hub);

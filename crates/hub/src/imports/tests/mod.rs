@@ -108,7 +108,8 @@ fn document(hub: &Services, number: u8) -> Option<String> {
 
 /// What `cresset show` says after "from".
 fn from(hub: &Services, number: u8) -> String {
-    let (record, view) = (hub.catalog.current(&id(number)).unwrap().live().unwrap(), served(hub, number).unwrap());
+    let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
+    let view = served(hub, number).unwrap();
     let snapshot = hub.log.membership.snapshot();
     hub.catalog.transferred(&snapshot.roster, &record.origin, view.share()).unwrap().unwrap().to_string()
 }
@@ -135,8 +136,10 @@ impl World {
     }
 
     async fn unannounced(link: Link) -> Self {
-        let (north, south) = (TestHub::start(|_| ()).await, TestHub::start(|_| ()).await);
-        let (peer, now) = (south.start_peer("EE", Formats::default()).await, south.services.log.now());
+        let north = TestHub::start(|_| ()).await;
+        let south = TestHub::start(|_| ()).await;
+        let peer = south.start_peer("EE", Formats::default()).await;
+        let now = south.services.log.now();
         let partner = Partner {
             name: "north".to_owned(),
             consortium: north.services.log.consortium,
@@ -162,16 +165,20 @@ impl World {
 
     /// Writes a file of the sender's own objects, and verifies it.
     fn send(&self, views: Vec<View>) -> Vec<Arrived> {
-        let (log, roster) = (&self.north.services.log, self.chain.effective());
+        let log = &self.north.services.log;
+        let roster = self.chain.effective();
         let receiver = Receiver { consortium: self.hub().log.consortium, hub: self.hub().log.me };
-        let (key, mut draft) =
-            (ReceiverKeyPair { receiver, pair: EncryptionKeyPair::generate().unwrap() }, Draft::default());
+        let key = ReceiverKeyPair { receiver, pair: EncryptionKeyPair::generate().unwrap() };
+        let mut draft = Draft::default();
         views.into_iter().for_each(|(share, payload)| draft.add_object(share, payload, None).unwrap());
-        let (to, link, time) = (key.public(), self.partner.link, log.now());
+        let to = key.public();
+        let link = self.partner.link;
+        let time = log.now();
         let closed = draft.close(&Header { to: &to, link, roster: &roster, number: 1, time, fills: None }).unwrap();
         let mut checkpoints = Checkpoints::new(log);
         let records = checkpoints.log(closed.records()).unwrap();
-        let (note, tree) = (checkpoints.heads()[&log.id].note.clone(), log.store.logs.tree(&log.id).unwrap());
+        let note = checkpoints.heads()[&log.id].note.clone();
+        let tree = log.store.logs.tree(&log.id).unwrap();
         let mut file = Vec::new();
         closed.write(&records, &[LogState { log: log.id, note, nodes: &tree, earlier: &[] }], &mut file).unwrap();
         let heads = Heads::default();

@@ -13,7 +13,8 @@ use crate::startup::fixture::replicate_since;
 
 /// The origin in the operator's list, and in that of an account.
 fn listed(hub: &Services, number: u8) -> [Option<String>; 2] {
-    let (sources, request) = (NationalSources::default(), Arc::new(()));
+    let sources = NationalSources::default();
+    let request = Arc::new(());
     let access = Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, DefaultPap::default());
     let principal = Principal {
         account: AccountId::generate().unwrap(),
@@ -22,8 +23,8 @@ fn listed(hub: &Services, number: u8) -> [Option<String>; 2] {
         assets: None,
     };
     let reader = access.reader(principal, Output::INTERACTIVE, Arc::downgrade(&request));
-    let (record, shown) =
-        (hub.catalog.current(&id(number)).unwrap().live().unwrap(), reader.get(&id(number)).unwrap().unwrap());
+    let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
+    let shown = reader.get(&id(number)).unwrap().unwrap();
     let for_operator = hub.catalog.imported_from(&hub.log.membership.snapshot(), &record).unwrap();
     [for_operator, reader.imported_from(shown.handle(), shown.grant()).unwrap()]
 }
@@ -35,7 +36,8 @@ fn named(origin: &str) -> [Option<String>; 2] {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_name_the_origin_of_imports_only_and_only_once_it_is_verified() {
     let world = World::unannounced(Link::Bridge).await;
-    let (hub, peer) = (world.hub(), &world.peer);
+    let hub = world.hub();
+    let peer = &world.peer;
     assert_eq!(world.import(whole(&event(1, 100, AMBER, &[AMBER]))), StaysHere);
     assert_eq!(listed(hub, 1), named("another consortium (not verified)"));
     hub.imports.announce(&world.chain).unwrap();
@@ -70,7 +72,8 @@ async fn the_release_of_an_import_that_stays_here_has_its_origin_proof() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
     let world = World::unannounced(Link::Bridge).await;
-    let (hub, peer) = (world.hub(), &world.peer);
+    let hub = world.hub();
+    let peer = &world.peer;
     world.import(green(1, 100));
     assert_eq!(world.hosts(1), [Some(vec![1, 2]), None]);
     assert!(review::cases(&peer.review).unwrap().is_empty());
@@ -81,7 +84,8 @@ async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
     assert_eq!(replicate_since(hub, peer, size).len(), 1);
     until(|| served(peer, 1).is_some()).await;
 
-    let (sources, request) = (NationalSources::default(), Arc::new(()));
+    let sources = NationalSources::default();
+    let request = Arc::new(());
     let access =
         Access::new(peer.log.clone(), peer.policy.clone(), peer.catalog.clone(), sources, DefaultPap::default());
     let account = AccountId::generate().unwrap();
@@ -103,7 +107,8 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
         when { resource.originCountry != context.ownCountry };"#,
     );
     let is_shown = |number: u8| {
-        let (sources, request) = (NationalSources::default(), Arc::new(()));
+        let sources = NationalSources::default();
+        let request = Arc::new(());
         let access =
             Access::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, DefaultPap::default());
         let account = AccountId::generate().unwrap();
@@ -120,7 +125,8 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
     world.replicate();
     until(|| served(&world.peer, 3).is_some()).await;
     let country = |number: u8| {
-        let (catalog, snapshot) = (&world.peer.catalog, world.peer.log.membership.snapshot());
+        let catalog = &world.peer.catalog;
+        let snapshot = world.peer.log.membership.snapshot();
         let record = catalog.current(&id(number)).unwrap().live().unwrap();
         catalog.origin_country(&snapshot, &record).unwrap().map(|country| country.to_string())
     };

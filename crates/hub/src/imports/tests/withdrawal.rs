@@ -24,7 +24,8 @@ async fn a_hub_that_gets_nothing_of_the_next_version_stops_serving_the_earlier_o
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wider_or_narrower_view_replaces_the_stored_one_also_after_that_is_destroyed() {
     let world = World::new(Link::Bridge).await;
-    let (wide, narrow) = (green(1, 100), without_host_2(green(1, 100)));
+    let wide = green(1, 100);
+    let narrow = without_host_2(green(1, 100));
     for (view, hosts) in [(&narrow, &[1][..]), (&wide, &[1, 2][..]), (&narrow, &[1][..])] {
         assert_eq!([world.import(view.clone()), world.import(view.clone())], [Published, Unchanged]);
         assert_eq!(world.hosts(1), both(hosts));

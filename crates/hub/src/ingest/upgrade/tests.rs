@@ -49,7 +49,8 @@ fn mirror(ingest: &Ingest, received: &Received) {
 fn left_behind(ingest: &Ingest, index: u64, outcome: Option<Outcome>) -> LogId {
     let received = published_with(ingest, index, "readable", |_, _| ());
     mirror(ingest, &received);
-    let (log, digest) = (received.log, received.digest());
+    let log = received.log;
+    let digest = received.digest();
     let target = LeafRef { log, index: received.index, leaf: received.leaf.hash() };
     let Body::Brought(bytes) = received.body else { unreachable!() };
     let statement =
@@ -90,10 +91,12 @@ async fn what_a_later_version_wrote_waits_visibly_and_is_kept_for_others() {
         published_with(ingest, 2, "share", |share, _| add_field(share, 0)),
         new_flag,
     ];
-    let (log, mut leaf) = (later[0].log, later[0].leaf);
+    let log = later[0].log;
+    let mut leaf = later[0].leaf;
     for received in later {
         mirror(ingest, &received);
-        let (index, digest) = (received.index, received.digest());
+        let index = received.index;
+        let digest = received.digest();
         assert_eq!(take(ingest, received).unwrap(), Disposition::Deferred, "leaf {index}");
         assert!(ingest.store.envelopes.holds_envelope(&digest).unwrap() && !is_stored(ingest, index.0));
     }

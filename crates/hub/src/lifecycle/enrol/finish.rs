@@ -38,7 +38,8 @@ pub fn finish(
     now: UnixSeconds,
     occasion: Occasion,
 ) -> Result<Arc<VerifiedRoster>, EnrolError> {
-    let (consortium, manifest) = (data_dir.consortium()?, data_dir.manifest()?);
+    let consortium = data_dir.consortium()?;
+    let manifest = data_dir.manifest()?;
     let me = manifest.value().hub;
     let welcome = Welcome::from_bytes(bundle)?;
     if welcome.consortium != consortium {
@@ -102,7 +103,9 @@ fn check_certificates(
     let [leaf, issuing, root] = certificates else {
         return Err(EnrolError::CertificateCount(certificates.len()));
     };
-    let (leaf, issuing, root) = (der(leaf), der(issuing), der(root));
+    let leaf = der(leaf);
+    let issuing = der(issuing);
+    let root = der(root);
     if !transport::spki_digest(&leaf).is_ok_and(|key| entry.tls_keys.contains(&key)) {
         return Err(EnrolError::Mismatch("TLS key in the certificate"));
     }

@@ -133,7 +133,9 @@ impl Scene {
         let content = WelcomeContent { certificates, rosters };
         let asked = self.request.body();
         let recipient = &asked.encryption_keys[0].key;
-        let (consortium, hub, key) = (asked.consortium, asked.hub, encryption_key_id(recipient));
+        let consortium = asked.consortium;
+        let hub = asked.hub;
+        let key = encryption_key_id(recipient);
         let info = Welcome::info(Suite::Hybrid2026, &consortium, &hub, &key);
         Welcome { consortium, hub, key, sealed: hpke_seal(recipient, &info, &[], &content.to_bytes()).unwrap() }
     }
@@ -171,7 +173,8 @@ fn a_request_and_its_welcome_make_a_member() {
 fn a_second_request_uses_the_same_identity_and_keys() {
     let scene = scene();
     let (_, again) = make(&scene.data_dir, &scene.keys, order(), LATER).unwrap();
-    let (first, again) = (scene.request.body(), again.body());
+    let first = scene.request.body();
+    let again = again.body();
     assert_eq!((first.hub, &first.log_manifest), (again.hub, &again.log_manifest));
     assert_eq!((&first.tls_key, &first.encryption_keys), (&again.tls_key, &again.encryption_keys));
     let other = Order { domain: "lu.hub.example".into(), ..order() };

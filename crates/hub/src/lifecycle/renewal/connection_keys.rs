@@ -105,7 +105,8 @@ pub(super) fn next_tls_key(lifecycle: &Lifecycle, now: &ConnectionKeys) -> Resul
     };
     let snapshot = lifecycle.membership.snapshot();
     let is_listed = |key: &P384PublicKey| snapshot.roster.hub_by_spki(&p384_spki_digest(key)).is_some();
-    let (keys, standard) = (&*lifecycle.keys, HubKeyNames::standard()?.tls);
+    let keys = &*lifecycle.keys;
+    let standard = HubKeyNames::standard()?.tls;
     let in_use = |(name, key): &Held<P384PublicKey>| *name == now.tls.0 || is_listed(key);
     next(keys, &standard, tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
 }
@@ -117,7 +118,8 @@ pub(super) fn next_authentication_key(
 ) -> Result<Held<MlDsa65PublicKey>, KeyStoreError> {
     let was_listed =
         |key: &MlDsa65PublicKey| lifecycle.membership.listed_since(|hub| hub.authentication_key == *key).is_some();
-    let (keys, standard) = (&*lifecycle.keys, HubKeyNames::standard()?.authentication);
+    let keys = &*lifecycle.keys;
+    let standard = HubKeyNames::standard()?.authentication;
     let in_use = |(name, _): &Held<MlDsa65PublicKey>| *name == now.authentication.0;
     next(keys, &standard, authentication_keys(keys)?, in_use, was_listed, |name| keys.generate_ml_dsa_65(name))
 }

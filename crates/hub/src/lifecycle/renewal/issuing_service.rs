@@ -203,14 +203,16 @@ mod tests {
     #[test]
     fn an_old_certificate_does_not_come_back() {
         let consortium = Consortium::found(2);
-        let (hub, other) = (&consortium.hubs[0], &consortium.hubs[1]);
+        let hub = &consortium.hubs[0];
+        let other = &consortium.hubs[1];
         let issue = |year| {
             let mut params = hub_params("hub-0.example");
             params.not_after = rcgen::date_time_ymd(year, 1, 1);
             let key = hub.keys.p384(&cresset_network::transport::fixture::name("tls")).unwrap();
             consortium.issue(&params, key.as_bytes())
         };
-        let (old, new) = (issue(2028), issue(2029));
+        let old = issue(2028);
+        let new = issue(2029);
         assert!(follows(&new, Some(&old), hub.key));
         assert!(follows(&new, None, hub.key));
         assert!(!follows(&old, Some(&new), hub.key));

@@ -48,7 +48,8 @@ impl Holdings<'_> {
 
     /// The log of the manifest is listed, and every key that signs it from now on is here.
     fn holds_log(&self, entry: &HubEntry, now: UnixSeconds) -> Result<bool, KeyStoreError> {
-        let (log, id) = (self.manifest.value(), LogManifest::log_id(self.manifest));
+        let log = self.manifest.value();
+        let id = LogManifest::log_id(self.manifest);
         let Some(listed) = entry.logs.iter().find(|listed| listed.id == id) else { return Ok(false) };
         let is_it =
             listed.origin == log.origin.as_str() && listed.keys.first().is_some_and(|period| period.keys == log.keys);

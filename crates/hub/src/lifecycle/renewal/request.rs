@@ -77,18 +77,22 @@ pub fn certificate(
     hub: HubId,
     now: UnixSeconds,
 ) -> Result<RenewalRequest, KeyStoreError> {
-    let (all_tls, all_authentication) = (tls_keys(keys)?, authentication_keys(keys)?);
+    let all_tls = tls_keys(keys)?;
+    let all_authentication = authentication_keys(keys)?;
     let (Some(tls), Some((authentication, _))) = (all_tls.first(), all_authentication.first()) else {
         return Err(KeyStoreError::NotFound { name: "tls or auth".into() });
     };
-    let (next_tls, next_authentication) = (all_tls.get(1), all_authentication.get(1));
+    let next_tls = all_tls.get(1);
+    let next_authentication = all_authentication.get(1);
     let signers = Signers { tls, authentication, log: None, next_tls, next_authentication };
     sign(keys, consortium, hub, now, Vec::new(), &signers)
 }
 
 /// [`certificate`] for a hub that has its files: for the next TLS key if one waits, else for the one in use.
 pub(super) fn certificate_for(lifecycle: &Lifecycle, keys: &ConnectionKeys) -> Result<RenewalRequest, RenewalError> {
-    let (tls, authentication, next_tls) = (&keys.tls, &keys.authentication.0, keys.next_tls.as_ref());
+    let tls = &keys.tls;
+    let authentication = &keys.authentication.0;
+    let next_tls = keys.next_tls.as_ref();
     let signers = Signers { tls, authentication, log: None, next_tls, next_authentication: None };
     Ok(sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, lifecycle.log.now(), Vec::new(), &signers)?)
 }
@@ -120,7 +124,8 @@ pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalErro
         next_tls: next_tls.as_ref(),
         next_authentication: next_authentication.as_ref(),
     };
-    let (entries, now) = (encryption.into_iter().map(|(key, _)| key).collect(), lifecycle.log.now());
+    let entries = encryption.into_iter().map(|(key, _)| key).collect();
+    let now = lifecycle.log.now();
     let request = sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
     let software_keys = lifecycle.log.data_dir.software_keys().snapshot(lifecycle.log.now())?;
     let supplement = if pairs.is_empty() && software_keys.is_none() {

@@ -17,7 +17,8 @@ pub fn run(local: &LocalLog) {
 }
 
 fn expire(local: &LocalLog, log: &LogId, can_grow: bool) -> Result<usize, StoreError> {
-    let (now, size) = (local.now(), local.store.logs.log_size(log)?);
+    let now = local.now();
+    let size = local.store.logs.log_size(log)?;
     // By the owner's clock, and only as far as its leaves are here: a hub that was away still has envelopes to fetch.
     let followed = match local.store.logs.head(log)? {
         Some(head) if size < head.head.size => UnixSeconds(0),
@@ -44,7 +45,8 @@ mod tests {
             "uuid": EVENT, "info": "Beacons", "timestamp": timestamp, "Tag": [{ "name": "tlp:green" }],
             "Attribute": [{ "type": "ip-dst", "category": "Network activity", "value": "203.0.114.7" }],
         } });
-        let (caller, event) = (Some(1_001), event.to_string().into_bytes());
+        let caller = Some(1_001);
+        let event = event.to_string().into_bytes();
         alone.services.publisher.publish(caller, event, PublishQuery::default()).await.unwrap();
     }
 

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn every_restriction_is_named_and_a_merged_marking_lacks_none() {
-        let (plain, later) = (Marking::new(Tlp::Green), Some(UnixSeconds(NOW.0 + 1)));
+        let plain = Marking::new(Tlp::Green);
+        let later = Some(UnixSeconds(NOW.0 + 1));
         let estonia = || BTreeSet::from([Country::parse("EE").unwrap()]);
         for (handling, words) in [
             (Handling::new(Tlp::Amber), "TLP:AMBER"),

@@ -230,7 +230,8 @@ pub(super) fn record(service: &Publisher, planned: &Planned) -> Result<(), Publi
 /// versions stay among them until it goes out, because it may be cancelled.
 pub(super) fn record_on_hold(service: &Publisher, planned: &Planned) -> Result<(), StoreError> {
     let Some(sources) = planned.derivation.sources().filter(|sources| !sources.is_empty()) else { return Ok(()) };
-    let (uuid, version) = (planned.plan.object, planned.plan.version);
+    let uuid = planned.plan.object;
+    let version = planned.plan.version;
     let mut all = lineage::inherited(&service.store, &uuid, version)?.unwrap_or_default();
     all.extend(sources.iter().copied());
     lineage::record(&service.catalog, uuid, version, all)

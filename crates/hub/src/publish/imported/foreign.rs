@@ -48,7 +48,8 @@ impl ForeignView {
 
     /// Reads an own copy in its stored form.
     pub(crate) fn of_stored(service: &Publisher, stored: &[u8]) -> Result<Self, StoredViewError> {
-        let ((share, mut rest), mut payload) = (stored_view::split(stored)?, Vec::new());
+        let (share, mut rest) = stored_view::split(stored)?;
+        let mut payload = Vec::new();
         rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
         let withdrawn_copies = service.catalog.withdrawn_copies(&share.uuid, share.version)?.len();
         Ok(Self { withdrawn_copies, ..Self::read(service, &share, payload)? })
@@ -68,7 +69,8 @@ impl ForeignView {
 
     /// The object that policy decides on. Its digest identifies this view, and is in no record.
     pub(super) fn object(&self, service: &Publisher) -> Result<CtiObject, PublishError> {
-        let (share, units) = (self.view.share(), in_planned_order(self.view.units()));
+        let share = self.view.share();
+        let units = in_planned_order(self.view.units());
         let container = units.first().filter(|unit| unit.kind == UnitKind::Container);
         let marking = container.map(|unit| unit.marking.clone()).ok_or(PlanError::NoContainer)?;
         let schema = service.catalog.formats.schema(&share.media_type);
@@ -117,7 +119,8 @@ impl ForeignView {
 
 /// Whether a view has every field of another view of the same root.
 pub(crate) fn includes(view: &VerifiedView, other: &VerifiedView) -> bool {
-    let (hasher, mut paths) = (RandomState::new(), HashSet::new());
+    let hasher = RandomState::new();
+    let mut paths = HashSet::new();
     for unit in view.units().iter() {
         paths.extend(unit.attributes.iter().map(|field| hasher.hash_one(&field.path)));
     }

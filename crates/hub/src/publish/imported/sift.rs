@@ -66,7 +66,8 @@ impl<'a> Sieve<'a> {
     }
 
     pub(super) fn sift(&self, arrived: Arrived) -> Result<ForeignView, Refusal> {
-        let (service, proof) = (self.service, arrived.origin_proof());
+        let service = self.service;
+        let proof = arrived.origin_proof();
         let Arrived { share, view, origin, barred, .. } = arrived;
         // No unit of a view that verifies is stricter than its share.
         match barred.or_else(|| self.source.partner.bars(&share.marking, service.log.now())) {
@@ -176,7 +177,9 @@ impl<'a> Sieve<'a> {
     }
 
     fn tightened(&self, object: &CtiObject, examined: &CtiObject) -> Result<Fields, Refusal> {
-        let (hasher, mut stated, mut paths) = (RandomState::new(), HashMap::new(), HashSet::new());
+        let hasher = RandomState::new();
+        let mut stated = HashMap::new();
+        let mut paths = HashSet::new();
         for unit in object.units.iter() {
             stated.extend(unit.attributes.iter().map(|field| (hasher.hash_one(&field.path), unit.marking.clone())));
         }

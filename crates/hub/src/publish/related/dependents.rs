@@ -64,7 +64,8 @@ pub(super) fn of(
         new.versions(id).next().is_some_and(|node| !node.is_indicator())
             && (*content).as_ref().is_some_and(|content| content.graph.marks_locally(id, &content.units))
     };
-    let (mut found, mut counts) = (Found::new(), HashMap::<Link, usize>::new());
+    let mut found = Found::new();
+    let mut counts = HashMap::<Link, usize>::new();
     lookup.each_holder(&BTreeSet::from_iter(sources.keys().copied()), &uuid, |link, holder| {
         if is_local(&link.id) && holder.has(service, IdSet::Independent, &link.id) {
             return Visit::Next;
@@ -139,7 +140,8 @@ fn known_objects(
     if let Some(previous) = earlier.filter(is_own_stix).map_or(Ok(None), |earlier| open(service, &earlier))? {
         by_id.keys().for_each(|id| compare(&previous, id, true));
     }
-    let (mut found, mut counts) = (Found::new(), HashMap::<Link, usize>::new());
+    let mut found = Found::new();
+    let mut counts = HashMap::<Link, usize>::new();
     lookup.each_holder(
         &BTreeSet::from_iter(by_id.keys().copied().flat_map(Link::to_versions)),
         &uuid,

@@ -128,7 +128,9 @@ fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
 /// Passes on what a stored version says, and returns the documents that were published again. With `checks_itself` it is marked again
 /// first.
 fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-    let (related, uuid, index) = (&service.related, new.object.uuid, new.object.index.0);
+    let related = &service.related;
+    let uuid = new.object.uuid;
+    let index = new.object.index.0;
     // Like a received document, it changes none of this hub's, and follows none.
     if service.catalog.is_imported(&uuid)? {
         return Ok(BTreeSet::new());
@@ -155,7 +157,8 @@ fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Resul
 
 /// Marks documents again, each because of a cause, and then those that depend on the ones that have changed.
 fn work_off(service: &Publisher, mut queue: VecDeque<Task>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-    let (mut changed, mut failure) = (BTreeSet::<ObjectRef>::new(), None::<ServiceError>);
+    let mut changed = BTreeSet::<ObjectRef>::new();
+    let mut failure = None::<ServiceError>;
     while let Some(task @ (document, cause, _)) = queue.pop_front() {
         match work_on(service, task) {
             Ok(None) => {}
@@ -207,7 +210,8 @@ fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<Obj
 /// Publishes the next version of a stored document if its markings or values have changed, and returns that once it is stored.
 fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Result<Option<Marked>, ServiceError> {
     let Some(record) = service.catalog.current(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
-    let (current, progress) = (record.object.version, &service.related.progress);
+    let current = record.object.version;
+    let progress = &service.related.progress;
     if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > current) {
         return Err(ServiceError::not_yet("the previous change is not signed yet"));
     }

@@ -61,7 +61,8 @@ pub(super) fn context<'g>(
     cause: Option<ObjectUuid>,
     is_reassessed: bool,
 ) -> Result<Context<'g>, StoreError> {
-    let (service, mut context) = (lookup.service, Context::new(graph));
+    let service = lookup.service;
+    let mut context = Context::new(graph);
     if is_reassessed {
         context.reassess();
     }
@@ -79,7 +80,8 @@ pub(super) fn context<'g>(
     let definitions = graph.nodes().flat_map(|node| &node.definitions).copied().collect();
     let mut gathering = Gathering { lookup, uuid, graph, owner, since, cause, is_reassessed, context, definitions };
 
-    let (links, mut found) = (graph.dependencies(), Found::new());
+    let links = graph.dependencies();
+    let mut found = Found::new();
     gathering.find(&links, &mut found)?;
     // A restricted version may not be the newest one.
     let versions = found.values().flat_map(|(_, links)| links).filter(|link| is_to_version(link));
@@ -111,7 +113,8 @@ impl Gathering<'_, '_, '_> {
         let is_reassessed = self.is_reassessed;
         let service = self.lookup.service;
         let mut visit = |counts: &mut Counts, link: Link, holder: &Rc<Holder>| {
-            let (is_trusted, most) = (holder.owner.may_change(owner), documents_max(&link));
+            let is_trusted = holder.owner.may_change(owner);
+            let most = documents_max(&link);
             let is_in = |set| graph.may_be_tightened_by(link) && holder.has(service, set, &link.id);
             // Such a copy may count only by what it states, and then cannot stand in for the version that has restricted it.
             if is_to_version(&link)

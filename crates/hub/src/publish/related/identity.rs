@@ -16,7 +16,9 @@ pub(in crate::publish) fn separate_reused_ids(
     native: Vec<u8>,
     secret: &[u8; 32],
 ) -> Result<Vec<u8>, PublishError> {
-    let (mut contents, mut uuids, mut has_changed) = (HashMap::new(), Vec::new(), false);
+    let mut contents = HashMap::new();
+    let mut uuids = Vec::new();
+    let mut has_changed = false;
     for Identity { uuid, content } in graph::identities(&native).map_err(PublishError::Parse)? {
         if !contents.contains_key(&uuid)
             && let Some(record) = service.catalog.current(&uuid)?.live().filter(|it| it.format == STIX_MEDIA_TYPE)

@@ -272,7 +272,8 @@ pub(super) fn is_own_stix(record: &ObjectRecord) -> bool {
 
 /// A stored version; `None` if it cannot be read.
 pub(super) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<Arc<Content>>, StoreError> {
-    let (object, cache) = (record.object, &service.related.opened.0);
+    let object = record.object;
+    let cache = &service.related.opened.0;
     if let Some(content) = cache.get(&object) {
         return Ok(Some(content));
     }

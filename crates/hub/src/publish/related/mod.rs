@@ -113,7 +113,8 @@ fn read_among(lookup: &mut Lookup<'_>, engine: &Engine, native: &[u8]) -> Result
     let mut marked = Vec::with_capacity(alone.len());
     for (document, parsed) in documents.into_iter().zip(alone) {
         let graph = Graph::of(&parsed.object.units).with_label_of(document);
-        let (cause, is_matchable) = (graph::restated_for(document), matchable::is_marked(&parsed.object));
+        let cause = graph::restated_for(document);
+        let is_matchable = matchable::is_marked(&parsed.object);
         let context = gather::context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
         let parsed = context.parse(document, parsed).map_err(PublishError::Parse)?;
         for (mut parsed, answers) in Remembered::beside(&service.store, vec![parsed])? {

@@ -20,7 +20,8 @@ pub(in crate::publish) fn renumber_resent(
     amendments: &mut Amendments,
     is_matchable: bool,
 ) -> Result<Vec<u8>, PublishError> {
-    let (documents, mut changed) = (graph::documents(&native).map_err(PublishError::Parse)?, Vec::new());
+    let documents = graph::documents(&native).map_err(PublishError::Parse)?;
+    let mut changed = Vec::new();
     for document in &documents {
         let Some((uuid, version)) = graph::uuid_and_version(document) else {
             changed.push(None);

@@ -36,7 +36,8 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
         keep_at_home: false,
     };
 
-    let (lu, now) = (hub.membership.snapshot().roster.find("LU").unwrap().id, hub.log.now());
+    let lu = hub.membership.snapshot().roster.find("LU").unwrap().id;
+    let now = hub.log.now();
     let order = Order { uid: 1_001, at: now, reason: "odd requests".into() };
     hub.membership.order(now, |restrictions| restrictions.block(lu, order)).unwrap();
     let draft = Draft::of(hub, &request).unwrap();

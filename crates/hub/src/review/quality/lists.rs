@@ -29,7 +29,8 @@ pub(super) fn read(folder: &Path) -> Result<WarningLists, ListsError> {
         move |source| ListsError::Read { path, source }
     };
     let paths = list_files(&folder).map_err(at(&folder))?;
-    let (mut lists, mut bytes) = (Vec::new(), 0);
+    let mut lists = Vec::new();
+    let mut bytes = 0;
     for path in paths {
         let json = read_file(&path).map_err(at(&path))?;
         bytes += json.len();
@@ -52,7 +53,8 @@ fn list_at(path: PathBuf) -> Option<PathBuf> {
 
 /// No further than one list may go, which then refuses it.
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {
-    let (mut bytes, limit) = (Vec::new(), u64::try_from(LIST_BYTES_MAX).unwrap_or(u64::MAX));
+    let mut bytes = Vec::new();
+    let limit = u64::try_from(LIST_BYTES_MAX).unwrap_or(u64::MAX);
     File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
     Ok(bytes)
 }

@@ -55,7 +55,8 @@ impl Checks {
         released.dedup();
         let mut quality = Quality { lacks: self.demands.lacks(schema, object), ..Quality::default() };
         for (position, unit) in object.units.numbered(&released) {
-            let (position, unit): (usize, &Unit) = (position as usize, &unit);
+            let position: usize = position as usize;
+            let unit: &Unit = &unit;
             let listed = listed(guard.warning_lists(), schema, position, unit);
             if !listed.is_empty() {
                 let room = LISTED_MAX - quality.listed.len();

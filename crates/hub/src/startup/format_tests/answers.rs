@@ -21,8 +21,10 @@ async fn publish_and_answer(
     answer: &Answer,
 ) -> (ObjectUuid, PublishedObject) {
     document.text = document.text.replace("Seen since May", remark);
-    let (uuid, format) = (document.publish(hub).await.unwrap()[0], document.format);
-    let (publisher, queue) = (&hub.services.publisher, &hub.services.publisher.review);
+    let uuid = document.publish(hub).await.unwrap()[0];
+    let format = document.format;
+    let publisher = &hub.services.publisher;
+    let queue = &hub.services.publisher.review;
     let Ok([(number, Case::Own(case))]) = <[_; 1]>::try_from(review::cases(queue).unwrap()) else {
         panic!("{format}: no case")
     };
@@ -31,7 +33,8 @@ async fn publish_and_answer(
     let parsed = read_with_warnings(publisher, of_case, &native).unwrap();
     let answered = review::answer(queue, of_case, &case, (&native, &parsed), answer).unwrap();
     answered.remembered.iter().for_each(|(_, answers)| answers.save(&queue.store, &uuid).unwrap());
-    let (native, terms) = (answered.corrected.native.into(), Terms::Order(case.order));
+    let native = answered.corrected.native.into();
+    let terms = Terms::Order(case.order);
     let request = Request { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
     let published =
         publisher.release(request).await.unwrap_or_else(|error| panic!("{format}: {error}")).objects.remove(0);
@@ -52,7 +55,8 @@ async fn one_answer_settles_a_question_in_every_format() {
     ];
     // A message is refused instead of held, and the text of a list is not in its event.
     let formats = format_names().into_iter().filter(|name| !["message", "list"].contains(name));
-    let (mut expected, mut numbers) = (Vec::new(), 1..);
+    let mut expected = Vec::new();
+    let mut numbers = 1..;
     for format in formats {
         for (number, (remark, answer, arrives)) in numbers.by_ref().zip(&questions) {
             // Rules and files state their labels in text, so there a clear statement restricts without a question.

@@ -54,7 +54,8 @@ impl Format for Bulletin {
     fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
         let document: Value = serde_json::from_slice(native).unwrap();
         let container = unit(UnitKind::Container, "bulletin", &document, &[], &Marking::new(Tlp::Clear));
-        let (uuid, marking) = (id(&document), container.marking.clone());
+        let uuid = id(&document);
+        let marking = container.marking.clone();
         let findings = document["findings"].as_array().into_iter().flatten().map(|finding| {
             let place = [PathStep::Key("findings".into()), PathStep::Uuid(id(finding).0)];
             unit(UnitKind::Attribute, finding["sort"].as_str().unwrap(), finding, &place, &marking)

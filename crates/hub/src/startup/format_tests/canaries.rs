@@ -68,11 +68,13 @@ struct Case {
 async fn publish_all(words: &Words, sample: fn(&'static str, usize) -> Document) -> (TestHub, Services, Vec<Case>) {
     let mut random = Random(std::env::var("CRESSET_SEED").map_or(27, |seed| seed.parse().unwrap()));
     let origin = TestHub::start_with(Formats::default()).await;
-    let (mut cases, mut numbers) = (Vec::new(), 1..);
+    let mut cases = Vec::new();
+    let mut numbers = 1..;
     for format in format_names() {
         let wanted = cases.len() + DOCUMENTS;
         for number in numbers.by_ref().take(ATTEMPTS) {
-            let (mut document, canary) = (sample(format, number), format!("zq{number}x.example"));
+            let mut document = sample(format, number);
+            let canary = format!("zq{number}x.example");
             match random.below(if words.fields.is_empty() { 2 } else { 3 }) {
                 0 => {
                     let text = format!("{canary}, {}", random.pick(words.beside));
@@ -113,7 +115,8 @@ pub(super) fn has(view: &VerifiedView, text: &str) -> bool {
 async fn what_a_sign_governs_reaches_no_other_hub_and_no_account() {
     let (origin, peer, cases) = publish_all(&SIGNS, Document::sample).await;
     // Every gateway and export reads through such a reader.
-    let (request, at_origin) = (Arc::new(()), access(&origin.services));
+    let request = Arc::new(());
+    let at_origin = access(&origin.services);
     let account = reader(&at_origin, &request).of_all_formats();
     let leaks = |case: &&Case| {
         let served = case.objects.iter().filter_map(|uuid| Some(account.get(uuid).unwrap()?.into_view()));

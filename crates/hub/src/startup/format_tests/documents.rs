@@ -110,7 +110,8 @@ impl Document {
     }
 
     fn change(&mut self, random: &mut Random, fits: fn(&Value) -> bool, change: impl FnOnce(&mut Value)) {
-        let (mut document, mut pointers): (Value, _) = (serde_json::from_str(&self.text).unwrap(), Vec::new());
+        let mut document: Value = serde_json::from_str(&self.text).unwrap();
+        let mut pointers = Vec::new();
         collect_pointers(&document, String::new(), fits, &mut pointers);
         change(document.pointer_mut(&pointers[random.below(pointers.len())]).unwrap());
         self.text = document.to_string();
@@ -118,7 +119,8 @@ impl Document {
 
     /// Publishes it with `--label green`. Gives its objects, or why it is refused.
     pub(super) async fn publish(&self, hub: &TestHub) -> Result<Vec<ObjectUuid>, String> {
-        let (publisher, formats) = (&hub.services.publisher, Formats::default());
+        let publisher = &hub.services.publisher;
+        let formats = Formats::default();
         let about = About { format: Some(self.format), ..About::default() };
         let imported =
             file::import(&formats, self.text.clone().into_bytes(), about).map_err(|error| error.to_string())?;

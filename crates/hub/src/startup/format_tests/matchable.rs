@@ -13,7 +13,8 @@ use crate::startup::fixture::TestHub;
 
 /// Addressed to nobody.
 async fn publish(hub: &TestHub, format: &str, text: &str, matchable: bool) -> Result<PublishedObject, ServiceError> {
-    let (format, label) = (Some(format.to_owned()), Some("amber+strict".to_owned()));
+    let format = Some(format.to_owned());
+    let label = Some("amber+strict".to_owned());
     let query = PublishQuery { format, label, only: true, matchable, ..PublishQuery::default() };
     Ok(hub.services.publisher.publish_file(Some(1_001), text.into(), query).await?.objects.remove(0))
 }
@@ -42,7 +43,8 @@ async fn every_format_is_stored_without_an_addressee_and_only_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stated_version_that_is_stored_without_the_purpose_is_refused() {
-    let (hub, event) = (TestHub::start(|_| ()).await, Document::sample("misp", 1));
+    let hub = TestHub::start(|_| ()).await;
+    let event = Document::sample("misp", 1);
     event.publish(&hub).await.unwrap();
     let error = publish(&hub, "misp", &event.text, true).await.unwrap_err();
     assert!(error.message.contains("other markings"), "{error}");

@@ -45,7 +45,9 @@ async fn a_try_that_fails_adds_its_own_envelopes_only() {
     let nobody = Sent { to: BTreeSet::new(), ..sent(sync).unwrap() };
     sync.store.cursors.set_cursor(SENT, &codec::encode(&nobody)).unwrap();
     let maker = LeafMaker { consortium: &sync.log.consortium, log: &sync.log.id, time: sync.log.now(), urgent: false };
-    let (kind, suite, reason) = (KindTag, Suite::Hybrid2026, EndReason::Planned);
+    let kind = KindTag;
+    let suite = Suite::Hybrid2026;
+    let reason = EndReason::Planned;
     let close = PublicShare::Close(CloseShare { kind, suite, reason, successor: None, destruction: None });
     let end = sync.log.writer.append_and_wait(vec![maker.public(&close, Binding([0; 32])).unwrap()], Lane::Normal);
     assert!(matches!(end, AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. }), "{end:?}");

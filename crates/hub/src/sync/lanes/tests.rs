@@ -11,7 +11,8 @@ async fn an_urgent_envelope_and_its_grant_do_not_queue_behind_bulk() {
     for (number, lane) in [(1, Lane::Normal), (2, Lane::Normal), (3, Lane::Urgent)] {
         publish(&hub, number, "tlp:green", lane).await;
     }
-    let (sync, log) = (hub.services.sync.clone(), &hub.services.log);
+    let sync = hub.services.sync.clone();
+    let log = &hub.services.log;
     let entries = log.store.logs.entries(&log.id, 0..u64::MAX).unwrap();
     let directory = log.membership.snapshot().directory.clone();
     let known = directory.log(&log.id).unwrap();
@@ -25,7 +26,8 @@ async fn an_urgent_envelope_and_its_grant_do_not_queue_behind_bulk() {
         inline: Vec::new(),
     };
 
-    let ((urgent, mut first), (bulk, mut later)) = (mpsc::channel(1), mpsc::channel(1));
+    let (urgent, mut first) = mpsc::channel(1);
+    let (bulk, mut later) = mpsc::channel(1);
     Lanes { sync, urgent, bulk }.committed(&commit).await;
     let leaf = |input: QueueInput| match input {
         QueueInput::Wanted { envelope, .. } => entries[envelope.leaf.index.0 as usize].leaf,
@@ -33,7 +35,8 @@ async fn an_urgent_envelope_and_its_grant_do_not_queue_behind_bulk() {
     };
     let kinds =
         |inputs: Vec<QueueInput>| Vec::from_iter(inputs.into_iter().map(leaf).map(|it| (it.kind, it.flags.urgent)));
-    let (grant, ordinary) = ((LeafKind::KeyGrant, false), (LeafKind::Publish, false));
+    let grant = (LeafKind::KeyGrant, false);
+    let ordinary = (LeafKind::Publish, false);
     assert_eq!(kinds(first.try_recv().unwrap()), [grant, (LeafKind::Publish, true)]);
     assert_eq!(kinds(later.try_recv().unwrap()), [grant, ordinary, ordinary]);
 

@@ -165,7 +165,8 @@ async fn a_chain_follows_across_hubs_and_so_does_a_stronger_class() {
 #[tokio::test(flavor = "multi_thread")]
 async fn inputs_beyond_those_of_the_share_are_remembered() {
     let (hub, ee) = two_hubs().await;
-    let (at, all) = (&hub.services, Vec::from_iter(1..=66u8));
+    let at = &hub.services;
+    let all = Vec::from_iter(1..=66u8);
     share_all(at, &all).await;
     share(at, 100, GREEN, None, &all).await;
     replicate(at, &ee);
@@ -207,7 +208,8 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
         refusals.extend(send(at, [plan, labelled(number, 100, GREEN)].concat(), query).await.err());
     }
     let Some((_, review::Case::Own(case))) = review::cases(&at.review).unwrap().pop() else { panic!("no case") };
-    let (native, terms) = (labelled(30, 200, GREEN).into(), Terms::Order(case.order));
+    let native = labelled(30, 200, GREEN).into();
+    let terms = Terms::Order(case.order);
     let answered = Request { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
     refusals.extend(at.publisher.release(answered).await.err());
 
@@ -289,7 +291,8 @@ async fn a_stricter_version_of_an_input_withdraws_and_an_ordinary_edit_does_not(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mass_withdrawal_is_passed_on_as_an_error_until_a_person_confirms_it() {
     let (hub, ee) = two_hubs().await;
-    let (at, all) = (&hub.services, Vec::from_iter(1..=11u8));
+    let at = &hub.services;
+    let all = Vec::from_iter(1..=11u8);
     share_all(&ee, &all).await;
     replicate(&ee, at);
     share(at, 20, GREEN, None, &[1]).await;
@@ -329,8 +332,10 @@ async fn neither_a_restart_nor_the_emergency_stop_keeps_a_derived_object_served(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reader_gets_visible_inputs_and_cannot_tell_a_hidden_one_from_an_absent_one() {
     let hub = TestHub::start(|_| ()).await;
-    let (at, request) = (&hub.services, Arc::new(()));
-    let (sources, pap) = (NationalSources::default(), DefaultPap::default());
+    let at = &hub.services;
+    let request = Arc::new(());
+    let sources = NationalSources::default();
+    let pap = DefaultPap::default();
     let access = Access::new(at.log.clone(), at.policy.clone(), at.catalog.clone(), sources, pap);
     let reader_of = |kind| {
         let account = AccountId::generate().unwrap();
@@ -341,7 +346,8 @@ async fn a_reader_gets_visible_inputs_and_cannot_tell_a_hidden_one_from_an_absen
         let inputs = reader.inputs(&reader.current(&id(number)).unwrap().unwrap()).unwrap();
         Vec::from_iter(inputs.iter().map(|handle| handle.object.uuid))
     };
-    let (organisation, constituent) = (reader_of(ClientKind::Organisation), reader_of(ClientKind::Constituent));
+    let organisation = reader_of(ClientKind::Organisation);
+    let constituent = reader_of(ClientKind::Constituent);
     let absent = constituent.named_inputs([id(2)]).unwrap_err();
 
     share(at, 1, GREEN, None, &[]).await;

@@ -74,7 +74,8 @@ const V4: &[Property] = &[
 
 /// `key` is `cvss_v2`, `cvss_v3` or `cvss_v4`.
 pub(super) fn check(key: &str, object: &Node<'_>, report: &mut Report) {
-    let (vector, version) = (object.text_at("vectorString"), object.text_at("version"));
+    let vector = object.text_at("vectorString");
+    let version = object.text_at("version");
     let has_prefix = vector.starts_with(&format!("CVSS:{version}/"));
     let (scores, base, others) = match (key, &*version) {
         ("cvss_v2", "2.0") => (scores_v2(&vector), &[][..], V2),

@@ -57,7 +57,8 @@ fn check_category(category: &Node<'_>, report: &mut Report) {
 
 fn check_group(document: &Node<'_>, group: &Node<'_>, report: &mut Report) {
     let consists_of = |digit: char| group.text_at("id").chars().all(|c| c == digit || c == '-');
-    let (is_public, is_nobody) = (consists_of('f'), consists_of('0'));
+    let is_public = consists_of('f');
+    let is_nobody = consists_of('0');
     let is_clear = document.is("distribution/tlp/label", "CLEAR");
     report.require(is_clear || !is_public, "6.1.38", group, "the Max UUID needs the label CLEAR");
     let fits_clear = is_public || is_nobody && document.is("tracking/status", "draft");

@@ -195,7 +195,8 @@ fn check_helper(helper: &Node<'_>, report: &mut Report) {
 fn check_cycles(composed: &[Node<'_>], report: &mut Report) {
     let ids: Vec<_> = composed.iter().map(|it| it.text_at("full_product_name/product_id")).collect();
     let numbers: HashMap<&str, usize> = ids.iter().map(AsRef::as_ref).zip(0..).collect();
-    let (mut users, mut unresolved) = (HashMap::<usize, Vec<usize>>::new(), Vec::new());
+    let mut users = HashMap::<usize, Vec<usize>>::new();
+    let mut unresolved = Vec::new();
     for (number, product) in composed.iter().enumerate() {
         let needs: Vec<_> = components(product).iter().filter_map(|id| numbers.get(&*id.text()).copied()).collect();
         needs.iter().for_each(|need| users.entry(*need).or_default().push(number));

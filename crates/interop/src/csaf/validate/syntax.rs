@@ -120,7 +120,9 @@ fn is_licence(word: &str) -> bool {
 /// Whether a text is a licence expression of SPDX.
 pub(super) fn is_licence_expression(text: &str) -> bool {
     let spaced = text.replace('(', " ( ").replace(')', " ) ");
-    let (mut depth, mut wants_licence, mut may_have_exception) = (0_usize, true, false);
+    let mut depth = 0_usize;
+    let mut wants_licence = true;
+    let mut may_have_exception = false;
     let mut words = spaced.split_whitespace();
     while let Some(word) = words.next() {
         let follows_licence = std::mem::take(&mut may_have_exception);

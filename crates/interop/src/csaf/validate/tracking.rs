@@ -18,7 +18,8 @@ fn version(node: &Node<'_>) -> Option<Version> {
 /// Returns the time of the newest revision, unless the document is a draft.
 pub(super) fn check(root: &Node<'_>, report: &mut Report) -> Option<Timestamp> {
     let tracking = root.get("document/tracking")?;
-    let (stated, is_draft) = (tracking.get("version")?, tracking.is("status", "draft"));
+    let stated = tracking.get("version")?;
+    let is_draft = tracking.is("status", "draft");
     let mut current = version(&stated)?;
     let is_unreleased = current.major == 0 || !current.pre.is_empty();
     let status = tracking.get("status")?;
@@ -26,7 +27,8 @@ pub(super) fn check(root: &Node<'_>, report: &mut Report) -> Option<Timestamp> {
     let is_allowed = is_draft || current.pre.is_empty();
     report.require(is_allowed, "6.1.20", &stated, "only a draft may have a pre-release version");
 
-    let (mut history, mut seen) = (Vec::new(), HashSet::new());
+    let mut history = Vec::new();
+    let mut seen = HashSet::new();
     for revision in tracking.all("revision_history/*") {
         let node = revision.get("number")?;
         let number = version(&node)?;

@@ -48,8 +48,8 @@ type Statuses<'a> = HashMap<Cow<'a, str>, Status>;
 pub(super) fn check<'a>(root: &Node<'a>, tree: &Tree<'a>, released: Option<Timestamp>, report: &mut Report) {
     let mut cves = HashSet::new();
     let vulnerabilities = root.all("vulnerabilities/*");
-    let (is_clear, tracking_id) =
-        (root.is("document/distribution/tlp/label", "CLEAR"), root.text_at("document/tracking/id"));
+    let is_clear = root.is("document/distribution/tlp/label", "CLEAR");
+    let tracking_id = root.text_at("document/tracking/id");
     for vulnerability in &vulnerabilities {
         for cve in vulnerability.all("cve") {
             report.require(cves.insert(cve.text()), "6.1.23", &cve, "another vulnerability has this CVE");
@@ -106,9 +106,11 @@ fn check_statements<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut 
 }
 
 fn check_metrics(vulnerability: &Node<'_>, report: &mut Report) {
-    let (mut scored, mut rated) = (HashSet::new(), HashMap::new());
+    let mut scored = HashSet::new();
+    let mut rated = HashMap::new();
     for metric in [vulnerability.all("scores/*"), vulnerability.all("metrics/*")].concat() {
-        let (content, source) = (metric.get("content").unwrap_or_else(|| metric.clone()), metric.text_at("source"));
+        let content = metric.get("content").unwrap_or_else(|| metric.clone());
+        let source = metric.text_at("source");
         let products = metric.all("products/*");
         for (key, member) in content.members() {
             let is_cvss = matches!(key, "cvss_v2" | "cvss_v3" | "cvss_v4");
@@ -139,7 +141,8 @@ fn check_remediations<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, statuses: &
             category != *other
                 && (both.iter().any(|it| EXCLUSIVE.contains(it)) || both.iter().all(|it| FIXES.contains(it)))
         };
-        let (mut fits_others, mut fits_status) = (true, true);
+        let mut fits_others = true;
+        let mut fits_status = true;
         for product in tree.products_of(&remediation) {
             fits_status &= !statuses.get(&product).is_some_and(|status| status.excludes(category));
             let earlier = categories.entry(product).or_default();

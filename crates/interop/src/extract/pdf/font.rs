@@ -50,7 +50,8 @@ pub(super) struct Font {
 
 impl Font {
     pub(super) fn read(sink: &mut Sink, objects: &Objects, members: &Dictionary) -> Result<Self, Unread> {
-        let (mapped, widths) = (Ranges(BTreeMap::new()), Ranges(BTreeMap::new()));
+        let mapped = Ranges(BTreeMap::new());
+        let widths = Ranges(BTreeMap::new());
         let mut font = Self { code_bytes: 1, mapped, encoded: Vec::new(), widths, default_width: USUAL_WIDTH };
         let descendant = objects.items(members, b"DescendantFonts").first();
         match descendant.and_then(|font| objects.resolve(font).as_dict().ok()) {
@@ -125,7 +126,9 @@ impl Font {
     }
 
     fn read_map(&mut self, sink: &mut Sink, map: &[u8]) -> Result<(), Unread> {
-        let (mut lexer, mut entry, mut length) = (Lexer { rest: map, values_left: MAP_VALUES_MAX }, Vec::new(), 0);
+        let mut lexer = Lexer { rest: map, values_left: MAP_VALUES_MAX };
+        let mut entry = Vec::new();
+        let mut length = 0;
         while let Some(token) = lexer.token()? {
             match token {
                 Token::Keyword(b"beginbfchar") => length = 2,
@@ -153,7 +156,8 @@ impl Font {
 
 /// The characters of the first codes of an encoding. The library gets nothing else of a font, so it follows no reference.
 fn characters(encoding: Object, last: u8) -> Vec<String> {
-    let (mut font, document) = (Dictionary::new(), Document::new());
+    let mut font = Dictionary::new();
+    let document = Document::new();
     font.set("Type", "Font");
     font.set("Encoding", encoding);
     let Ok(encoding) = font.get_font_encoding(&document) else { return Vec::new() };

@@ -29,7 +29,8 @@ pub(super) fn read(sink: &mut Sink, file: &[u8]) -> Result<(), Unread> {
         let Object::Stream(stream) = object else { continue };
         if stream.dict.has_type(b"Metadata") {
             let bytes = objects::decode(sink, stream)?;
-            let (text, place) = (decode_text(&bytes).unwrap_or_default(), Place::Property(String::new()));
+            let text = decode_text(&bytes).unwrap_or_default();
+            let place = Place::Property(String::new());
             let outcome = xml::read(sink, &text, place, Cells::Read, &mut SharedStrings::default());
             outcome.unwrap_or_else(|reason| sink.note(reason));
         } else if stream.dict.has_type(b"EmbeddedFile") {

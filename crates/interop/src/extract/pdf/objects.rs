@@ -21,7 +21,8 @@ pub(super) struct Objects {
 
 impl Objects {
     pub(super) fn read(sink: &mut Sink, file: &[u8]) -> Result<Self, Unread> {
-        let (mut lexer, mut objects) = (Lexer { rest: file, values_left: VALUES_MAX }, Self::default());
+        let mut lexer = Lexer { rest: file, values_left: VALUES_MAX };
+        let mut objects = Self::default();
         for (number, object) in scan(sink, &mut lexer)? {
             match object {
                 Object::Stream(stream) if stream.dict.has_type(b"ObjStm") => {
@@ -110,7 +111,9 @@ impl Objects {
 
 /// The objects outside object streams, with their numbers.
 fn scan(sink: &mut Sink, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>, Unread> {
-    let (mut objects, mut numbers, mut opened) = (Vec::new(), [None; 2], None);
+    let mut objects = Vec::new();
+    let mut numbers = [None; 2];
+    let mut opened = None;
     while let Some(token) = lexer.token()? {
         match token {
             Token::Value(Object::Dictionary(trailer)) if trailer.has(b"Encrypt") => return Err(Unread::Encrypted),

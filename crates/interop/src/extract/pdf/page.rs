@@ -88,9 +88,12 @@ struct Reader<'r> {
 }
 
 pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread> {
-    let (fonts, streams, text) = (HashMap::new(), HashMap::new(), String::new());
+    let fonts = HashMap::new();
+    let streams = HashMap::new();
+    let text = String::new();
     let mut reader = Reader { sink, objects, fonts, streams, text, end: (0.0, 0.0), unknown_glyphs: 0 };
-    let (mut has_text, mut resources) = (false, None);
+    let mut has_text = false;
+    let mut resources = None;
     let current = objects.current_pages();
     let first_piece = reader.sink.found.pieces.len();
     // A page that comes again adds no text, because each stream is read once.
@@ -130,7 +133,9 @@ pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread>
 
 impl<'r> Reader<'r> {
     fn page(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<Drawn, Unread> {
-        let (objects, mut canvas, mut drawn) = (self.objects, Canvas::new(resources, 0), Drawn::default());
+        let objects = self.objects;
+        let mut canvas = Canvas::new(resources, 0);
+        let mut drawn = Drawn::default();
         let outcome = contents.iter().try_for_each(|content| {
             self.sink.spend(VISIT_COST)?;
             let Object::Stream(stream) = objects.resolve(content) else { return Err(Unread::Damaged) };
@@ -153,7 +158,8 @@ impl<'r> Reader<'r> {
         let mut drawn = Drawn::default();
         self.streams.insert(key, drawn);
         let content = decode(self.sink, stream)?;
-        let (mut lexer, mut operands) = (Lexer { rest: &content, values_left: OPERAND_VALUES_MAX }, Vec::new());
+        let mut lexer = Lexer { rest: &content, values_left: OPERAND_VALUES_MAX };
+        let mut operands = Vec::new();
         while let Some(token) = lexer.token()? {
             match token {
                 Token::Value(value) if operands.len() < OPERANDS_MAX => operands.push(value),
@@ -176,7 +182,8 @@ impl<'r> Reader<'r> {
 
     fn operate(&mut self, operator: &[u8], operands: &[Object], canvas: &mut Canvas<'r>) -> Result<Drawn, Unread> {
         let number = |at: usize| operands.get(at).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0);
-        let (objects, resources) = (self.objects, canvas.resources);
+        let objects = self.objects;
+        let resources = canvas.resources;
         let named = |kind: &[u8]| objects.get(objects.dictionary(resources?, kind)?, operands.first()?.as_name().ok()?);
         match operator {
             b"q" if canvas.saved.len() < SAVED_STATES_MAX => canvas.saved.push(canvas.state.clone()),
@@ -231,7 +238,8 @@ impl<'r> Reader<'r> {
 
     /// Draws strings, between which numbers move the cursor back.
     fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<Drawn, Unread> {
-        let (State { font, size, character_spacing, transform, .. }, before) = (canvas.state.clone(), self.text.len());
+        let State { font, size, character_spacing, transform, .. } = canvas.state.clone();
+        let before = self.text.len();
         for item in items {
             let Object::String(codes, _) = item else {
                 canvas.advance(-item.as_float().unwrap_or(0.0) / 1000.0 * size);
@@ -261,8 +269,11 @@ impl<'r> Reader<'r> {
 
 /// What a reader sees between the end of one glyph and the start of the next, from their distance in font sizes.
 fn separator(end: (f32, f32), [a, b, _, _, x, y]: Matrix, size: f32) -> Option<char> {
-    let (dx, dy, unit) = (x - end.0, y - end.1, (a * a + b * b) * size);
-    let (along, across) = ((dx * a + dy * b) / unit, (dy * a - dx * b) / unit);
+    let dx = x - end.0;
+    let dy = y - end.1;
+    let unit = (a * a + b * b) * size;
+    let along = (dx * a + dy * b) / unit;
+    let across = (dy * a - dx * b) / unit;
     match along {
         _ if !across.is_finite() || across.abs() > 0.5 => Some('\n'),
         -1.0..0.15 => None,

@@ -61,7 +61,8 @@ impl<'b> Lexer<'b> {
             }
             b"[" => Object::Array(self.items(b"]", depth)?),
             b"<<" => {
-                let (mut items, mut members) = (self.items(b">>", depth)?.into_iter(), lopdf::Dictionary::new());
+                let mut items = self.items(b">>", depth)?.into_iter();
+                let mut members = lopdf::Dictionary::new();
                 while let Some(key) = items.next() {
                     if let (Object::Name(key), Some(value)) = (key, items.next()) {
                         members.set(key, value);
@@ -84,7 +85,8 @@ impl<'b> Lexer<'b> {
                 Token::Keyword(word) if word == end => break,
                 Token::Keyword(b"endobj") => return Err(Unread::Damaged),
                 Token::Keyword(b"R") => {
-                    let (_generation, number) = (items.pop(), items.pop());
+                    let _generation = items.pop();
+                    let number = items.pop();
                     items.push(Object::Reference((number.as_ref().and_then(integer).ok_or(Unread::Damaged)?, 0)));
                     continue;
                 }
@@ -102,7 +104,8 @@ impl<'b> Lexer<'b> {
 
     /// A string after its opening parenthesis.
     fn literal(&mut self) -> Result<Vec<u8>, Unread> {
-        let (mut bytes, mut open) = (Vec::new(), 0usize);
+        let mut bytes = Vec::new();
+        let mut open = 0usize;
         loop {
             let byte = *self.take(1).first().ok_or(Unread::Damaged)?;
             match byte {

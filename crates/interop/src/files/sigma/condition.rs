@@ -25,7 +25,10 @@ pub(super) fn is_operand(word: &str) -> bool {
 /// Checks the grammar of a condition, and that it names only selections that exist.
 pub(super) fn check(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
     let consists_of = |word: &str, marks: &str| word.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c));
-    let (mut words, mut depth, mut negations, mut wants_operand) = (words(text).peekable(), 0usize, 0usize, true);
+    let mut words = words(text).peekable();
+    let mut depth = 0usize;
+    let mut negations = 0usize;
+    let mut wants_operand = true;
     while let Some(word) = words.next() {
         negations = if word == "not" { negations + 1 } else { 0 };
         match (wants_operand, word) {

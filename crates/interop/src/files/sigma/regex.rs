@@ -51,8 +51,12 @@ impl Cost {
 }
 
 pub(super) fn check(pattern: &str) -> Result<(), Refusal> {
-    let (mut rest, mut previous, mut is_start) = (pattern.chars().peekable(), Previous::Nothing, true);
-    let (mut outer, mut cost, mut names) = (Vec::<Cost>::new(), Cost::default(), BTreeSet::new());
+    let mut rest = pattern.chars().peekable();
+    let mut previous = Previous::Nothing;
+    let mut is_start = true;
+    let mut outer = Vec::<Cost>::new();
+    let mut cost = Cost::default();
+    let mut names = BTreeSet::new();
     let item = |size: u64| Previous::Item(Cost { size, product: 1 });
     while let Some(character) = rest.next() {
         previous = match character {
@@ -61,8 +65,8 @@ pub(super) fn check(pattern: &str) -> Result<(), Refusal> {
             '*' | '+' | '?' | '{' => match (if character == '{' { count(&mut rest)? } else { Some(1) }, previous) {
                 (None, _) => item(1),
                 (Some(times), Previous::Item(once)) => {
-                    let (size, product) =
-                        (once.size.saturating_mul(times - 1), once.product.max(1).saturating_mul(times));
+                    let size = once.size.saturating_mul(times - 1);
+                    let product = once.product.max(1).saturating_mul(times);
                     cost.add(Cost { size, product });
                     Previous::Quantifier
                 }

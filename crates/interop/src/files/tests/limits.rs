@@ -103,7 +103,8 @@ fn clashing_names_cost_no_more_than_their_number() {
     let stem = "n".repeat(120);
     assert_linear("clashing rule names", 6_400, |rules| {
         let rule = |number: usize| format!("rule {stem}{number} {{ condition: true }}\n");
-        let (text, mut set): (String, _) = ((0..rules).map(rule).collect(), RuleSet::new(FileKind::Yara, false));
+        let text: String = (0..rules).map(rule).collect();
+        let mut set = RuleSet::new(FileKind::Yara, false);
         set.add(ObjectUuid([1; 16]), "AT", &received(FileKind::Yara, "text", &text));
         let second = set.add(ObjectUuid([2; 16]), "AT", &received(FileKind::Yara, "text", &(text + "\n")));
         assert!(second.contains(&format!("_{:08x} {{", 0x0202_0202 + rules - 1)) && !second.contains("Left out"));
@@ -117,7 +118,8 @@ mod slow {
     fn a_hostile_rule_is_refused_at_intake_and_left_out_of_sets() {
         on_small_stack(|| {
             for (kind, text, cause) in hostile() {
-                let (error, start) = (complaints(&text), &text[..text.len().min(90)]);
+                let error = complaints(&text);
+                let start = &text[..text.len().min(90)];
                 assert!(error.contains(cause), "{start}: {error}");
                 let is_comment = |line: &str| line.is_empty() || line.starts_with(['#', '/']);
                 let set = RuleSet::new(kind, true).add(ObjectUuid([1; 16]), "AT", &received(kind, "text", &text));

@@ -27,7 +27,8 @@ fn a_yara_rule_is_served_exactly_if_yara_and_yara_x_compile_it() {
         let [verdict, string, condition] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
         let rule = format!("rule a {{ strings: $_a = {string} condition: {condition} }}\n");
         let text = format!("import \"pe\"\nimport \"math\"\nimport \"hash\"\nrule h {{ condition: true }}\n{rule}");
-        let (is_served, complaints) = (yara_set(&[&text]).ends_with(&rule), complaints(&text));
+        let is_served = yara_set(&[&text]).ends_with(&rule);
+        let complaints = complaints(&text);
         if is_served != (verdict == "loads") || is_served != complaints.is_empty() {
             wrong.push(format!("{line}: {complaints}"));
         }

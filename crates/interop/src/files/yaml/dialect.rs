@@ -36,7 +36,9 @@ fn quoted_length(text: &str) -> Option<usize> {
 
 /// The offset of a tab outside comments and the given quoted and block scalars, which are in order. pySigma refuses it.
 pub(super) fn stray_tab(source: &str, scalars: &[Range<usize>]) -> Option<usize> {
-    let (mut scalars, mut is_comment, mut previous) = (scalars.iter().peekable(), false, b'\n');
+    let mut scalars = scalars.iter().peekable();
+    let mut is_comment = false;
+    let mut previous = b'\n';
     source.bytes().enumerate().position(|(at, byte)| {
         while scalars.next_if(|scalar| scalar.end <= at).is_some() {}
         let is_text = scalars.peek().is_some_and(|scalar| scalar.contains(&at));

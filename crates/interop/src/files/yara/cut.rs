@@ -34,7 +34,8 @@ pub(super) fn next_item(text: &str, at: usize) -> Option<Extent<'_>> {
         let end = code.nth(1).unwrap_or(first).range().end;
         return Some(Extent { code: first.start..end, is_directive: true, ..extent });
     }
-    let (mut depth, mut has_begun) = (0usize, false);
+    let mut depth = 0usize;
+    let mut has_begun = false;
     while let Some(token) = code.next() {
         match token.text {
             "global" if !has_begun => extent.global = Some(token.range()),
@@ -78,7 +79,9 @@ impl Level {
 
 /// Bounds the depth of the tree that the parser would build for a condition.
 pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), Fault> {
-    let (mut outer, mut level, mut previous) = (Vec::<Level>::new(), Level::default(), None::<&Token<'_>>);
+    let mut outer = Vec::<Level>::new();
+    let mut level = Level::default();
+    let mut previous = None::<&Token<'_>>;
     for token in condition {
         let refuse = |cause: String| Err(Fault::new(token.start, cause, "split the rule"));
         match token.text {

@@ -61,7 +61,8 @@ impl Size {
                 Self::of(node).with_branch()
             }
             Node::Repetition { node, kind, .. } => {
-                let ((least, most), once) = (bounds(kind), Self::of(node));
+                let (least, most) = bounds(kind);
+                let once = Self::of(node);
                 let expanded = once.expanded.saturating_mul(most.unwrap_or(least).max(1) as usize);
                 if matches!(**node, Node::Dot) {
                     return Self { expanded, ..Self::of_item(5) };
@@ -87,7 +88,8 @@ impl Size {
 
 /// Checks an expression in a condition. `source` is the text of the rule.
 pub(super) fn check(regex: &Regex, source: &str) -> Result<(), Fault> {
-    let (at, literal) = (regex.span.start, source.get(regex.span.clone()).unwrap_or_default());
+    let at = regex.span.start;
+    let literal = source.get(regex.span.clone()).unwrap_or_default();
     let pattern = literal.get(1..literal.rfind('/').unwrap_or(0)).unwrap_or_default();
     let refused = |offset: usize, cause: String| {
         refusal(at + 1 + offset, format!("YARA-X refuses the regular expression: {cause}"))

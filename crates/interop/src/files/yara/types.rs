@@ -130,7 +130,8 @@ fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>
 /// The type of an operator's result; `None` if it does not take these operands. A unary operator gets its operand twice.
 fn result(operator: &ExpressionKind, left: &Type, right: &Type) -> Option<Type> {
     use ExpressionKind as E;
-    let (are_numbers, are_texts) = (left.is_number() && right.is_number(), left.is_text() && right.is_text());
+    let are_numbers = left.is_number() && right.is_number();
+    let are_texts = left.is_text() && right.is_text();
     let has = |wanted: &Type| left == wanted || right == wanted;
     let is_whole = |it: &Type| matches!(it, Type::Integer(_) | Type::Flag | Type::Unknown);
     let is_test = match operator {
@@ -185,7 +186,8 @@ fn mismatch(expression: &Expression, wanted: &str, found: &Type) -> Fault {
 impl Checker<'_> {
     /// Follows first operands in a loop: a chain of operators can be longer than the stack allows.
     fn expression(&mut self, mut first: &Expression) -> Result<Type, Fault> {
-        let (mut chain, outer) = (Vec::new(), self.depth);
+        let mut chain = Vec::new();
+        let outer = self.depth;
         while let Some((left, right)) = operands(first) {
             chain.push((first, right));
             first = left;
@@ -204,7 +206,8 @@ impl Checker<'_> {
     }
 
     fn apply(&self, operator: &Expression, left: &Type, right: Option<&Type>) -> Result<Type, Fault> {
-        let (at, kind) = (operator.span.start, &operator.expr);
+        let at = operator.span.start;
+        let kind = &operator.expr;
         if let ExpressionKind::Matches(_, pattern) = kind {
             regex::check(pattern, self.source)?;
         }
@@ -277,7 +280,8 @@ impl Checker<'_> {
             }
             E::ForIdentifiers { selection, identifiers, iterator, body, .. } => {
                 self.quantity(selection, false)?;
-                let (types, outer) = (self.items(iterator)?, self.locals.len());
+                let types = self.items(iterator)?;
+                let outer = self.locals.len();
                 ensure(types.len() == identifiers.len(), at, "the loop has the wrong number of variables")?;
                 for (name, found) in identifiers.iter().zip(types) {
                     let is_free = !words::is_keyword(name) && self.locals.iter().all(|(known, _)| known != name);
@@ -334,7 +338,8 @@ impl Checker<'_> {
 
     fn quantity(&mut self, selection: &ForSelection, may_be_percent: bool) -> Result<(), Fault> {
         let ForSelection::Expr { expr, as_percent } = selection else { return Ok(()) };
-        let (value, at) = (self.integer(expr, i64::from(*as_percent))?, expr.span.start);
+        let value = self.integer(expr, i64::from(*as_percent))?;
+        let at = expr.span.start;
         ensure(!as_percent || may_be_percent, at, "YARA takes no percentage with `for`, `in` or `at`")?;
         ensure(!as_percent || value.is_none_or(|percent| percent <= 100), at, "the percentage is above 100")
     }
@@ -380,8 +385,8 @@ impl Checker<'_> {
 
     fn identifier(&mut self, identifier: &Identifier) -> Result<Type, Fault> {
         // The parser saw the name with its underscores masked.
-        let (at, name) =
-            (identifier.name_span.start, self.source.get(identifier.name_span.clone()).unwrap_or_default());
+        let at = identifier.name_span.start;
+        let name = self.source.get(identifier.name_span.clone()).unwrap_or_default();
         let local = self.locals.iter().find(|(known, _)| *known == identifier.name).map(|(_, found)| found.clone());
         let found = local.or_else(|| (self.resolve)(at, name)).filter(|_| !words::is_keyword(name));
         let mut found = found.ok_or_else(|| refusal(at, format!("`{}` is not defined here", printable(name))))?;

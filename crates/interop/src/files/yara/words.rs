@@ -39,7 +39,8 @@ pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(),
         }
     }
     for (position, token) in code.iter().enumerate().filter(|(_, token)| token.kind == Kind::Literal) {
-        let (at, is_regex) = (token.start - start, token.text.starts_with('/'));
+        let at = token.start - start;
+        let is_regex = token.text.starts_with('/');
         if length(token.text, is_regex) > LITERAL_BYTES_MAX {
             return Err(refusal(at, format!("YARA reads at most {LITERAL_BYTES_MAX} bytes of a string or expression")));
         }
@@ -58,7 +59,8 @@ fn length(literal: &str, is_regex: bool) -> usize {
     if is_regex {
         return literal.rfind('/').unwrap_or(0).saturating_sub(1);
     }
-    let (mut bytes, mut length) = (literal.bytes(), 0usize);
+    let mut bytes = literal.bytes();
+    let mut length = 0usize;
     while let Some(byte) = bytes.next() {
         if byte == b'\\' && bytes.next() == Some(b'x') {
             bytes.nth(1);

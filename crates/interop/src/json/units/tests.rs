@@ -48,7 +48,8 @@ fn a_document_is_rebuilt_with_its_arrays_in_order() {
 
 #[test]
 fn a_hidden_member_leaves_no_gap() {
-    let (green, amber) = (json!({ "tlp": "TLP:GREEN" }), json!({ "tlp": "TLP:AMBER" }));
+    let green = json!({ "tlp": "TLP:GREEN" });
+    let amber = json!({ "tlp": "TLP:AMBER" });
     let red = json!({ "tlp": "TLP:RED", "inner": { "tlp": "TLP:CLEAR" }, "pattern": "a.example" });
     let with = units_of(&json!({ "list": [red, green, "secret", amber, red, green, amber] }));
     let without = units_of(&json!({ "list": [green, amber, green, amber] }));

@@ -49,7 +49,8 @@ fn import_with(file: &[u8], options: &ListOptions) -> Result<Listed, IntakeError
             .collect::<Vec<_>>()
             .join(" ")
     });
-    let (notes, layout) = (imported.notes, layout.unwrap());
+    let notes = imported.notes;
+    let layout = layout.unwrap();
     Ok(Listed { tags: tags(event).join(" "), attributes: attributes.collect(), notes, layout })
 }
 

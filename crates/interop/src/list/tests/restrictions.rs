@@ -177,7 +177,8 @@ fn the_last_word_of_a_file_name_says_what_its_values_are() {
         ("wave-certificates.txt", digest, "x509-fingerprint-sha1"),
         ("samples-signed-with-certificates.txt", digest, "sha1"),
     ] {
-        let (formats, about) = (Formats::default(), About { file_name: Some(name), ..About::default() });
+        let formats = Formats::default();
+        let about = About { file_name: Some(name), ..About::default() };
         let imported = formats.import(format!("{value}\n").into_bytes(), about, 1 << 20).unwrap();
         let event: Value = serde_json::from_slice(&imported.document).unwrap();
         assert_eq!(event["Event"]["Attribute"][0]["type"], expected, "{name}");

@@ -142,7 +142,8 @@ fn a_small_file_cannot_make_a_large_sheet() {
         )
     };
     assert_eq!(listed(&sparse("XFD100000")).0, "tlp:red");
-    let (rows, columns) = (r#"table:number-rows-repeated="1000000""#, r#"table:number-columns-repeated="16000""#);
+    let rows = r#"table:number-rows-repeated="1000000""#;
+    let columns = r#"table:number-columns-repeated="16000""#;
     assert!(refusal(&ods(&ods_row(rows, columns, &["a.example"]))).contains("more than 3000000 cells"));
     assert!(refusal(&ods(&ods_row(rows, "", &[&"x".repeat(100)]))).contains("MiB of text"));
     let gap = format!(r#"<table:table-row><table:table-cell {columns}/><table:table-cell/></table:table-row>"#);

@@ -152,7 +152,8 @@ impl Budget {
         }
         let rows = cells.last().map_or(0, |((row, _), _)| *row as usize) + 1;
         self.lines = self.lines.checked_sub(rows).ok_or_else(too_many_lines)?;
-        let (mut text, mut line) = (String::new(), 0);
+        let mut text = String::new();
+        let mut line = 0;
         for row in cells.chunk_by(|((a, _), _), ((b, _), _)| a == b) {
             self.spend_bytes(columns.len())?;
             let number = row.first().map_or(line, |((row, _), _)| *row);

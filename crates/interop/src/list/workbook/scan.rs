@@ -72,7 +72,9 @@ fn part_names(package: &Package<'_>) -> Vec<String> {
 pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
     let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable)?;
     let names = part_names(&package);
-    let (mut sheets, mut targets, mut settings) = (Vec::new(), HashMap::new(), 0);
+    let mut sheets = Vec::new();
+    let mut targets = HashMap::new();
+    let mut settings = 0;
     for (index, name) in names.iter().enumerate() {
         let is_styles = name.ends_with("styles.xml") || name.ends_with("theme1.xml");
         if !is_styles && !name.ends_with("workbook.xml") && !name.ends_with("workbook.xml.rels") {
@@ -96,14 +98,16 @@ pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>
     if sheets.len() > SHEETS_MAX {
         return Err(too_large(&format!("{SHEETS_MAX} sheets")));
     }
-    let (mut hidden, mut seen) = (HashMap::new(), HashSet::new());
+    let mut hidden = HashMap::new();
+    let mut seen = HashSet::new();
     for (sheet, id) in sheets {
         let target = targets.get(&id).map(|target| target.trim_start_matches('/').to_lowercase()).unwrap_or_default();
         let index = names.iter().position(|name| *name == target || name.strip_prefix("xl/") == Some(&target));
         // Sheets that share a part would multiply the work.
         let index =
             index.filter(|index| seen.insert(*index)).ok_or_else(|| unreadable("a sheet has no part of its own"))?;
-        let (mut rows, mut number) = (Vec::new(), 0usize);
+        let mut rows = Vec::new();
+        let mut number = 0usize;
         each_event(&mut package, index, &mut |event| {
             if let Event::Start(row) = event
                 && row.local_name().as_ref() == "row"
@@ -186,7 +190,8 @@ impl Content {
                 self.sheet = Some(name);
             }
             "table:table-row" if self.row.is_none() => {
-                let (first, repeats) = (self.rows + 1, count(element, "number-rows-repeated")?);
+                let first = self.rows + 1;
+                let repeats = count(element, "number-rows-repeated")?;
                 (self.rows, self.row, self.columns, self.buffered) =
                     (self.rows + repeats, Some(repeats), 0, self.buffered + 1);
                 if attribute(element, "visibility").is_some_and(|visibility| visibility != "visible") {

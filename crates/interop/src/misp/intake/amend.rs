@@ -46,7 +46,8 @@ pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
 /// # Errors
 /// Those of [`normalise`](super::normalise).
 pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
-    let (mut splice, mut amendments) = (Splice::new(&document), amendments.iter());
+    let mut splice = Splice::new(&document);
+    let mut amendments = amendments.iter();
     each_event(&document, &mut |event| {
         if let Some(amendment) = amendments.next() {
             amend_event(event.get(WRAPPER).unwrap_or(event), amendment, &mut splice);

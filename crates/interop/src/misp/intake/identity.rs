@@ -60,7 +60,8 @@ fn uuid_of(hasher: Sha256) -> ObjectUuid {
 
 /// A digest of a value that indentation and line ends do not change.
 pub(super) fn content_digest(value: &Value<'_>) -> [u8; 32] {
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut in_string = false;
+    let mut is_escaped = false;
     let is_layout = |byte: &u8| {
         match byte {
             _ if is_escaped => is_escaped = false,

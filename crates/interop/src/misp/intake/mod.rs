@@ -45,7 +45,8 @@ pub fn check(text: &[u8]) -> Result<usize, IntakeError> {
 /// Invalid JSON, and JSON that holds anything but whole events.
 pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normalised, IntakeError> {
     let mut splice = Splice::new(&text);
-    let (mut count, mut lacks_timestamp) = (0usize, false);
+    let mut count = 0usize;
+    let mut lacks_timestamp = false;
     each_event(&text, &mut |document| {
         splice.drop_until(document.raw, if count == 0 { "" } else { "," });
         let event = document.get(WRAPPER).unwrap_or(document);

@@ -75,11 +75,14 @@ impl Edits {
             return;
         }
         // The text first moves right by all that is inserted, so that writing never overtakes reading.
-        let (length, shift) = (text.len(), self.inserted.len());
+        let length = text.len();
+        let shift = self.inserted.len();
         text.reserve_exact(shift + "[]".len());
         text.resize(length + shift, 0);
         text.copy_within(..length, shift);
-        let (mut read, mut written, mut inserted) = (0, 0, self.inserted.as_bytes());
+        let mut read = 0;
+        let mut written = 0;
+        let mut inserted = self.inserted.as_bytes();
         for edit in self.list {
             text.copy_within(read + shift..edit.start + shift, written);
             written += edit.start - read;

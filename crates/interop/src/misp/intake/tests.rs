@@ -185,7 +185,8 @@ fn amended(fields: Value) -> Value {
 
 #[test]
 fn a_label_goes_only_where_there_is_none() {
-    let (green, other) = (json!({ "name": "tlp:green" }), json!({ "name": "osint" }));
+    let green = json!({ "name": "tlp:green" });
+    let other = json!({ "name": "osint" });
     for fields in [json!({}), json!({ "Tag": [] }), json!({ "Tag": null }), json!({ "info": "TLP:CLEAR report" })] {
         assert_eq!(amended(fields)["Tag"], json!([green]));
     }

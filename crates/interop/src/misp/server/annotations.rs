@@ -42,7 +42,8 @@ impl Target {
             return;
         }
         fields.insert("Tag".into(), self.labels.all_tags().iter().map(|name| json!({ "name": name })).collect());
-        let (level, own) = (self.labels.level(), plain(fields.get("distribution")));
+        let level = self.labels.level();
+        let own = plain(fields.get("distribution"));
         let is_group = own == "4" && level != Distribution::Organisation.text();
         let is_narrower = |other: &str| !other.is_empty() && *other < *level;
         if !is_group && !is_narrower(&own) && !around.is_some_and(|around| is_narrower(&around.labels.level())) {
@@ -154,7 +155,8 @@ impl ServedEvent {
     }
 
     fn annotation(&self, element: &Element<'_>) -> Annotation {
-        let (own, mut fields) = (self.target(element), element.fields.clone());
+        let own = self.target(element);
+        let mut fields = element.fields.clone();
         let parent = element.path.iter().rev().nth(1).copied();
         let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
         let timestamp = plain(self.fields.get("timestamp"));

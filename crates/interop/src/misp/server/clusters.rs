@@ -146,14 +146,16 @@ impl CustomCluster {
 
     /// `None` for one of MISP's own clusters, whose tags have names in place of UUIDs.
     fn of(galaxy: &Fields, fields: Fields) -> Option<Self> {
-        let (uuid, tag) = (uuid_of(&fields)?, plain(fields.get("tag_name")));
+        let uuid = uuid_of(&fields)?;
+        let tag = plain(fields.get("tag_name"));
         uuid_of(galaxy)?;
         if !tag.to_ascii_lowercase().contains(&uuid.hyphenated()) || is_true(fields.get("default")) {
             return None;
         }
         let galaxy: Fields =
             galaxy.iter().filter(|(key, _)| *key != CLUSTER).map(|(key, value)| (key.clone(), value.clone())).collect();
-        let (version, bytes) = (version_of(&fields), json!([galaxy, fields]).to_string().len());
+        let version = version_of(&fields);
+        let bytes = json!([galaxy, fields]).to_string().len();
         Some(Self { uuid, version, tag, bytes, galaxy, fields })
     }
 
@@ -195,7 +197,8 @@ impl CustomCluster {
     pub fn to_fields(&self) -> Fields {
         let mut fields = self.fields.clone();
         let number = |uuid: Option<ObjectUuid>| uuid.map_or(0, |uuid| number_of(&uuid)).to_string();
-        let (mut galaxy, galaxy_id) = (pick(&self.galaxy, &GALAXY_FIELDS), number(uuid_of(&self.galaxy)));
+        let mut galaxy = pick(&self.galaxy, &GALAXY_FIELDS);
+        let galaxy_id = number(uuid_of(&self.galaxy));
         galaxy.insert("id".into(), galaxy_id.clone().into());
         let stated = [
             ("id", number(Some(self.uuid)).into()),
@@ -279,7 +282,9 @@ impl Revision {
         if attached.is_empty() && !mentions(document, TAG_PREFIX) {
             return Ok(());
         }
-        let (mut bytes, mut placed, mut targets) = (0, HashSet::new(), HashMap::new());
+        let mut bytes = 0;
+        let mut placed = HashSet::new();
+        let mut targets = HashMap::new();
         each_taggable(document, &mut |key, element| {
             let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
             let had = attached.remove(&key).unwrap_or_default();

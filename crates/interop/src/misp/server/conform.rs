@@ -160,7 +160,8 @@ fn check(value: &Value, rule: Rule, timestamp: u64) -> Outcome {
 /// Gives an attribute a type and a category that MISP knows.
 fn repair_type(attribute: &mut Fields) {
     let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
-    let (stated, has_category) = (text("type"), is_category(text("category")));
+    let stated = text("type");
+    let has_category = is_category(text("category"));
     let is_usable =
         |name: &str| default_category(name).is_some() && (name != "datetime" || moment::is_iso(text("value")));
     let replacement = (!is_usable(stated)).then(|| {

@@ -148,7 +148,8 @@ impl Criteria {
             publish_timestamp: span(&["publish_timestamp", "last"])?,
             date: span(&["from", "datefrom", "date"])?.and(span(&["to", "dateuntil"])?.ending()).in_days(),
         };
-        let (metadata, page) = (is_true(asked.get("metadata")), parameters::page(asked)?);
+        let metadata = is_true(asked.get("metadata"));
+        let page = parameters::page(asked)?;
         Ok(Self { event, attribute, metadata, page, order: Order::read(asked, scope)? })
     }
 
@@ -178,7 +179,8 @@ impl Criteria {
 
     /// Whether an event may be among the results, by its line in the index. Content decides the rest.
     pub fn may_hold(&self, entry: &IndexEntry) -> bool {
-        let (fields, event) = (entry.fields(), &self.event);
+        let fields = entry.fields();
+        let event = &self.event;
         let text = |key: &str| text(fields, key);
         let is_named = |terms: &Option<Terms>, element: Option<&Fields>| {
             terms.as_ref().is_none_or(|terms| {

@@ -64,7 +64,8 @@ impl Addition {
         if elements.is_empty() || elements.iter().any(|element| !matches!(element.kind, Kind::Object(_))) {
             return Err(not_misp("neither an element nor a list of some"));
         }
-        let (mut out, mut newcomers) = (Tokens::event(), Newcomers::new(spare, now.0));
+        let mut out = Tokens::event();
+        let mut newcomers = Newcomers::new(spare, now.0);
         out.key(list.key());
         out.open('[');
         elements.iter().for_each(|element| newcomers.write(element, &mut out));

@@ -20,7 +20,8 @@ impl ServedEvent {
     pub fn prepare_for_server(&mut self) {
         self.leave_out_own_notes();
         self.complete_analyst_data();
-        let (fields, markings) = (&mut self.fields, &self.markings);
+        let fields = &mut self.fields;
+        let markings = &self.markings;
         // MISP stores a protected event only with a PGP signature of its author over the exact response, which no hub can make.
         if is_true(fields.get("protected")) {
             fields.insert("protected".into(), false.into());
@@ -173,7 +174,8 @@ mod tests {
         event.prepare_for_server();
         let event = &event.into_document()["Event"];
         let mapped = json!(portable_uuid(&ObjectUuid::parse_hyphenated(stored).unwrap()).hyphenated());
-        let (attribute, object) = (&event["Attribute"][0], &event["Object"][0]);
+        let attribute = &event["Attribute"][0];
+        let object = &event["Object"][0];
         assert_eq!((&attribute["uuid"], &attribute["value"]), (&mapped, &json!(stored)));
         assert_eq!((&object["ObjectReference"][0]["referenced_uuid"], &event["protected"]), (&mapped, &json!(false)));
         assert_eq!((&object["meta-category"], &object["template_version"]), (&json!("misc"), &json!("1")));

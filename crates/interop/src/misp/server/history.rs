@@ -195,7 +195,8 @@ impl History {
         let Some(uuid) = uuid_of(fields) else { return };
         let mut hasher = DefaultHasher::new();
         fields.hash(&mut hasher);
-        let (content, stated) = (Some(hasher.finish()), timestamp_of(fields));
+        let content = Some(hasher.finish());
+        let stated = timestamp_of(fields);
         let element = self.elements.entry(uuid).or_insert_with(|| Element {
             list,
             parent,
@@ -335,7 +336,8 @@ mod tests {
 
     /// Serves the last of these versions, which are saved at 10, 20 and so on.
     fn served(was_fetched: bool, versions: &[Value]) -> Value {
-        let (mut history, mut last) = (History::default(), None);
+        let mut history = History::default();
+        let mut last = None;
         for (time, fields) in (10..).step_by(10).zip(versions) {
             let mut event = json!({ "uuid": uuid(1), "timestamp": time.to_string(), "info": "x", "Tag": [{ "name": "tlp:green" }] });
             event.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());

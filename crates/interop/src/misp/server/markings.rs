@@ -78,7 +78,8 @@ impl Markings {
     pub(super) fn of(units: &Units, strictest: &Marking) -> Self {
         let container = units.iter().find(|unit| unit.kind == UnitKind::Container);
         let container = container.as_ref().map_or(strictest, |unit| &unit.marking);
-        let (mut elements, mut others) = (HashMap::<ObjectUuid, Marking>::new(), HashMap::new());
+        let mut elements = HashMap::<ObjectUuid, Marking>::new();
+        let mut others = HashMap::new();
         let mut nameless = container.clone();
         for unit in units.iter() {
             let merged = match (unit.kind, unit.uuid) {

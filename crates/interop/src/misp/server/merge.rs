@@ -97,7 +97,8 @@ fn merge_into_tokens(
 ) -> Result<(Merged, Tokens), MergeError> {
     let document = parse(document).map_err(ParseError::from)?;
     let change = parse_large(change).map_err(ParseError::from)?;
-    let (old, new) = (event_of(&document)?, &with_short_lists(event_of(&change)?));
+    let old = event_of(&document)?;
+    let new = &with_short_lists(event_of(&change)?);
     let sent = time_of(new);
     if sent.is_some_and(|sent| sent <= time_of(old).unwrap_or(0)) {
         return Err(MergeError::NotNewer);

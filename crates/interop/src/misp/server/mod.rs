@@ -140,7 +140,8 @@ impl ServedEvent {
         context: ServerContext<'_>,
         numbering: Numbering,
     ) -> Result<Self, RebuildError> {
-        let (fields, mut groups) = (event_fields(document)?, for_server::Groups::new());
+        let fields = event_fields(document)?;
+        let mut groups = for_server::Groups::new();
         for_server::collect_groups(&fields, &mut groups);
         let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
         event.complete(context, share.version, &markings);
@@ -209,7 +210,8 @@ impl ServedEvent {
     }
 
     fn complete(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &Markings) {
-        let (mut host, fields) = (organisation(context.host), &mut self.fields);
+        let mut host = organisation(context.host);
+        let fields = &mut self.fields;
         let mut creator = match fields.remove("Orgc") {
             Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => numbered(creator),
             _ => organisation(context.creator),
@@ -253,7 +255,8 @@ impl ServedEvent {
 
     fn complete_elements(&mut self, markings: &Markings) {
         let timestamp = self.fields.get("timestamp").cloned().unwrap_or_default();
-        let (numbering, labels) = (&self.numbering, markings.container());
+        let numbering = &self.numbering;
+        let labels = markings.container();
         let event_id = numbering.number_of(&self.uuid);
         let around = Around { event: self.uuid, event_id, object: None, timestamp, labels, numbering };
         for attribute in members_mut(&mut self.fields, "Attribute") {

@@ -48,7 +48,8 @@ impl Newcomers {
             return out.value(element.raw);
         };
         let lacks = |key: &str| element.get(key).is_none_or(|value| matches!(value.raw, "null" | "\"\""));
-        let (is_nameless, is_timeless) = (lacks("uuid"), lacks("timestamp"));
+        let is_nameless = lacks("uuid");
+        let is_timeless = lacks("timestamp");
         out.open('{');
         if is_nameless {
             self.made += 1;

@@ -202,7 +202,8 @@ impl PackedShown {
     /// # Errors
     /// The first that a portion has.
     pub fn of<E>(portions: impl IntoIterator<Item = Result<ServedEvent, E>>) -> Result<Option<Self>, E> {
-        let (mut members, mut numbers) = (Runs::default(), HashMap::new());
+        let mut members = Runs::default();
+        let mut numbers = HashMap::new();
         let without_members = portions.into_iter().enumerate().map(|(portion, event)| {
             let mut event = event?;
             for (list, key) in LISTS.into_iter().enumerate().filter(|_| portion > 0) {

@@ -90,7 +90,8 @@ impl Revision {
     /// # Errors
     /// A document that is not strict JSON.
     pub fn apply(&self, document: &[u8]) -> Result<Vec<u8>, ParseError> {
-        let (document, mut out) = (parse_large(document)?, Tokens::default());
+        let document = parse_large(document)?;
+        let mut out = Tokens::default();
         out.open('{');
         out.key(WRAPPER);
         self.write_element(EVENT, event_of(&document), &mut out);

@@ -26,11 +26,13 @@ pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     }
     let value = plain_value(text("type"), text("value"))?;
     let signatures = signatures(text("type"), &value)?;
-    let (event_uuid, uuid) = (uuid_of(event)?, uuid_of(attribute)?);
+    let event_uuid = uuid_of(event)?;
+    let uuid = uuid_of(attribute)?;
     let level = event.get("threat_level_id").and_then(Value::as_str).and_then(|level| level.parse::<u8>().ok());
     let priority = level.filter(|level| (1..=4).contains(level)).unwrap_or(4);
     let number: u64 = event.get("id").and_then(Value::as_str).and_then(|id| id.parse().ok()).unwrap_or_default();
-    let (event, attribute) = (event_uuid.hyphenated(), uuid.hyphenated());
+    let event = event_uuid.hyphenated();
+    let attribute = uuid.hyphenated();
     let details = format!("priority:{priority}; metadata:misp_event {event}, misp_attribute {attribute}; ");
     Some(write_rules(signatures, &format!("MISP e{number}"), &value, &details, &uuid))
 }
@@ -64,7 +66,9 @@ pub(crate) fn rules_for_value(type_name: &str, value: &str) -> Option<String> {
 }
 
 fn write_rules(signatures: Vec<Signature>, source: &str, value: &str, details: &str, id: &ObjectUuid) -> String {
-    let (shown, (group, first), mut rules) = (shown(value), identity(id), String::new());
+    let shown = shown(value);
+    let (group, first) = identity(id);
+    let mut rules = String::new();
     for (sid, Signature { traffic, what, options }) in (first..).zip(signatures) {
         // Writing to a string cannot fail.
         let _ = writeln!(
@@ -291,7 +295,8 @@ const SIDS: u32 = 10;
 /// loaded together.
 fn identity(attribute: &ObjectUuid) -> (u32, u32) {
     let [a, b, c, d, .., e, f, g, h] = derived_uuid(&[b"suricata", attribute.as_bytes()]).0;
-    let (group, number) = (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]));
+    let group = u32::from_be_bytes([a, b, c, d]);
+    let number = u32::from_be_bytes([e, f, g, h]);
     (1 << 30 | group >> 2, SID_FIRST + (number >> 6) * SIDS)
 }
 

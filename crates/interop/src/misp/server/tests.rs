@@ -203,7 +203,8 @@ const SERVER_FIELDS: [&str; 18] = [
 
 #[test]
 fn every_event_of_the_corpus_keeps_what_it_says() {
-    let (mut events, mut attributes) = (0, 0);
+    let mut events = 0;
+    let mut attributes = 0;
     for (path, parsed) in corpus() {
         let whole: Value = serde_json::from_slice(&rebuilt(&parsed)).unwrap();
         let event = served(&parsed);

@@ -134,7 +134,8 @@ impl ServedEvent {
     pub(super) fn number_other_elements(&mut self) {
         let numbering = self.numbering.clone();
         let id = |uuid: &ObjectUuid| Value::from(numbering.number_of(uuid).to_string());
-        let (event, mut object) = (id(&self.uuid), Value::Null);
+        let event = id(&self.uuid);
+        let mut object = Value::Null;
         self.each_element_mut(&mut |kind, uuid, fields| {
             let stated = match kind {
                 ElementKind::Attribute => return,

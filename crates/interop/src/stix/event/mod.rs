@@ -185,7 +185,8 @@ impl<'e> Writer<'e> {
     }
 
     fn attribute(&mut self, attribute: &Fields) {
-        let (type_name, value) = (text(attribute, "type"), text(attribute, "value"));
+        let type_name = text(attribute, "type");
+        let value = text(attribute, "value");
         let observed = Observed::read(&type_name, plain_value(&type_name, &value).as_ref().unwrap_or(&value));
         let pattern = match type_name.as_str() {
             rule if RULE_TYPES.contains(&rule) => Some((rule, value)),

@@ -196,7 +196,8 @@ mod tests {
         let as_object = json!({ "type": "autonomous-system", "number": 64500 });
         check("AS", "AS64500", "[autonomous-system:number = 64500]", as_object);
         let digest = "AA".repeat(32);
-        let (small, hashes) = (digest.to_lowercase(), "file:hashes.'SHA-256'");
+        let small = digest.to_lowercase();
+        let hashes = "file:hashes.'SHA-256'";
         let file = json!({ "type": "file", "hashes": { "SHA-256": small } });
         check("sha256", &digest, &format!("[{hashes} = '{small}']"), file);
         let named = json!({ "type": "file", "name": "A\\b.exe", "hashes": { "SHA-256": small } });

@@ -37,7 +37,8 @@ fn only<'c>(converted: &'c Converted, type_name: &str) -> &'c Value {
 }
 
 fn bundle(results: Vec<Converted>) -> String {
-    let (mut text, mut shared) = (BUNDLE_BEGINNING.to_owned(), Shared::default());
+    let mut text = BUNDLE_BEGINNING.to_owned();
+    let mut shared = Shared::default();
     let mut objects = Vec::new();
     for converted in results {
         objects.extend(converted.results.iter().flatten().map(Value::to_string));
@@ -80,7 +81,8 @@ fn each_attribute_becomes_what_stix_has_for_it() {
         indicators[1]["labels"],
         json!(["misp:type=\"yara\"", "misp:category=\"Other\"", "misp:object_relation=\"yara\""])
     );
-    let (seen, name) = (only(&converted, "observed-data"), only(&converted, "domain-name"));
+    let seen = only(&converted, "observed-data");
+    let name = only(&converted, "domain-name");
     assert_eq!((&seen["object_refs"][0], &name["value"]), (&name["id"], &json!("known.example")));
     assert_eq!(
         (&seen["first_observed"], &seen["last_observed"]),
@@ -88,7 +90,8 @@ fn each_attribute_becomes_what_stix_has_for_it() {
     );
     let other = only(&converted, "x-misp-attribute");
     assert_eq!((&other["x_misp_value"], &other["x_misp_comment"]), (&json!("some words"), &json!("seen")));
-    let (report, grouping) = (only(&converted, "report"), only(&converted, "grouping"));
+    let report = only(&converted, "report");
+    let grouping = only(&converted, "grouping");
     assert_eq!((&report["id"], &report["name"]), (&json!(format!("report--{EVENT}")), &json!("Title")));
     assert_eq!(report["object_refs"].as_array().unwrap().len(), 6);
     assert_eq!(grouping["object_refs"], json!([indicators[1]["id"]]));

@@ -94,7 +94,8 @@ pub(in crate::stix) const RED: Option<Tlp> = Some(Tlp::Red);
 #[test]
 fn every_shape_comes_out_as_it_went_in() {
     let extension = json!({ "x_vendor": { "deep": [1, 2.5, {}, []] }, "extensions": { "x-own-ext": { "a": null } } });
-    let (one, two) = (object("x-own-type", 1, RED, extension), tool(2, GREEN));
+    let one = object("x-own-type", 1, RED, extension);
+    let two = tool(2, GREEN);
     let mut custom = bundle(&[one.clone(), two.clone(), two.clone()]);
     custom["x_note"] = json!(["kept"]);
     for document in [serde_json::from_str(SAMPLE).unwrap(), custom, json!([one, two]), one.clone()] {
@@ -184,8 +185,9 @@ fn a_default_for_the_source_lifts_no_stated_label() {
 #[test]
 fn granular_markings_hide_their_part_and_stay_true() {
     let entry = |tlp, selector: &str| json!({ "marking_ref": id_of_colour(tlp, false), "selectors": [selector] });
-    let (name, first, second) =
-        (entry(Tlp::Red, "name"), entry(Tlp::Red, "aliases.[0]"), entry(Tlp::Amber, "aliases.[1]"));
+    let name = entry(Tlp::Red, "name");
+    let first = entry(Tlp::Red, "aliases.[0]");
+    let second = entry(Tlp::Amber, "aliases.[1]");
     let more =
         json!({ "name": "secret", "aliases": ["red", "amber", "green"], "granular_markings": [name, first, second] });
     let mut pattern = indicator(2, GREEN, "[url:value = 'https://secret.example/']");
@@ -372,7 +374,8 @@ fn identity_and_version_are_stable() {
         assert_eq!(normalised(&native).unwrap().document, native);
         StixFormat.summarise(&native).unwrap().remove(0)
     };
-    let (before, after) = (summary(bundle(&[tool(1, GREEN)])), summary(bundle(&[tool(1, RED)])));
+    let before = summary(bundle(&[tool(1, GREEN)]));
+    let after = summary(bundle(&[tool(1, RED)]));
     assert_eq!((before.uuid, before.timestamp), (after.uuid, None));
     assert_ne!(before.digest, after.digest);
     let envelope = |objects: &[Value]| summary(json!({ "objects": objects })).uuid;

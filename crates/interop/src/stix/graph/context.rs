@@ -104,7 +104,8 @@ impl<'g> Context<'g> {
     }
 
     fn add_without(&mut self, node: &Node, units: &Units, standing: Standing, ignored: Ignored) {
-        let (own, class) = (self.own, Class::of(&node.marking));
+        let own = self.own;
+        let class = Class::of(&node.marking);
         let earlier = || own.versions(&node.uuid).filter(|version| version.modified <= node.modified);
         let is_version = own.versions(&node.uuid).next().is_some();
         let is_superseded = is_version && earlier().next().is_none();
@@ -155,7 +156,8 @@ impl<'g> Context<'g> {
         if node.marking.tlp_is_default {
             return;
         }
-        let (floor, colour) = (Some(node.marking.clone()), id_of_colour(node.marking.tlp, true));
+        let floor = Some(node.marking.clone());
+        let colour = id_of_colour(node.marking.tlp, true);
         let mut outline =
             serde_json::json!({ "type": node.type_name(), "id": node.id, "object_marking_refs": [colour] });
         if let (Some(members), Some(modified)) = (outline.as_object_mut(), node.modified) {

@@ -14,14 +14,16 @@ use crate::json::is_derived;
 /// another title, gets the strictest earlier marking.
 pub fn keep_markings(before: &Units, after: &mut CtiObject) {
     let Some(strictest) = before.markings().cloned().reduce(|all, marking| all.merge(&marking)) else { return };
-    let (graph, mut floors) = (Graph::of(before), HashMap::<(u64, u64), Marking>::new());
+    let graph = Graph::of(before);
+    let mut floors = HashMap::<(u64, u64), Marking>::new();
     for unit in before.iter() {
         for field in fields(&graph, &unit) {
             let floor = floors.entry(field).or_insert_with(|| unit.marking.clone());
             *floor = floor.merge(&unit.marking);
         }
     }
-    let (graph, mut container) = (Graph::of(&after.units), None::<Marking>);
+    let graph = Graph::of(&after.units);
+    let mut container = None::<Marking>;
     after.units.change(|unit| {
         let own = fields(&graph, unit).into_iter().map(|field| floors.get(&field).unwrap_or(&strictest));
         let marking = own.fold(unit.marking.clone(), |all, floor| all.merge(floor));

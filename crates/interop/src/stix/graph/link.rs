@@ -30,7 +30,8 @@ impl Class {
         if marking.tlp_is_default || marking.held.is_some() || role == Some(IdentifierRole::Unknown) {
             return Self::Open;
         }
-        let (pap, identifier_role) = (marking.pap.min(Pap::Amber), role.min(Some(IdentifierRole::Attacker)));
+        let pap = marking.pap.min(Pap::Amber);
+        let identifier_role = role.min(Some(IdentifierRole::Attacker));
         let is_plain = **marking == Handling { pap, identifier_role, ..Handling::new(marking.tlp) };
         if is_plain { Self::Plain(marking.tlp) } else { Self::Limited }
     }
@@ -211,7 +212,8 @@ impl Node {
         if self.is_definition() {
             return Link::to_namers(self.uuid).collect();
         }
-        let (class, mut links) = (Class::of(&self.marking), Vec::from_iter(Link::to_versions(self.uuid)));
+        let class = Class::of(&self.marking);
+        let mut links = Vec::from_iter(Link::to_versions(self.uuid));
         if !self.is_indicator() && self.strictest == self.marking && class < Class::Limited {
             links.retain(|link| link.relation != Relation::Has(class));
         }

@@ -161,7 +161,8 @@ impl Graph {
 
 /// Compares two markings of the same content, however they are cut into units.
 pub fn compare(before: &Units, after: &Units) -> Change {
-    let (before, after) = (markings_by_field(before), markings_by_field(after));
+    let before = markings_by_field(before);
+    let after = markings_by_field(after);
     let of_field = |(field, old): (&(u64, u64), &Marking)| match after.get(field) {
         Some(new) if new == old => Change::None,
         // A stated label replaces a default or an open question, whatever its colour.
@@ -190,7 +191,8 @@ pub fn are_marked_alike(one: &Units, other: &Units) -> bool {
 
 /// By the digests of object and field. The title and the container's creator follow from these, and are left out.
 fn markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
-    let (graph, mut markings) = (Graph::of(units), HashMap::<_, Marking>::new());
+    let graph = Graph::of(units);
+    let mut markings = HashMap::<_, Marking>::new();
     for unit in units.iter() {
         let Some(node) = graph.node_of(&unit) else { continue };
         let fields: Vec<u64> = match node::is_value(&unit) {

@@ -176,7 +176,8 @@ pub fn renumbered(document: &[u8], version: ObjectVersion, is_restated: bool) ->
 }
 
 fn with_header(document: &[u8], change: impl FnOnce(&mut Header)) -> Result<Vec<u8>, ParseError> {
-    let (value, mut out) = (json::parse_large(document)?, Vec::with_capacity(document.len() + 128));
+    let value = json::parse_large(document)?;
+    let mut out = Vec::with_capacity(document.len() + 128);
     let document = Document::of(&value)?;
     let mut header = document.header(NO_SECRET);
     change(&mut header);
@@ -195,7 +196,8 @@ pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeS
     let value = json::parse_large(document).ok()?;
     let document = Document::of(&value).ok()?;
     let header = Some(document.header(NO_SECRET)).filter(|header| !header.labelled.is_empty())?;
-    let (mut labels, mut others) = (BTreeSet::new(), Vec::new());
+    let mut labels = BTreeSet::new();
+    let mut others = Vec::new();
     for (position, object) in (0..).zip(document.objects()) {
         let Some(last) = strings(&object, "object_marking_refs").pop().filter(|id| colour_of(id).is_some()) else {
             continue;

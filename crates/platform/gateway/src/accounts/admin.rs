@@ -172,7 +172,8 @@ pub(super) fn replace_keys(account: &mut Account, key: AccountKey, now: UnixSeco
 }
 
 pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey), AccountError> {
-    let (expires, key) = (key_end(now, days)?, ApiKey::generate()?);
+    let expires = key_end(now, days)?;
+    let key = ApiKey::generate()?;
     let entry = AccountKey { digest: key.digest(), created: now, expires, scope };
     Ok((key, entry))
 }
@@ -199,7 +200,8 @@ pub(super) fn organisation_uuid(text: &str) -> Result<ObjectUuid, AccountError> 
 
 pub(super) fn sector(name: &str) -> Result<Sector, AccountError> {
     Sector::from_name(name).ok_or_else(|| {
-        let (name, known) = (name.escape_debug(), Sector::NAMES.join(", "));
+        let name = name.escape_debug();
+        let known = Sector::NAMES.join(", ");
         AccountError::invalid(format!("unknown sector `{name}`: expected one of {known}"))
     })
 }

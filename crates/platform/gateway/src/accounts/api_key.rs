@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn a_key_has_40_characters_and_is_found_by_its_digest() {
-        let (one, other) = (ApiKey::generate().unwrap(), ApiKey::generate().unwrap());
+        let one = ApiKey::generate().unwrap();
+        let other = ApiKey::generate().unwrap();
         assert_eq!(one.reveal().len(), 40);
         assert_eq!(KeyDigest::of(one.reveal()), Some(one.digest()));
         assert_ne!(one.digest(), other.digest());

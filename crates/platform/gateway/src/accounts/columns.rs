@@ -91,7 +91,8 @@ impl AccountAdmin {
     /// `search` is that of [`AccountQuery`].
     pub fn export(&self, search: Option<String>) -> String {
         let query = AccountQuery { search, kind: Some(AccountKind::Constituent), ..AccountQuery::default() };
-        let (snapshot, mut organisations) = (self.hub.membership(), BTreeSet::new());
+        let snapshot = self.hub.membership();
+        let mut organisations = BTreeSet::new();
         let mut table = COLUMNS.map(|(_, heading)| heading).join(",") + "\n";
         for account in self.matching(&query) {
             let is_first = organisations.insert(account.organisation.uuid);

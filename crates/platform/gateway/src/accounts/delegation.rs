@@ -22,7 +22,8 @@ const COLLEAGUES_MAX: usize = 200;
 impl AccountAdmin {
     /// The accounts that an administrator manages.
     pub(crate) fn colleagues(&self, administrator: &Account, page: AccountPage) -> AccountList {
-        let (snapshot, accounts) = (self.hub.membership(), self.accounts.snapshot());
+        let snapshot = self.hub.membership();
+        let accounts = self.accounts.snapshot();
         let colleagues = accounts.of_organisation(administrator.organisation.uuid);
         let colleagues = colleagues.filter(|account| are_colleagues(administrator, account));
         paged(colleagues.collect(), page, |account| summary_for(account, administrator, &snapshot))
@@ -30,7 +31,8 @@ impl AccountAdmin {
 
     /// The accounts as an auditor sees them: no names or addresses of persons, and no sharing groups.
     pub(crate) fn pseudonyms(&self, page: AccountPage) -> AccountList {
-        let (snapshot, accounts) = (self.hub.membership(), self.accounts.snapshot());
+        let snapshot = self.hub.membership();
+        let accounts = self.accounts.snapshot();
         paged(accounts.all().collect(), page, |account| AccountSummary {
             name: String::new(),
             subject: None,
@@ -46,7 +48,8 @@ impl AccountAdmin {
         administrator: &Account,
         request: ColleagueRequest,
     ) -> Result<AccountList, AccountError> {
-        let (now, accounts) = (self.hub.now(), self.accounts.snapshot());
+        let now = self.hub.now();
+        let accounts = self.accounts.snapshot();
         let colleagues = accounts.of_organisation(administrator.organisation.uuid);
         if colleagues.filter(|account| are_colleagues(administrator, account)).count() >= COLLEAGUES_MAX {
             return Err(AccountError::invalid(format!(
@@ -112,7 +115,8 @@ impl AccountAdmin {
 
     /// Disables a colleague's account. Only operators enable one again: they may have disabled it themselves.
     pub(crate) fn disable_colleague(&self, administrator: &Account, id: &str) -> Result<AccountList, AccountError> {
-        let (colleague, now) = (colleague(&self.accounts, administrator, id)?, self.hub.now());
+        let colleague = colleague(&self.accounts, administrator, id)?;
+        let now = self.hub.now();
         let disable = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
         let changed = self.accounts.change(&colleague.id, disable)?;
         Ok(self.logged(administrator, &changed, "disabled", None))

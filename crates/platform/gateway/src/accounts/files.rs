@@ -64,7 +64,8 @@ impl AccountFiles {
     /// Missing files mean no accounts. The file of all accounts is decoded only if it is another than before.
     pub(super) fn read(&mut self) -> Result<Arc<AccountIndex>, DataDirError> {
         // In this order for the same reason as in a backup.
-        let (changes, all) = (self.bytes(CHANGES)?, self.bytes(ALL)?);
+        let changes = self.bytes(CHANGES)?;
+        let all = self.bytes(ALL)?;
         self.changed = Changed::default();
         let Some(all) = all else {
             self.base = None;

@@ -103,7 +103,8 @@ impl AccountIndex {
 
     /// Adds or replaces an account. A constituent's gets the assets of its organisation, whatever it came with.
     pub(super) fn insert(&mut self, mut account: Account) {
-        let (id, organisation) = (account.id, account.organisation.uuid);
+        let id = account.id;
+        let organisation = account.organisation.uuid;
         self.unlink(&id);
         account.assets = self.assets.get(&organisation).filter(|_| account.is_constituent()).cloned();
         self.by_key.extend(account.keys.iter().map(|key| (key.digest, id)));

@@ -33,7 +33,8 @@ impl AccountAdmin {
 
     /// The accounts that a query selects. If it asks for a page, the list also says how many match.
     pub fn find(&self, query: &AccountQuery) -> AccountList {
-        let (snapshot, matches) = (self.hub.membership(), self.matching(query));
+        let snapshot = self.hub.membership();
+        let matches = self.matching(query);
         let page = matches.iter().skip(query.offset).take(query.limit.unwrap_or(usize::MAX));
         AccountList {
             accounts: page.map(|account| summary(account, &snapshot)).collect(),

@@ -35,7 +35,9 @@ impl Accounts {
     pub fn open_as_writer(folder: impl Into<Folder>, local: impl Into<Folder>) -> Result<Self, AccountError> {
         let files = RevocationFiles { accounts: folder.into(), local: local.into() };
         let accounts = Self::open(files.accounts.clone())?;
-        let (mut revocations, stored, mut revived) = (files.read()?, accounts.snapshot(), Vec::new());
+        let mut revocations = files.read()?;
+        let stored = accounts.snapshot();
+        let mut revived = Vec::new();
         for account in stored.all() {
             let allowed = revocations.applied_to(Account::clone(account));
             if let Some(allowed) = &allowed {

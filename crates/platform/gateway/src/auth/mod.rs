@@ -78,8 +78,10 @@ impl Authenticator {
         scopes: RouteScopes,
         errors: ErrorFormats,
     ) -> Self {
-        let (requests, failures) = (RateLimit::new(REQUESTS), RateLimit::new(FAILURES));
-        let (permits, responses) = (KeyedSemaphore::new(CONCURRENT_REQUESTS), ResponseLimit::new());
+        let requests = RateLimit::new(REQUESTS);
+        let failures = RateLimit::new(FAILURES);
+        let permits = KeyedSemaphore::new(CONCURRENT_REQUESTS);
+        let responses = ResponseLimit::new();
         Self { accounts, tokens, hub, scopes, requests, failures, permits, responses, errors }
     }
 
@@ -179,7 +181,8 @@ fn basic_key(token: &str) -> Option<KeyDigest> {
 /// Middleware that passes a request on with its [`Caller`] and [`KeyScope`] or rejects it, and logs it.
 pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut request: Request, next: Next) -> Response {
     let started = Instant::now();
-    let (info, path) = (RequestInfo::of(&request), request.uri().path().to_owned());
+    let info = RequestInfo::of(&request);
+    let path = request.uri().path().to_owned();
     let (account, mut response) = match auth.admit(&info).await {
         Ok((account, scope)) => {
             let id = account.id;
@@ -191,7 +194,8 @@ pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut req
         }
         Err(error) => ("-".to_owned(), close_connection(auth.errors.render(&error, &path)).await),
     };
-    let (status, ms) = (response.status().as_u16(), started.elapsed().as_millis() as u64);
+    let status = response.status().as_u16();
+    let ms = started.elapsed().as_millis() as u64;
     let RequestInfo { method, route, .. } = info;
     let route = route.as_deref().unwrap_or("-");
     // Generated here: a client's own request id does not belong in our log.
@@ -227,7 +231,8 @@ mod tests {
         let key = ApiKey::generate().unwrap();
         let organisation =
             Organisation { uuid: ObjectUuid([1; 16]), name: "AT".into(), sector: None, public_body: true };
-        let (created, expires) = (UnixSeconds(0), UnixSeconds(100));
+        let created = UnixSeconds(0);
+        let expires = UnixSeconds(100);
         let keys = vec![AccountKey { digest: key.digest(), created, expires, scope: KeyScope::Full }];
         let analyst = Account { keys, ..Account::of_connector("an analyst", organisation) };
         accounts.add(analyst.clone()).unwrap();

@@ -25,7 +25,9 @@ async fn read_body_at(throughput: MinThroughput, body: Body, bytes_max: usize) -
         HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     };
     let too_slow = |_| HttpError::new(StatusCode::REQUEST_TIMEOUT, "The body comes too slowly.");
-    let (began, mut pieces, mut text) = (Instant::now(), body.into_data_stream(), BoundedBuffer::with_limit(bytes_max));
+    let began = Instant::now();
+    let mut pieces = body.into_data_stream();
+    let mut text = BoundedBuffer::with_limit(bytes_max);
     loop {
         let Some(piece) =
             timeout_at(began + throughput.time_for(text.written()), pieces.next()).await.map_err(too_slow)?

@@ -135,7 +135,8 @@ impl State {
         let status = &mut self.status;
         let error = failure.map(|failure| failure.problem.clone());
         if error != status.error {
-            let (kind, connector) = (status.kind.as_str(), status.name.as_str());
+            let kind = status.kind.as_str();
+            let connector = status.name.as_str();
             match &error {
                 Some(error) => tracing::warn!(kind, connector, error = error.to_string(), "a connector fails"),
                 None => tracing::info!(kind, connector, "a connector works again"),

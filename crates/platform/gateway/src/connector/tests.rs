@@ -123,7 +123,8 @@ async fn failures_and_panics_show_in_the_health_until_a_success() {
     let script = vec![Some(Err(Problem::new("refused").into())), postponed, None, Some(Ok(Progress::More))];
     let scripted =
         |handle: Handle| (handle.clone(), Scripted { handle, script: script.clone().into_iter(), seen: seen.clone() });
-    let (stop, manual) = (CancellationToken::new(), handle(0));
+    let stop = CancellationToken::new();
+    let manual = handle(0);
     let running = tokio::spawn(run(vec![scripted(handle(1)), scripted(manual.clone())], stop.clone()));
     let mut health = Vec::new();
     for _ in 0..5 {

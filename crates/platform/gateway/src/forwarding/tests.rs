@@ -106,7 +106,8 @@ fn request(method: &str, path: &str) -> Request {
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_writes_goes_to_the_writer_and_other_reads_outlive_it() {
     let Pair { view, gateway, handle, serving, _hub, .. } = Pair::start().await;
-    let (here, there) = ((200, "gateway".to_owned()), (200, "writer [] body".to_owned()));
+    let here = (200, "gateway".to_owned());
+    let there = (200, "writer [] body".to_owned());
     assert_eq!(call(&gateway, request("GET", "/plain")).await, here);
     assert_eq!(call(&gateway, request("GET", "/recorded")).await, there);
     assert_eq!(call(&gateway, request("GET", "/red")).await, there);
@@ -132,11 +133,13 @@ async fn whatever_writes_goes_to_the_writer_and_other_reads_outlive_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_gateway_process_can_state_a_client_certificate() {
     let pair = Pair::start().await;
-    let (mut shown, mut tls) = (request("POST", "/plain"), TlsInfo::default());
+    let mut shown = request("POST", "/plain");
+    let mut tls = TlsInfo::default();
     tls.peer_certificates.push(vec![7]);
     shown.extensions_mut().insert(Arc::new(tls));
     assert_eq!(call(&pair.gateway, shown).await.1, "writer [[7]] body");
-    let (mut claimed, mut headers) = (request("POST", "/plain"), HeaderMap::new());
+    let mut claimed = request("POST", "/plain");
+    let mut headers = HeaderMap::new();
     headers.insert("cresset-client-certificate", "Bw==".parse().unwrap());
     headers.insert("cresset-gateway-secret", "guess".parse().unwrap());
     claimed.headers_mut().extend(headers.clone());

@@ -91,7 +91,8 @@ mod tests {
     fn connections_are_counted_by_address_and_released() {
         let limit = ConnectionLimit::new(2);
         let from = |last: u8| IpAddr::from(Ipv4Addr::new(192, 0, 2, last));
-        let (one, _two) = (limit.try_acquire(from(1)).unwrap(), limit.try_acquire(from(1)).unwrap());
+        let one = limit.try_acquire(from(1)).unwrap();
+        let _two = limit.try_acquire(from(1)).unwrap();
         assert!(limit.try_acquire(from(1)).is_err());
         let other = limit.try_acquire(from(2)).unwrap();
         drop(one);
@@ -111,7 +112,8 @@ mod tests {
 
     #[test]
     fn one_site_cannot_take_all_connections() {
-        let (limit, from) = (ConnectionLimit::new(2), |text: String| text.parse::<IpAddr>().unwrap());
+        let limit = ConnectionLimit::new(2);
+        let from = |text: String| text.parse::<IpAddr>().unwrap();
         let inside = |network: usize| limit.try_acquire(from(format!("2001:db8:1:{network}::1")));
         let taken: Vec<ConnectionPermit> = (0..2 * SITE_FACTOR).map(|network| inside(network).unwrap()).collect();
         assert!(inside(taken.len()).is_err(), "one customer has 65,536 networks");

@@ -37,15 +37,17 @@ pub(crate) struct ResponseLimit {
 
 impl ResponseLimit {
     pub(crate) fn new() -> Self {
-        let (all, of_organisations) =
-            (Semaphore::new(UNREAD_BYTES_MAX), KeyedSemaphore::new(UNREAD_BYTES_PER_ORGANISATION));
+        let all = Semaphore::new(UNREAD_BYTES_MAX);
+        let of_organisations = KeyedSemaphore::new(UNREAD_BYTES_PER_ORGANISATION);
         Self { all: Arc::new(all), of_organisations, throughput: MIN_THROUGHPUT, pause_max: PAUSE_MAX }
     }
 
     /// Sends a response as the client reads it, and holds the caller's permit meanwhile. `None` if too much is unread already.
     pub(crate) async fn send(&self, response: Response, caller: Caller) -> Option<Response> {
         let (mut parts, content) = response.into_parts();
-        let (throughput, pause_max, (connection, chunks)) = (self.throughput, self.pause_max, mpsc::channel(1));
+        let throughput = self.throughput;
+        let pause_max = self.pause_max;
+        let (connection, chunks) = mpsc::channel(1);
         let on_demand = parts.extensions.get::<RenderedOnDemand>().map(|memory| memory.0);
         let streamed = on_demand.or(parts.extensions.get::<Streaming>().map(|_| STREAMING_BYTES));
         // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
@@ -75,7 +77,8 @@ impl ResponseLimit {
     }
 
     fn reserve(&self, bytes: usize, caller: &Caller) -> Option<[OwnedSemaphorePermit; 2]> {
-        let (bytes, of_organisation) = (u32::try_from(bytes).ok()?, self.of_organisations.of(caller.organisation.uuid));
+        let bytes = u32::try_from(bytes).ok()?;
+        let of_organisation = self.of_organisations.of(caller.organisation.uuid);
         let own = of_organisation.try_acquire_many_owned(bytes).ok()?;
         Some([own, self.all.clone().try_acquire_many_owned(bytes).ok()?])
     }
@@ -89,7 +92,9 @@ async fn forward(
     pause_max: Duration,
     time_for: impl Fn(usize) -> Duration,
 ) {
-    let (mut chunks, mut sent, mut waited) = (pin!(chunks), 0, Duration::ZERO);
+    let mut chunks = pin!(chunks);
+    let mut sent = 0;
+    let mut waited = Duration::ZERO;
     while let Some(chunk) = chunks.next().await {
         let Ok(chunk) = chunk else { return };
         sent += chunk.len();
@@ -172,7 +177,8 @@ mod tests {
     #[tokio::test]
     async fn a_slow_reader_is_cut_off() {
         let throughput = MinThroughput { grace: Duration::from_millis(100), bytes_per_s: u64::MAX };
-        let (limit, permits) = (ResponseLimit { throughput, ..ResponseLimit::new() }, KeyedSemaphore::new(1));
+        let limit = ResponseLimit { throughput, ..ResponseLimit::new() };
+        let permits = KeyedSemaphore::new(1);
         let response = long_response(&limit, &permits).await.unwrap();
         assert!(permits.of(0).try_acquire().is_err());
         assert!(timeout(MIN_THROUGHPUT.grace, permits.of(0).acquire()).await.is_ok(), "the place is taken for ever");
@@ -197,7 +203,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_streamed_response_arrives_whole_or_fails() {
-        let (limit, permits) = (ResponseLimit::new(), KeyedSemaphore::new(1));
+        let limit = ResponseLimit::new();
+        let permits = KeyedSemaphore::new(1);
         for is_whole in [true, false] {
             let (writer, response) = streaming();
             let caller = caller(permits.of(0).acquire_owned().await.unwrap());
@@ -219,7 +226,8 @@ mod tests {
     #[tokio::test]
     async fn a_client_that_stops_reading_stops_the_writer() {
         let throughput = MinThroughput { grace: Duration::from_millis(100), bytes_per_s: u64::MAX };
-        let (limit, permits) = (ResponseLimit { throughput, ..ResponseLimit::new() }, KeyedSemaphore::new(2));
+        let limit = ResponseLimit { throughput, ..ResponseLimit::new() };
+        let permits = KeyedSemaphore::new(2);
         for hangs_up in [false, true] {
             let (writer, response) = streaming();
             let caller = caller(permits.of(0).acquire_owned().await.unwrap());
@@ -240,7 +248,8 @@ mod tests {
 
     #[tokio::test]
     async fn unread_bytes_are_limited_by_organisation() {
-        let (limit, permits) = (ResponseLimit::new(), KeyedSemaphore::new(9));
+        let limit = ResponseLimit::new();
+        let permits = KeyedSemaphore::new(9);
         let mut unread = Vec::new();
         while let Some(response) = long_response(&limit, &permits).await {
             unread.push(response);

@@ -70,7 +70,8 @@ impl Listener {
 
     fn bind(address: SocketAddr, connections_max: usize) -> Result<Self, ListenerError> {
         let socket = TcpListener::bind(address).map_err(|source| ListenerError::Address { address, source })?;
-        let (address, connections) = (socket.local_addr().unwrap_or(address), ConnectionLimit::new(connections_max));
+        let address = socket.local_addr().unwrap_or(address);
+        let connections = ConnectionLimit::new(connections_max);
         Ok(Self { socket, address, certificate: Vec::new(), wrap: None, tls: None, connections })
     }
 

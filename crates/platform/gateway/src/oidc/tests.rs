@@ -97,7 +97,8 @@ async fn an_unverified_address_identifies_nobody() {
 
 #[tokio::test]
 async fn forged_signatures_are_rejected() {
-    let (provider, stranger) = (Provider::new(Algorithm::ES256), Provider::new(Algorithm::ES256));
+    let provider = Provider::new(Algorithm::ES256);
+    let stranger = Provider::new(Algorithm::ES256);
     let (tokens, _folder) = hub(&[&provider.published]);
     let tokens = tokens.unwrap();
     let good = provider.token(&header(Algorithm::ES256, "current"), &claims());
@@ -130,8 +131,11 @@ async fn forged_signatures_are_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disconnect_does_not_cancel_the_key_fetch() {
     let provider = Provider::new(Algorithm::ES256);
-    let (asked, answer) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (told, ready, keys) = (asked.clone(), answer.clone(), json!({ "keys": [provider.published] }).to_string());
+    let asked = Arc::new(Notify::new());
+    let answer = Arc::new(Notify::new());
+    let told = asked.clone();
+    let ready = answer.clone();
+    let keys = json!({ "keys": [provider.published] }).to_string();
     let serve = async move || {
         told.notify_one();
         ready.notified().await;
@@ -154,7 +158,8 @@ async fn a_disconnect_does_not_cancel_the_key_fetch() {
 
 #[tokio::test]
 async fn a_token_without_key_id_is_not_tried_with_several_keys() {
-    let (one, mut other) = (Provider::new(Algorithm::ES256), Provider::new(Algorithm::ES256));
+    let one = Provider::new(Algorithm::ES256);
+    let mut other = Provider::new(Algorithm::ES256);
     other.published["kid"] = json!("next");
     let (tokens, _folder) = hub(&[&one.published, &other.published]);
     let tokens = tokens.unwrap();

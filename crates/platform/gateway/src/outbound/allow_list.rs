@@ -93,7 +93,8 @@ pub(super) struct Resolver {
 
 impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
-        let (allow_list, is_proxy) = (self.allow_list.clone(), self.proxy.as_deref() == Some(name.as_str()));
+        let allow_list = self.allow_list.clone();
+        let is_proxy = self.proxy.as_deref() == Some(name.as_str());
         Box::pin(async move {
             let found = lookup_host((name.as_str(), 0)).await?;
             let allowed: Vec<SocketAddr> =

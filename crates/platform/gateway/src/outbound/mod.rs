@@ -61,7 +61,8 @@ pub struct Egress {
 impl Egress {
     /// Without a client certificate. A connector gets its settings from [`outbound_section!`](crate::outbound_section).
     pub fn new(ca: Option<&Path>, networks: &[IpNet], proxy: Option<&str>) -> Self {
-        let (ca, proxy) = (ca.map(Path::to_owned), proxy.map(str::to_owned));
+        let ca = ca.map(Path::to_owned);
+        let proxy = proxy.map(str::to_owned);
         Self { ca, proxy, allow_list: AllowList(networks.to_vec()), ..Self::default() }
     }
 }
@@ -188,7 +189,8 @@ impl Remote {
             self.allow_list.check_name(&self.base).await?;
         }
         let mut response = request.send().await.map_err(OutboundError::of)?;
-        let (status, headers) = (response.status(), response.headers().clone());
+        let status = response.status();
+        let headers = response.headers().clone();
         if is_redirect(status) {
             return Ok(Response { status, headers, body: Vec::new() });
         }
@@ -226,7 +228,8 @@ fn proxy(address: &str) -> Result<Url, OutboundError> {
 fn redacted(url: &str) -> String {
     let scheme = url.split_once("://").filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()));
     let (scheme, rest) = url.split_at(scheme.map_or(0, |(scheme, _)| scheme.len() + "://".len()));
-    let (login, query) = (rest.rfind('@'), rest.find('?'));
+    let login = rest.rfind('@');
+    let query = rest.find('?');
     let shown = rest.get(login.unwrap_or(0)..query.unwrap_or(rest.len())).unwrap_or_default();
     [scheme, login.map_or("", |_| "..."), shown, query.map_or("", |_| "?...")].concat()
 }

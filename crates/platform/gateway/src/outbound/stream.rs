@@ -91,7 +91,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_stream_reaches_only_an_allowed_and_authenticated_server() {
-        let (server, other) = (TestServer::start(Router::new()), TestServer::start(Router::new()));
+        let server = TestServer::start(Router::new());
+        let other = TestServer::start(Router::new());
         let endpoint = |host, egress: &Egress| TlsEndpoint::new(host, server.address.port(), egress);
 
         let mut stream = endpoint("localhost", &server.egress()).unwrap().connect().await.unwrap();

@@ -190,7 +190,8 @@ async fn responses_are_limited_in_size() {
         packed.write_all(&vec![0; length]).unwrap();
         Bytes::from(packed.finish().unwrap())
     };
-    let (bomb, fits) = (zeros(64 << 20), zeros(LIMIT));
+    let bomb = zeros(64 << 20);
+    let fits = zeros(LIMIT);
     assert!(bomb.len() < LIMIT);
     let packed = |body: Bytes| get(move || async move { ([(CONTENT_ENCODING, "gzip")], body) });
     let endless = || async {
@@ -240,7 +241,8 @@ async fn the_idle_timeout_begins_with_the_body() {
 #[tokio::test]
 async fn a_server_is_known_by_its_certificate() {
     let header = |headers: HeaderMap| async move { Json(headers.contains_key(AUTHORIZATION)) };
-    let (server, other) = (TestServer::start(Router::new().route("/x", get(header))), TestServer::start(Router::new()));
+    let server = TestServer::start(Router::new().route("/x", get(header)));
+    let other = TestServer::start(Router::new());
     assert_eq!(call(&server.url(), &server.egress(), "x").await.unwrap().body, b"true");
     for ca in [other.egress().ca, None] {
         let outcome = call(&server.url(), &Egress { ca, ..server.egress() }, "x").await;
@@ -253,7 +255,8 @@ async fn a_server_is_known_by_its_certificate() {
 /// A proxy would go anywhere, so closed addresses are refused before it is asked. Proxy and target are listeners of this test.
 #[tokio::test]
 async fn a_proxy_is_asked_for_allowed_addresses_only() {
-    let (proxy, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let target = TcpListener::bind("127.0.0.1:0").unwrap();
     proxy.set_nonblocking(true).unwrap();
     let port = target.local_addr().unwrap().port();
     let egress = Egress { proxy: Some(format!("http://{}", proxy.local_addr().unwrap())), ..Egress::default() };
@@ -283,7 +286,8 @@ async fn a_proxy_is_asked_for_allowed_addresses_only() {
 #[tokio::test]
 async fn a_closed_server_admits_only_its_client_certificate() {
     let routes = || Router::new().route("/x", get(|| async { "members only" }));
-    let (server, other) = (TestServer::start_closed(routes()), TestServer::start_closed(routes()));
+    let server = TestServer::start_closed(routes());
+    let other = TestServer::start_closed(routes());
     assert_eq!(call(&server.url(), &server.egress(), "x").await.unwrap().body, b"members only");
 
     let anonymous = Egress { certificate: None, key: None, ..server.egress() };

@@ -85,8 +85,10 @@ pub(super) async fn add(
         let withdrawn = withdrawals.withdraw(&order)?;
         let hubs = withdrawn.hubs.iter().filter_map(|holder| hub.name_of(holder)).collect();
         let undelivered = withdrawals.undelivered(&order.uuid)?.iter().map(ToString::to_string).collect();
-        let (uuid, class) = (order.uuid.hyphenated(), class_name(order.class));
-        let (versions, signed) = (withdrawn.versions, withdrawn.is_signed);
+        let uuid = order.uuid.hyphenated();
+        let class = class_name(order.class);
+        let versions = withdrawn.versions;
+        let signed = withdrawn.is_signed;
         Ok::<_, HttpError>(Some(Withdrawal { uuid, class, versions, hubs, undelivered, signed }))
     };
     let withdrawal = tokio::task::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))??;

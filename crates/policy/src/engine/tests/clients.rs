@@ -38,7 +38,8 @@ fn what_may_not_be_served_is_not_exported_or_learnt_either() {
         let case = cases::case(seed);
         let kinds = [ClientKind::Organisation, ClientKind::Constituent, ClientKind::Anyone, ClientKind::Person];
         let client = Client { cleared: seed % 3 == 0, ..Client::new(kinds[seed as usize % 4]) };
-        let (marking, situation) = (case.marking, case.situation);
+        let marking = case.marking;
+        let situation = case.situation;
         let surface = Surface::ALL[seed as usize % Surface::ALL.len()];
         let export = DecisionInput::export(marking.clone(), client.clone(), surface, situation.clone());
         let train = DecisionInput::train(marking.clone(), client.clone(), situation.clone());
@@ -91,7 +92,8 @@ fn an_auditor_reads_what_the_audit_is_about() {
 fn a_national_rule_excludes_assistants_and_no_other_surface() {
     let rule = r#"@id("no-assistants") @words("x")
         forbid (principal, action == Action::"export", resource) when { context.surface == "assistant" };"#;
-    let (baseline, law) = (Engine::baseline().unwrap(), national(rule).unwrap());
+    let baseline = Engine::baseline().unwrap();
+    let law = national(rule).unwrap();
     let class = MarkingClass::from(&Marking::new(Tlp::Green));
     let ask = |engine: &Engine, surface| {
         engine.decide(&DecisionInput::export(class.clone(), Client::ORGANISATION, surface, situation()))

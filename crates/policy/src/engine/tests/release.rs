@@ -174,7 +174,8 @@ fn only_the_owner_withdraws() {
 fn ciphertext_stays_in_the_eea_unless_the_consortium_agrees_otherwise() {
     let widened = r#"@id("relay-all-clear") @words("TLP:CLEAR may be carried by every member")
         permit (principal, action == Action::"relay", resource) when { resource.tlp == "CLEAR" };"#;
-    let (plain, wide) = (Engine::baseline().unwrap(), overlay(Layer::Consortium, widened).unwrap());
+    let plain = Engine::baseline().unwrap();
+    let wide = overlay(Layer::Consortium, widened).unwrap();
     let check = |engine: &Engine, tlp, expected| {
         assert_eq!(engine.relay_of(&Marking::new(tlp), &situation()), expected, "{tlp}");
     };

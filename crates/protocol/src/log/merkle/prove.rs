@@ -69,7 +69,8 @@ pub fn prove_subtree_inclusion(
     index: LeafIndex,
     subtree: std::ops::Range<u64>,
 ) -> Result<Vec<NodeHash>, ProveError> {
-    let (mut start, mut end) = (subtree.start, subtree.end);
+    let mut start = subtree.start;
+    let mut end = subtree.end;
     ensure(end <= TREE_SIZE_MAX && is_subtree(start, end), MerkleError::NoSubtree { start, end, size: end })?;
     ensure(subtree.contains(&index.0), MerkleError::IndexOutside { index: index.0, start, end })?;
     let mut from_root = Vec::new();
@@ -111,7 +112,8 @@ pub fn prove_subtree_consistency(
     subtree: std::ops::Range<u64>,
     size: TreeSize,
 ) -> Result<Vec<NodeHash>, ProveError> {
-    let (start, end) = (subtree.start, subtree.end);
+    let start = subtree.start;
+    let end = subtree.end;
     if size.0 > TREE_SIZE_MAX || end > size.0 || !is_subtree(start, end) {
         return Err(MerkleError::NoSubtree { start, end, size: size.0 }.into());
     }
@@ -165,7 +167,10 @@ fn descend(
     seed: SeedPlace,
 ) -> Result<Vec<NodeHash>, ProveError> {
     // (low, high) is the node under consideration; the subtree lies inside it all the way down.
-    let (mut low, mut high, mut start, mut seed) = (0, size, subtree.start, seed);
+    let mut low = 0;
+    let mut high = size;
+    let mut start = subtree.start;
+    let mut seed = seed;
     let end = subtree.end;
     let mut from_root = Vec::new();
     while (low, high) != (start, end) {

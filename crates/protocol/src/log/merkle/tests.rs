@@ -41,7 +41,8 @@ fn an_inclusion_proof_shows_the_tree_before_its_leaf() {
 #[test]
 fn inclusion_names_each_way_of_being_wrong() {
     let tree = tree(11);
-    let (leaf, root) = (leaf_hash(&3u64.to_be_bytes()), tree.root());
+    let leaf = leaf_hash(&3u64.to_be_bytes());
+    let root = tree.root();
     let proof = prove_inclusion(&tree, LeafIndex(3), TreeSize(11)).unwrap();
     let check = |leaf: &NodeHash, index, size, proof: &[NodeHash], root: &NodeHash, expected| {
         assert_eq!(verify_inclusion(leaf, LeafIndex(index), TreeSize(size), proof, root), expected);
@@ -60,12 +61,14 @@ fn inclusion_names_each_way_of_being_wrong() {
 
 #[test]
 fn consistency_names_each_way_of_being_wrong() {
-    let (old, new) = (tree(6), tree(11));
+    let old = tree(6);
+    let new = tree(11);
     let proof = prove_consistency(&new, TreeSize(6), TreeSize(11)).unwrap();
     let check = |from, old: &NodeHash, to, new: &NodeHash, proof: &[NodeHash], expected| {
         assert_eq!(verify_consistency(TreeSize(from), old, TreeSize(to), new, proof), expected);
     };
-    let (old, new) = (old.root(), new.root());
+    let old = old.root();
+    let new = new.root();
     check(6, &old, 11, &new, &proof, Ok(()));
     check(6, &new, 11, &new, &proof, Err(MerkleError::OldRoot));
     check(6, &old, 11, &old, &proof, Err(MerkleError::Root));

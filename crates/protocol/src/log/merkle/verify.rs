@@ -41,7 +41,9 @@ pub fn frontier_before(index: LeafIndex, size: TreeSize, proof: &[NodeHash]) -> 
     if index.0 >= size.0 {
         return Err(MerkleError::IndexOutside { index: index.0, start: 0, end: size.0 });
     }
-    let (mut at, mut width, mut lefts) = (index.0, size.0, Vec::new());
+    let mut at = index.0;
+    let mut width = size.0;
+    let mut lefts = Vec::new();
     let mut from_root = proof.iter().rev();
     while width > 1 {
         let sibling = from_root.next().ok_or(MerkleError::ProofLength)?;
@@ -71,7 +73,8 @@ pub fn verify_subtree_inclusion(
     proof: &[NodeHash],
     root: &NodeHash,
 ) -> Result<(), MerkleError> {
-    let (start, end) = (subtree.start, subtree.end);
+    let start = subtree.start;
+    let end = subtree.end;
     ensure(end <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(end))?;
     ensure(is_subtree(start, end), MerkleError::NoSubtree { start, end, size: end })?;
     ensure(subtree.contains(&index.0), MerkleError::IndexOutside { index: index.0, start, end })?;
@@ -108,7 +111,9 @@ pub fn verify_subtree_consistency(
     root: &NodeHash,
     proof: &[NodeHash],
 ) -> Result<(), MerkleError> {
-    let (start, end, size) = (subtree.start, subtree.end, size.0);
+    let start = subtree.start;
+    let end = subtree.end;
+    let size = size.0;
     ensure(size <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(size))?;
     ensure(end <= size && is_subtree(start, end), MerkleError::NoSubtree { start, end, size })?;
     if start == end {

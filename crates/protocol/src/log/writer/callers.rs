@@ -32,7 +32,8 @@ pub(super) struct Append {
 
 impl Writer {
     pub(super) fn append(&mut self, now: Moment, append: Append, durability: Durability, out: &mut Vec<Output>) {
-        let (ticket, leaves) = (append.ticket, append.leaves.len());
+        let ticket = append.ticket;
+        let leaves = append.leaves.len();
         if leaves == 0 || leaves > FLUSH_LEAVES_MAX || append.announced_bytes > FLUSH_BYTES_MAX {
             return out.push(Output::Answer { ticket, answer: Answer::TooLarge });
         }

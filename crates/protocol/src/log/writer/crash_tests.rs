@@ -114,7 +114,8 @@ impl Run<'_> {
 /// Runs one node life after the other until the seed's budget of crashes is used up.
 fn torture(seed: u64) {
     let mut random = Random(seed);
-    let (mut disk, mut world) = (Disk::default(), World::default());
+    let mut disk = Disk::default();
+    let mut world = World::default();
     let mut next_leaf = 0u64;
     let mut next_ticket = 0u64;
     for life in 0..12u8 {

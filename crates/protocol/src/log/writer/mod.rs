@@ -87,7 +87,8 @@ impl Writer {
 
     /// Takes one event and returns the commands that follow, in the order in which they are to be carried out.
     pub fn step(&mut self, now: Moment, input: Input) -> Vec<Output> {
-        let (mut out, is_append) = (Vec::new(), matches!(input, Input::Append { .. }));
+        let mut out = Vec::new();
+        let is_append = matches!(input, Input::Append { .. });
         match input {
             Input::Append { ticket, lane, leaves, announced_bytes, durability } => {
                 self.append(now, Append { ticket, lane, leaves, announced_bytes }, durability, &mut out);

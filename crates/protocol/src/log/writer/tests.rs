@@ -382,7 +382,8 @@ fn gated(hubs: usize, fence: Option<FenceValue>) -> Writer {
 
 /// The same with a note of a certain time.
 fn gated_since(hubs: usize, fence: Option<FenceValue>, signed_at: UnixSeconds) -> Writer {
-    let (signed, signed_at) = (Some(head(4)), Some(signed_at));
+    let signed = Some(head(4));
+    let signed_at = Some(signed_at);
     let resume = Resume { frontier: frontier(4), signed, signed_at, pending: None, fence };
     let (writer, out) = Writer::start(config(hubs, 0), resume, at(0));
     assert_eq!(names(&out), ["ask"]);

@@ -18,7 +18,9 @@ const PROPOSAL: &str = "ShadowAttribute";
 impl Schema for MispSchema {
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         let path = field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path);
-        let (mut roles, mut last, mut is_meta) = (FieldRoles::PLAIN, "", false);
+        let mut roles = FieldRoles::PLAIN;
+        let mut last = "";
+        let mut is_meta = false;
         for key in keys(path) {
             (roles, last, is_meta) = (roles | of_subtree(key), key, is_meta || key == "meta");
         }

@@ -68,7 +68,8 @@ impl Page {
 
     /// Gives the steps of the unit's prefix.
     fn write(&mut self, unit: &Unit, marking: u32) -> Result<usize, encode::Error<Infallible>> {
-        let (mut out, prefix) = (Encoder::new(Appended(&mut self.encoded)), unit.prefix());
+        let mut out = Encoder::new(Appended(&mut self.encoded));
+        let prefix = unit.prefix();
         out.encode((unit.kind, &unit.type_name, unit.uuid, marking, prefix, unit.attributes.len()))?;
         let before = self.last.iter().filter(|(_, steps)| *steps == prefix.len());
         let mut before = before.flat_map(|(before, _)| &before.attributes);

@@ -134,12 +134,14 @@ impl<R: Read> Items<R> {
         self.buffer.drain(..self.at);
         self.passed += self.at as u64;
         self.at = 0;
-        let (before, wanted) = (self.buffer.len(), self.buffer.len().max(READ_BYTES));
+        let before = self.buffer.len();
+        let wanted = self.buffer.len().max(READ_BYTES);
         let read = self.source.by_ref().take(wanted as u64).read_to_end(&mut self.buffer).map_err(ReadError::Source)?;
         self.is_over = read < wanted;
         let len = self.passed + (before + read) as u64;
         if len > OBJECT_BYTES_MAX {
-            let (len, max) = (len as usize, OBJECT_BYTES_MAX as usize);
+            let len = len as usize;
+            let max = OBJECT_BYTES_MAX as usize;
             return Err(ViewError::from(CodecError::TooLarge { len, max }).into());
         }
         Ok(read > 0)

@@ -32,7 +32,8 @@ pub fn verify(payload: &[u8], share: &PublishShare) -> Result<VerifiedView, View
 /// # Errors
 /// As [`verify`], and those of the source.
 pub fn read(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
-    let (mut openings, mut disclosed) = (Openings::new(share.padded_count), Subtrees::default());
+    let mut openings = Openings::new(share.padded_count);
+    let mut disclosed = Subtrees::default();
     let claimed = Claimed::read(payload, |unit, markings| {
         openings.open(unit, markings, &mut |index, hash| disclosed.push_leaf(index, hash))
     })?;
@@ -90,7 +91,8 @@ impl Claimed {
         if key(&mut payload)? != Some(UNITS) {
             return Err(unknown());
         }
-        let (mut units, mut paths) = (Units::default(), PathsOctets::default());
+        let mut units = Units::default();
+        let mut paths = PathsOctets::default();
         let lengths: Vec<usize> = markings.iter().map(|marking| encode(marking).len()).collect();
         let mut next = 0;
         for _ in 0..payload.array()? {
@@ -114,7 +116,9 @@ impl Claimed {
         if next as usize != markings.len() || distinct.len() != markings.len() {
             return Err(ViewError::MarkingTable.into());
         }
-        let (mut full, mut redacted, mut last) = (None, None, UNITS);
+        let mut full = None;
+        let mut redacted = None;
+        let mut last = UNITS;
         while let Some(key) = key(&mut payload)? {
             match key {
                 FULL if last < key => full = Some(payload.item()?),
@@ -223,7 +227,9 @@ impl Openings {
             self.encoded.push(encode(marking));
         }
         let marking = self.encoded.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
-        let (kind, type_name, uuid) = (unit.kind, unit.type_name.as_str(), unit.uuid);
+        let kind = unit.kind;
+        let type_name = unit.type_name.as_str();
+        let uuid = unit.uuid;
         let own = LeafContent::Unit { marking, kind, type_name, uuid, attributes: opening.attributes };
         put(opening.index, self.hasher.hash(&opening.salt, opening.index, &own));
         let mut lowest = opening.index + 1;

@@ -181,7 +181,8 @@ impl<'u> SentUnit<'u> {
         opening: Option<UnitOpening>,
         mut open: impl FnMut(u32) -> Option<Option<(u32, ByteArray<SALT_BYTES>)>>,
     ) -> Self {
-        let (prefix, mut leaves) = (unit.prefix(), Vec::with_capacity(unit.attributes.len()));
+        let prefix = unit.prefix();
+        let mut leaves = Vec::with_capacity(unit.attributes.len());
         leaves.extend((0u32..).zip(&unit.attributes).filter_map(|(offset, attribute)| {
             Some(SentLeaf { opened: open(offset)?, tail: attribute.tail(prefix), value: &attribute.value })
         }));

@@ -46,7 +46,8 @@ impl<'t> View<'t> {
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<Self, ViewError> {
         let mut shown = Vec::with_capacity(tree.units.len() + tree.units.values());
-        let (mut units, mut regions) = (0, vec![false; tree.layout.regions.len()]);
+        let mut units = 0;
+        let mut regions = vec![false; tree.layout.regions.len()];
         for (number, (unit, region)) in tree.units.iter().zip(&tree.layout.of_units).enumerate() {
             let start = shown.len();
             shown.push(keep(number, &unit, None));
@@ -199,9 +200,11 @@ impl<'t> View<'t> {
         let numbers: Vec<Option<u32>> = (0..layout.regions.len() as u32)
             .map(|region| (first..).zip(regions).find(|(_, wanted)| **wanted == region).map(|(number, _)| number))
             .collect();
-        let (mut shown, mut encoded) = (redaction.shown.as_slice(), Vec::new());
+        let mut shown = redaction.shown.as_slice();
+        let mut encoded = Vec::new();
         for (unit, region) in self.tree.units.iter().zip(&layout.of_units) {
-            let (attributes, region) = (unit.attributes.len(), *region as usize);
+            let attributes = unit.attributes.len();
+            let region = *region as usize;
             let (flags, rest) = shown.split_at_checked(1 + attributes).unwrap_or_default();
             shown = rest;
             let (Some(next), Some(marking)) = (next.get_mut(region), numbers.get(region)) else { continue };

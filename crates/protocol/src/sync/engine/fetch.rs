@@ -7,7 +7,8 @@ use crate::log::package::Package;
 
 impl Engine {
     pub(super) fn package(&mut self, step: &mut Step<'_>, from: HubId, log: LogId, bytes: &[u8]) {
-        let (directory, end) = (self.directory.clone(), self.end_of(&log));
+        let directory = self.directory.clone();
+        let end = self.end_of(&log);
         let Some(mirror) = self.mirrors.get_mut(&log) else {
             return step.out.push(Output::Misbehaviour { peer: from, what: Offence::Unsolicited });
         };
@@ -28,7 +29,9 @@ impl Engine {
                 if mirror.frontier.size() == fetch.head.checkpoint.size {
                     mirror.complete = mirror.head.clone();
                 }
-                let (entries, frontier, checkpoint) = (verified.entries, verified.frontier, fetch.head.clone());
+                let entries = verified.entries;
+                let frontier = verified.frontier;
+                let checkpoint = fetch.head.clone();
                 let commit = Commit { log, first, entries, frontier, checkpoint, inline: Vec::new() };
                 self.fetched_frozen(&log);
                 self.hear(step, &commit);

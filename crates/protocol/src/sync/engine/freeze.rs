@@ -104,7 +104,8 @@ impl Engine {
     }
 
     fn freeze(&mut self, share: EvidenceShare, fork: ProvenFork) {
-        let (log, at) = (share.log, share.freezes_at());
+        let log = share.log;
+        let at = share.freezes_at();
         let origin = fork.older.checkpoint.origin.clone();
         let common = fork.common.map(|common| Checkpoint { origin, size: common.size(), root: common.root() });
         let before = self.frozen.get(&log);

@@ -84,7 +84,9 @@ impl Engine {
         let differing = (size <= held.checkpoint.size).then_some(size.0);
         let question = Question { to: informer, at: step.now, index: LeafIndex(0) };
         let without = BTreeSet::new();
-        let (common, path, began) = (0, None, step.now);
+        let common = 0;
+        let path = None;
+        let began = step.now;
         let inquiry = Inquiry { held, other, common, differing, path, accused, question, began, without };
         mirror.inquiry = Some(Box::new(inquiry));
         self.busy.insert(log);
@@ -140,7 +142,8 @@ impl Engine {
                     return self.conclude_alone(step, log, &inquiry);
                 };
                 inquiry.question = Question { to, at: step.now, index };
-                let (size, root) = (inquiry.other.checkpoint.size, inquiry.other.checkpoint.root);
+                let size = inquiry.other.checkpoint.size;
+                let root = inquiry.other.checkpoint.root;
                 step.out.push(Output::AskPath { peer: to, log, index, size, root });
                 mirror.inquiry = Some(inquiry);
             }
@@ -159,7 +162,8 @@ impl Engine {
 
     /// Nobody here has the other history. That it is another one, the disk alone can show if it is not longer.
     fn conclude_alone(&mut self, step: &mut Step<'_>, log: LogId, inquiry: &Inquiry) {
-        let (from, to) = (inquiry.other.checkpoint.size, inquiry.held.checkpoint.size);
+        let from = inquiry.other.checkpoint.size;
+        let to = inquiry.held.checkpoint.size;
         let transcript = match from == to {
             true => Some(Vec::new()),
             false => step.history.tree(&log).and_then(|tree| prove_explicit_consistency(&*tree, from, to).ok()),
@@ -181,10 +185,12 @@ impl Engine {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&log) else { return };
         let note = |signed: &SignedCheckpoint| Some(signed.to_note(known.keys_at(signed.timestamp)?));
-        let (held, other) = (&inquiry.held, &inquiry.other);
+        let held = &inquiry.held;
+        let other = &inquiry.other;
         let (older, newer) = if inquiry.held_is_older() { (held, other) } else { (other, held) };
         let (Some(older), Some(newer)) = (note(older), note(newer)) else { return };
-        let (kind, suite) = (KindTag, Suite::Hybrid2026);
+        let kind = KindTag;
+        let suite = Suite::Hybrid2026;
         let share = EvidenceShare { kind, suite, log, older, newer, transcript, fork };
         if self.is_news(&share) {
             self.judge(step, &share);

@@ -130,7 +130,9 @@ impl Mirror {
         self.head = Some(announcement.checkpoint.clone());
         self.complete = self.head.clone();
         let inline = announcement.inline.into_iter().filter(|envelope| envelope.index.0 >= size.0).collect();
-        let (log, checkpoint, frontier) = (announcement.log, announcement.checkpoint, self.frontier.clone());
+        let log = announcement.log;
+        let checkpoint = announcement.checkpoint;
+        let frontier = self.frontier.clone();
         Joined::Commit(Box::new(Commit { log, first: LeafIndex(size.0), entries, frontier, checkpoint, inline }))
     }
 

@@ -99,7 +99,9 @@ impl Engine {
         stored: BTreeMap<LogId, MirrorState>,
     ) -> Self {
         let mirrors = stored.into_iter().map(|(log, state)| (log, Mirror::resume(state))).collect();
-        let (busy, frozen, peers) = (BTreeSet::new(), BTreeMap::new(), BTreeMap::new());
+        let busy = BTreeSet::new();
+        let frozen = BTreeMap::new();
+        let peers = BTreeMap::new();
         Self { me, verifier, directory, mirrors, busy, frozen, peers, clock: SteadyClock::default() }
     }
 

@@ -137,7 +137,8 @@ impl OwnLog {
 
     /// Appends and gives the flush's announcement.
     pub(crate) fn flush(&mut self, entries: Vec<Entry>) -> Announcement {
-        let (first, before) = (LeafIndex(self.frontier.size().0), self.frontier.clone());
+        let first = LeafIndex(self.frontier.size().0);
+        let before = self.frontier.clone();
         for entry in &entries {
             self.tree.append(entry.leaf.hash());
             self.frontier.append(entry.leaf.hash());
@@ -181,7 +182,8 @@ impl OwnLog {
 }
 
 pub(crate) fn sign(number: u8, checkpoint: Checkpoint, timestamp: UnixSeconds) -> SignedCheckpoint {
-    let (keys, message) = (keys(number), checkpoint.bytes_to_sign(timestamp));
+    let keys = keys(number);
+    let message = checkpoint.bytes_to_sign(timestamp);
     let signatures = LogSignatures {
         p384: stretch::<96>(&[keys.p384.as_bytes(), message.as_bytes()]).into(),
         ml_dsa_65: stretch::<3309>(&[keys.ml_dsa_65.as_bytes(), message.as_bytes()]).into(),
@@ -214,7 +216,8 @@ pub(crate) fn policy(number: u8) -> Entry {
         bundles: vec![PolicyDigest([5; 32])],
         engine: "cedar 4".into(),
     };
-    let (kind, flags) = (LeafKind::Policy, LeafFlags::default());
+    let kind = LeafKind::Policy;
+    let flags = LeafFlags::default();
     let inner_mac = empty_audit(Blinding::new([8; 32])).inner_mac();
     let opening = Opening { r: Blinding::new([7; 32]), share: codec::encode(&share), inner_mac };
     let commitment = opening.commitment(&CONSORTIUM, &log(number), kind, flags);

@@ -16,7 +16,8 @@ use crate::consortium::{KEYS_FROM, NOW, OwnLog, REMOVED, directory, hub, log, no
 
 #[test]
 fn an_announcement_that_joins_is_forwarded_and_committed_once() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     let announcement = own.flush_bare(3);
     assert_eq!(brief(&announce(&mut engine, 1, &announcement)), ["Accept", "commit 0..3"]);
     for from in [1, 2, 2, 1] {
@@ -29,7 +30,8 @@ fn an_announcement_that_joins_is_forwarded_and_committed_once() {
 
 #[test]
 fn one_variant_of_a_size_is_forwarded() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     let whole = own.flush(vec![crate::consortium::urgent(1)]);
     let mut shortened = whole.clone();
     shortened.inline.clear();
@@ -39,8 +41,10 @@ fn one_variant_of_a_size_is_forwarded() {
 
 #[test]
 fn an_older_announcement_is_used_but_not_forwarded() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
-    let (first, second) = (own.flush_bare(2), own.flush_bare(2));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
+    let first = own.flush_bare(2);
+    let second = own.flush_bare(2);
     assert_eq!(brief(&announce(&mut engine, 1, &second)), ["Accept", "fetch 0..4 of 4 from 1"]);
     // It joins, and so does what was kept behind it.
     assert_eq!(brief(&announce(&mut engine, 1, &first)), ["Ignore", "commit 0..2", "commit 2..4"]);
@@ -48,7 +52,8 @@ fn an_older_announcement_is_used_but_not_forwarded() {
 
 #[test]
 fn a_gap_is_fetched_and_what_was_kept_joins() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     own.flush_bare(300);
     let at_300 = own.clone();
     assert_eq!(brief(&announce(&mut engine, 1, &own.flush_bare(1))), ["Accept", "fetch 0..301 of 301 from 1"]);
@@ -68,7 +73,8 @@ fn a_gap_is_fetched_and_what_was_kept_joins() {
 
 #[test]
 fn kept_announcements_are_bounded() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     let missing = own.flush_bare(1);
     let kept: Vec<Announcement> = (0..=ANNOUNCEMENTS_QUEUED_MAX).map(|_| own.flush_bare(1)).collect();
     for announcement in &kept {
@@ -100,7 +106,8 @@ fn lies_are_rejected_and_unknowns_ignored() {
 
 #[test]
 fn only_heads_that_are_news_cost_a_note() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     announce(&mut engine, 1, &own.flush_bare(3));
     let head = |of, size, root| LogHead { log: log(of), size: TreeSize(size), root };
     let check = |engine: &mut Hub, head: LogHead, expected: &[&str]| {
@@ -117,7 +124,8 @@ fn only_heads_that_are_news_cost_a_note() {
 
 #[test]
 fn a_larger_head_starts_a_fetch_from_whoever_has_it() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     own.flush_bare(10);
     assert_eq!(brief(&tell_note(&mut engine, 2, 1, own.note())), ["fetch 0..10 of 10 from 2"]);
     // One fetch per log.
@@ -126,7 +134,8 @@ fn a_larger_head_starts_a_fetch_from_whoever_has_it() {
 
 #[test]
 fn one_request_asks_for_a_bounded_range() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     own.flush_bare(9_000);
     assert_eq!(brief(&tell_note(&mut engine, 1, 1, own.note())), ["fetch 0..8192 of 9000 from 1"]);
 }
@@ -153,7 +162,8 @@ fn heads_that_lie_end_the_answer() {
 
 #[test]
 fn heads_that_this_roster_does_not_know_are_skipped() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     own.flush_bare(2);
     let early = note_over(2, 1, &Frontier::new(), UnixSeconds(KEYS_FROM.0 - 1));
     let notes = vec![(log(0xee), String::new()), (log(2), early), (log(1), own.note())];
@@ -163,7 +173,8 @@ fn heads_that_this_roster_does_not_know_are_skipped() {
 
 #[test]
 fn a_peers_head_of_the_own_log_goes_to_the_gate() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(0));
+    let mut engine = engine();
+    let mut own = OwnLog::new(0);
     own.flush_bare(2);
     assert_eq!(brief(&tell_note(&mut engine, 1, 0, own.note())), ["own head 2"]);
     assert_eq!(engine.mirror_size(&log(0)), TreeSize(0));
@@ -171,7 +182,8 @@ fn a_peers_head_of_the_own_log_goes_to_the_gate() {
 
 #[test]
 fn a_package_that_nobody_asked_for_is_not_looked_at() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     own.flush_bare(2);
     assert_eq!(brief(&package(&mut engine, 2, &own, 0)), ["Unsolicited by 2"]);
     tell_note(&mut engine, 1, 1, own.note());
@@ -181,7 +193,8 @@ fn a_package_that_nobody_asked_for_is_not_looked_at() {
 
 #[test]
 fn a_package_that_does_not_verify_sends_the_fetch_elsewhere() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     own.flush_bare(4);
     tell_note(&mut engine, 1, 1, own.note());
     tell_note(&mut engine, 2, 1, own.note());
@@ -196,7 +209,8 @@ fn a_package_that_does_not_verify_sends_the_fetch_elsewhere() {
 
 #[test]
 fn a_stalled_fetch_goes_to_another_peer() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     own.flush_bare(4);
     tell_note(&mut engine, 1, 1, own.note());
     tell_note(&mut engine, 2, 1, own.note());
@@ -212,7 +226,8 @@ fn a_stalled_fetch_goes_to_another_peer() {
 #[test]
 fn a_fetch_that_ends_empty_or_with_the_session_goes_to_another_peer() {
     for gone in [Input::FetchEnded { from: hub(1), log: log(1) }, Input::PeerDown(hub(1))] {
-        let (mut engine, mut own) = (engine(), OwnLog::new(1));
+        let mut engine = engine();
+        let mut own = OwnLog::new(1);
         own.flush_bare(4);
         tell_note(&mut engine, 1, 1, own.note());
         tell_note(&mut engine, 2, 1, own.note());
@@ -230,7 +245,8 @@ fn heads_are_asked_again_after_the_interval() {
 
 #[test]
 fn an_origin_over_its_budget_is_ignored_and_not_used() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     for _ in 0..CHECKPOINT_BURST {
         assert_eq!(brief(&announce(&mut engine, 1, &own.flush_bare(1)))[0], "Accept");
     }
@@ -245,7 +261,8 @@ fn an_origin_over_its_budget_is_ignored_and_not_used() {
 
 #[test]
 fn junk_spends_the_budget_of_the_neighbour_and_not_of_the_origin() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     let lie = Announcement { note: String::new(), ..own.clone().flush_bare(1) };
     for _ in 0..NEIGHBOUR_BURST {
         assert_eq!(brief(&announce(&mut engine, 2, &lie)), ["Reject", "Announcement by 2"]);
@@ -262,7 +279,8 @@ fn junk_spends_the_budget_of_the_neighbour_and_not_of_the_origin() {
 
 #[test]
 fn a_part_under_a_smaller_head_is_fetched_when_nobody_has_all() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     own.flush_bare(4);
     let part = own.clone();
     tell_note(&mut engine, 1, 1, {
@@ -304,7 +322,8 @@ fn a_restarted_engine_goes_on_from_the_store() {
 
 #[test]
 fn an_overlapping_announcement_brings_only_what_is_new() {
-    let (mut engine, mut own) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut own = OwnLog::new(1);
     let before = own.clone();
     announce(&mut engine, 1, &own.flush_bare(2));
     own.flush_bare(2);
@@ -325,7 +344,9 @@ fn leaves_and_headers_of_a_later_version_are_mirrored_and_forwarded() {
 
     use crate::consortium::{CONSORTIUM, urgent};
 
-    let (mut new_kind, mut new_flag, mut new_header) = (urgent(1), urgent(1), urgent(1));
+    let mut new_kind = urgent(1);
+    let mut new_flag = urgent(1);
+    let mut new_header = urgent(1);
     new_kind.leaf.kind = LeafKind::Unknown { code: 19, flags: 0x0003 };
     new_flag.leaf.kind = LeafKind::Unknown { code: 16, flags: 0x0007 };
     let wire = vec![0xa1, 0x02, 0x18, 0x63];
@@ -337,7 +358,9 @@ fn leaves_and_headers_of_a_later_version_are_mirrored_and_forwarded() {
     public.leaf.commitment = opening.commitment(&CONSORTIUM, &log(1), public.leaf.kind, public.leaf.flags);
     public.opening = Some(opening);
 
-    let (mut by_gossip, mut by_fetch, mut own) = (engine(), engine(), OwnLog::new(1));
+    let mut by_gossip = engine();
+    let mut by_fetch = engine();
+    let mut own = OwnLog::new(1);
     let announcement = own.flush(vec![new_kind, new_flag, public]);
     assert_eq!(brief(&announce(&mut by_gossip, 2, &announcement)), ["Accept", "commit 0..3"]);
     // Its inline envelope cannot be checked: the leaf is taken and nobody is blamed, but the bytes are not passed on.

@@ -59,7 +59,8 @@ fn convicted(outputs: &[Output], at: u64) -> EvidenceShare {
 
 /// A public leaf of some hub's log.
 fn public(number: u8, share: &PublicShare, binding: Binding) -> Entry {
-    let (kind, flags) = (share.leaf_kind(), LeafFlags::default());
+    let kind = share.leaf_kind();
+    let flags = LeafFlags::default();
     let inner_mac = empty_audit(Blinding::new([8; 32])).inner_mac();
     let opening = Opening { r: Blinding::new([7; 32]), share: share.to_bytes(), inner_mac };
     let commitment = opening.commitment(&CONSORTIUM, &log(number), kind, flags);
@@ -133,7 +134,8 @@ fn a_fork_met_while_fetching_convicts_the_log_and_not_the_peer() {
 
 #[test]
 fn a_peer_that_forges_packages_convicts_nobody() {
-    let (mut own, mut engine) = (OwnLog::new(1), engine());
+    let mut own = OwnLog::new(1);
+    let mut engine = engine();
     announce(&mut engine, 1, &own.flush_bare(3));
     own.flush_bare(4);
     tell_note(&mut engine, 2, 1, own.note());
@@ -148,15 +150,18 @@ fn a_peer_that_forges_packages_convicts_nobody() {
 /// A leaf of hub 2 that confirms a head of log 1.
 fn heads_leaf(size: u64, root: NodeHash) -> Entry {
     let heads = vec![LogHead { log: log(1), size: TreeSize(size), root }];
-    let (roster_version, roster_digest) = (RosterVersion(1), RosterDigest([0; 32]));
-    let (kind, suite) = (KindTag, Suite::Hybrid2026);
+    let roster_version = RosterVersion(1);
+    let roster_digest = RosterDigest([0; 32]);
+    let kind = KindTag;
+    let suite = Suite::Hybrid2026;
     let share = PublicShare::Heads(HeadsShare { kind, suite, heads, roster_version, roster_digest });
     public(2, &share, Binding([1; 32]))
 }
 
 #[test]
 fn heads_in_a_log_cause_few_questions_whatever_they_say() {
-    let (a, mut witness) = (forked(2, 3, 2).0, OwnLog::new(2));
+    let a = forked(2, 3, 2).0;
+    let mut witness = OwnLog::new(2);
     let mut engine = holding(&a);
     engine.step(NOW, Input::PeerDown(hub(2)));
     engine.step(NOW, Input::PeerUp(hub(0xa)));
@@ -230,7 +235,8 @@ fn silence_and_false_paths_send_the_question_elsewhere() {
 #[test]
 fn evidence_in_a_log_freezes_once_and_only_ever_further_down() {
     let (a, _) = forked(6, 3, 5);
-    let (mut engine, mut witness) = (holding(&a), OwnLog::new(2));
+    let mut engine = holding(&a);
+    let mut witness = OwnLog::new(2);
     let mut hear = |engine: &mut Hub, share: &EvidenceShare| {
         let announcement = witness.flush(vec![evidence_leaf(share)]);
         let mut said = brief(&announce(engine, 2, &announcement));
@@ -329,7 +335,8 @@ fn nothing_more_is_taken_of_a_frozen_log() {
 
 #[test]
 fn a_hub_that_is_behind_fetches_what_both_histories_have() {
-    let (mut engine, mut common) = (engine(), OwnLog::new(1));
+    let mut engine = engine();
+    let mut common = OwnLog::new(1);
     engine.resume_frozen(&evidence(300));
     assert_eq!(brief(&engine.step(NOW, Input::Tick)), ["fetch 0..300 of 300 from 1", "testify"]);
     common.flush_bare(300);
@@ -344,15 +351,19 @@ fn a_hub_that_is_behind_fetches_what_both_histories_have() {
 
 #[test]
 fn a_hub_hears_that_its_own_log_is_convicted() {
-    let (mut engine, mut witness) = (engine(), OwnLog::new(2));
+    let mut engine = engine();
+    let mut witness = OwnLog::new(2);
     let mut a = OwnLog::new(0);
     a.flush_bare(3);
     let mut b = OwnLog::new(0);
     b.flush(vec![bare(7)]);
-    let (kind, suite, transcript) = (KindTag, Suite::Hybrid2026, Vec::new());
+    let kind = KindTag;
+    let suite = Suite::Hybrid2026;
+    let transcript = Vec::new();
     let path = |own: &OwnLog| LeafPath::of(&own.tree, LeafIndex(0), own.frontier.size()).unwrap();
     let fork = cresset_protocol::log::evidence::ForkPoint { index: LeafIndex(0), older: path(&b), newer: path(&a) };
-    let (older, newer) = (b.note(), a.note());
+    let older = b.note();
+    let newer = a.note();
     let share = EvidenceShare { kind, suite, log: log(0), older, newer, transcript, fork: Some(fork) };
     assert!(codec::encode(&share).len() < 16_384);
     let announcement = witness.flush(vec![evidence_leaf(&share)]);
@@ -435,7 +446,8 @@ fn a_shallow_fork_hides_no_deeper_one() {
 
 #[test]
 fn a_frozen_log_grows_up_to_its_end_under_any_note_that_fits() {
-    let (mut own, mut engine) = (OwnLog::new(1), engine());
+    let mut own = OwnLog::new(1);
+    let mut engine = engine();
     announce(&mut engine, 1, &own.flush_bare(2));
     // Only the forger has the leaves up to the fork point.
     engine.resume_frozen(&evidence(6));
@@ -452,7 +464,8 @@ fn a_frozen_log_grows_up_to_its_end_under_any_note_that_fits() {
 
 #[test]
 fn evidence_waits_for_the_roster_that_knows_the_log() {
-    let (good, mut engine) = (evidence(6), engine());
+    let good = evidence(6);
+    let mut engine = engine();
     let mut older = roster();
     older.hubs.remove(1);
     engine.step(NOW, Input::Directory(Directory::from_roster(CONSORTIUM, &older).into()));

@@ -28,7 +28,8 @@ const LARGE: usize = MEMORY_BYTES_MAX + PIECE_BYTES + 77;
 
 fn open(dir: &Path) -> Store {
     let store = crate::test_backend::open(&dir.join("db"));
-    let (keys, wrap) = (FileKeyStore::open(dir.join("keys")).unwrap(), KeyName::new("wrap").unwrap());
+    let keys = FileKeyStore::open(dir.join("keys")).unwrap();
+    let wrap = KeyName::new("wrap").unwrap();
     let _ = keys.generate_wrapping(&wrap);
     store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &keys, &wrap).unwrap());
     store.logs.register_log(&LOG, "at.example/prov/1", b"manifest").unwrap();
@@ -123,7 +124,8 @@ fn envelopes_and_payloads_of_every_length_read_back() {
         assert!(store.envelopes.envelope(&digest(n)).unwrap().unwrap() == bytes, "{n}");
         assert_eq!(store.envelopes.status(&digest(n)).unwrap().unwrap().len, bytes.len() as u64);
         assert!(*store.objects.payload(&object(n)).unwrap().unwrap() == bytes, "{n}");
-        let (mut reader, mut read) = (store.objects.read_payload(&object(n)).unwrap().unwrap(), Vec::new());
+        let mut reader = store.objects.read_payload(&object(n)).unwrap().unwrap();
+        let mut read = Vec::new();
         assert_eq!(reader.len(), bytes.len() as u64);
         reader.read_to_end(&mut read).unwrap();
         assert!(read == bytes, "{n}");
@@ -190,7 +192,8 @@ fn an_older_data_directory_goes_on() {
         batch.put(Cf::Meta, "schema", 4u32.to_be_bytes());
         batch.commit().unwrap();
     }
-    let (options, db) = (rocksdb::Options::default(), dir.path().join("db"));
+    let options = rocksdb::Options::default();
+    let db = dir.path().join("db");
     let mut older = rocksdb::DB::open_cf(&options, &db, rocksdb::DB::list_cf(&options, &db).unwrap()).unwrap();
     older.drop_cf(Cf::Piece.name()).unwrap();
     older.drop_cf(Cf::Large.name()).unwrap();

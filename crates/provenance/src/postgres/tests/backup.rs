@@ -22,14 +22,16 @@ fn is_readable(store: &Store, object: &ObjectRef) -> bool {
 
 /// Restores a backup through the directory `name`, and returns the store and whether it knows that it was restored.
 fn restore_to(settings: &Settings, root: &Path, name: &str) -> (Store, bool) {
-    let (lease, dir) = (acquire(settings), root.join(name));
+    let lease = acquire(settings);
+    let dir = root.join(name);
     let [database, data_keys, fences] = ["db", "erase", "fence"].map(|name| dir.join(name));
     let embedded = Embedded { database: &database, data_keys: &data_keys, fences: &fences };
     prepare_restore(&lease, &embedded).unwrap();
     restore(&root.join("backups"), Some("1"), &dir, &CONSORTIUM).unwrap();
     to_postgres(&embedded, &lease, &mut drop).unwrap();
     assert!(matches!(prepare_restore(&lease, &embedded), Err(MigrateError::TargetInUse)));
-    let (store, mut calls) = (open(&lease, root), 0);
+    let store = open(&lease, root);
+    let mut calls = 0;
     for _ in 0..2 {
         let count = || {
             calls += 1;
@@ -48,8 +50,10 @@ fn in_schema(server: &Server, schema: &str) -> DatabaseSettings {
 #[test]
 fn a_backup_adds_only_what_changed_and_loses_erased_keys() {
     let (Some(server), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
-    let (dir, lease) = (dir.path(), acquire(&server.settings()));
-    let (store, backups) = (bound(&lease, dir), dir.join("backups"));
+    let dir = dir.path();
+    let lease = acquire(&server.settings());
+    let store = bound(&lease, dir);
+    let backups = dir.join("backups");
     lease.files().update(&[("national/accounts.cbor", Some(b"accounts")), ("fence/writer.stamp", Some(b"1"))]).unwrap();
     let [erased, kept] = [1, 2].map(|n| put(&store, n).unwrap());
     (0..96_u8).for_each(|n| store.cursors.set_cursor(&format!("large/{n:02}"), &vec![n; 256 << 10]).unwrap());
@@ -82,7 +86,8 @@ fn a_backup_adds_only_what_changed_and_loses_erased_keys() {
 #[test]
 fn a_surviving_key_database_keeps_what_was_erased_after_the_backup_erased() {
     let (Some(server), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
-    let (dir, key_database) = (dir.path(), Some(in_schema(&server, "keys")));
+    let dir = dir.path();
+    let key_database = Some(in_schema(&server, "keys"));
     let settings = Settings { key_database, ..server.settings() };
     let lease = acquire(&settings);
     let store = bound(&lease, dir);

@@ -37,7 +37,8 @@ fn pooler(serve: impl FnOnce(TcpStream) + Send + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
-        let (mut client, mut length) = (listener.accept().unwrap().0, [0; 4]);
+        let mut client = listener.accept().unwrap().0;
+        let mut length = [0; 4];
         client.read_exact(&mut length).unwrap();
         client.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize - 4]).unwrap();
         serve(client);
@@ -88,7 +89,8 @@ fn a_pooler_that_ignores_the_session_options_is_named() {
     let mut upstream = UnixStream::connect(format!("{}/.s.PGSQL.{}", server.host(), server.port)).unwrap();
     let port = pooler(move |mut client| {
         upstream.write_all(&with_length(b"\0\x03\0\0user\0cresset\0database\0cresset\0\0")).unwrap();
-        let (mut from, mut to) = (upstream.try_clone().unwrap(), client.try_clone().unwrap());
+        let mut from = upstream.try_clone().unwrap();
+        let mut to = client.try_clone().unwrap();
         std::thread::spawn(move || std::io::copy(&mut from, &mut to));
         drop(std::io::copy(&mut client, &mut upstream));
     });

@@ -34,7 +34,8 @@ fn an_unsafe_server_is_refused_with_the_reason() {
 #[test]
 fn a_stale_epoch_writes_nothing() {
     let (Some(server), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
-    let (postgres, old) = (Postgres::new(&server.settings()).unwrap(), acquire(&server.settings()));
+    let postgres = Postgres::new(&server.settings()).unwrap();
+    let old = acquire(&server.settings());
     let store = open(&old, dir.path());
     assert!(postgres.try_acquire().unwrap().is_none());
     // A rejected write does not cost the lease.
@@ -49,9 +50,10 @@ fn a_stale_epoch_writes_nothing() {
         stale.run(WAIT_MAX, move |session| writes.apply(session, i64::from(epoch), "on")).map_err(PostgresError::from)
     };
     write(1).unwrap();
-    let (origin, head) = (Origin::new("ee.example", 1).unwrap(), Head { size: TreeSize(1), root: NodeHash([1; 32]) });
-    let (fence, value) =
-        (store.open_fence(dir.path(), &origin).unwrap(), FenceValue { generation: 1, head, boot: BootId([1; 16]) });
+    let origin = Origin::new("ee.example", 1).unwrap();
+    let head = Head { size: TreeSize(1), root: NodeHash([1; 32]) };
+    let fence = store.open_fence(dir.path(), &origin).unwrap();
+    let value = FenceValue { generation: 1, head, boot: BootId([1; 16]) };
     fence.compare_and_swap(None, &value).unwrap();
 
     server.sql("SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory'");

@@ -13,7 +13,8 @@ use crate::db::Db;
 use crate::transfer::{Embedded, MigrateError, Phase, to_embedded, to_postgres};
 
 pub(super) fn leaf(n: u64) -> Entry {
-    let (commitment, binding) = (Commitment([1; 32]), Binding([4; 32]));
+    let commitment = Commitment([1; 32]);
+    let binding = Binding([4; 32]);
     Entry::bare(Leaf {
         kind: LeafKind::Private,
         flags: LeafFlags::default(),

@@ -52,7 +52,8 @@ fn a_replica_follows_the_writer_and_cannot_write() {
     assert!(matches!(postgres.follow(ReadFrom::Primary), Err(PostgresError::Empty { .. })));
     let lease = acquire(&server.settings());
     assert_fails(Store::open_postgres(&lease, dir.path()), "holds no hub");
-    let (writer, replica) = (open(&lease, dir.path()), postgres.follow(ReadFrom::Primary).unwrap());
+    let writer = open(&lease, dir.path());
+    let replica = postgres.follow(ReadFrom::Primary).unwrap();
     let reader = Store::open_replica(&replica, dir.path()).unwrap();
     attach_keys(&reader, dir.path());
     assert!(replica.catch_up(WAIT_MAX));
@@ -70,7 +71,8 @@ fn a_replica_follows_the_writer_and_cannot_write() {
     lease.files().delete("accounts/a").unwrap();
     assert_eq!(replica.files().list("accounts/").unwrap(), [("accounts/b".to_owned(), b"2".to_vec())]);
 
-    let (position, name) = (reader.sightings.sightings_position(), SightingName { event: uuid(1), uuid: uuid(2) });
+    let position = reader.sightings.sightings_position();
+    let name = SightingName { event: uuid(1), uuid: uuid(2) };
     writer
         .sightings
         .add_sightings(&[NewSighting { name, reporter: [0; 16], seen: UnixSeconds(1), sighting: vec![1] }])

@@ -22,7 +22,9 @@ impl Random {
 
 /// Everything that was read.
 fn exercise(db: &Db) -> Vec<Vec<u8>> {
-    let (mut random, mut read, mut held) = (Random(19), Vec::new(), Vec::new());
+    let mut random = Random(19);
+    let mut read = Vec::new();
+    let mut held = Vec::new();
     for round in 0..40 {
         // Held across later commits, which must discard what they change.
         let hinted: Vec<_> = (0..30).map(|_| random.key(3..=5)).collect();
@@ -75,7 +77,8 @@ fn postgres_reads_and_writes_like_rocksdb() {
 fn prefetched_rows_last_until_a_commit_touches_them_or_the_set_or_lease_ends() {
     let Some(server) = Server::start() else { return };
     let lease = acquire(&server.settings());
-    let (tables, family) = (lease.databases.main.clone(), Cf::Cursor.name());
+    let tables = lease.databases.main.clone();
+    let family = Cf::Cursor.name();
     let prefetch = || tables.prefetch(family, [b"a", b"b", b"c"].into_iter().map(Vec::from));
     let counts = || [b"a", b"b", b"c"].map(|prefix| tables.prefetched(family, prefix).map(|rows| rows.len()));
     tables.put(family, b"a1", b"small").unwrap();

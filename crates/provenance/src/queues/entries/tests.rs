@@ -10,7 +10,8 @@ const LOG: LogId = LogId([2; 32]);
 
 fn store(dir: &std::path::Path) -> Store {
     let store = crate::test_backend::open(&dir.join("db"));
-    let (keys, wrap) = (FileKeyStore::open(dir.join("keys")).unwrap(), KeyName::new("wrap").unwrap());
+    let keys = FileKeyStore::open(dir.join("keys")).unwrap();
+    let wrap = KeyName::new("wrap").unwrap();
     let _ = keys.generate_wrapping(&wrap);
     store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &keys, &wrap).unwrap());
     store

@@ -62,7 +62,8 @@ impl Examination {
         let token = token.map_or_else(|| only_token(&entered), Ok).map_err(Fault::into_error)?;
         let quirks = super::profile(&entered, profile.as_deref()).map_err(Fault::into_error)?;
         drop(entered);
-        let (module, pin) = (module.to_owned(), PinSource::Prompt(PromptSource {}));
+        let module = module.to_owned();
+        let pin = PinSource::Prompt(PromptSource {});
         let config = Pkcs11Config { module, token, pin, profile, software_keys: None, sessions: None, isolated: false };
         Ok(Self { module: loaded, config, profile: quirks })
     }

@@ -46,7 +46,8 @@ fn signs_p384(store: &dyn KeyStore) {
 }
 
 fn signs_ml_dsa(store: &dyn KeyStore) {
-    let (small, large) = (name("log-ml-dsa"), name("officer-ml-dsa"));
+    let small = name("log-ml-dsa");
+    let large = name("officer-ml-dsa");
     let public = store.generate_ml_dsa_65(&small).unwrap();
     assert_eq!(store.ml_dsa_65(&small).unwrap(), public);
     let signature = store.sign_ml_dsa_65(&small, b"message").unwrap();
@@ -94,7 +95,9 @@ fn wraps(store: &dyn KeyStore) {
 }
 
 fn refuses(store: &dyn KeyStore) {
-    let (p384, wrap, none) = (name("log-p384"), name("wrap"), name("none"));
+    let p384 = name("log-p384");
+    let wrap = name("wrap");
+    let none = name("none");
     assert!(matches!(store.generate_p384(&p384), Err(KeyStoreError::AlreadyExists { .. })));
     assert!(matches!(store.generate_ml_dsa_65(&p384), Err(KeyStoreError::AlreadyExists { .. })));
     assert!(matches!(store.generate_wrapping(&p384), Err(KeyStoreError::AlreadyExists { .. })));
@@ -139,7 +142,8 @@ pub(crate) fn signs_concurrently(store: &dyn KeyStore) {
 /// Signatures per second, printed for whoever runs the test with `--nocapture`.
 pub(crate) fn print_rates(store: &dyn KeyStore) {
     const ROUNDS: u32 = 200;
-    let (p384, ml_dsa) = (name("rate-p384"), name("rate-ml-dsa"));
+    let p384 = name("rate-p384");
+    let ml_dsa = name("rate-ml-dsa");
     store.generate_p384(&p384).unwrap();
     store.generate_ml_dsa_65(&ml_dsa).unwrap();
     let rate = |sign: &dyn Fn()| {

@@ -67,7 +67,8 @@ async fn what_a_later_version_marks_more_strictly_leaves_the_server() {
 async fn an_error_is_emptied_there_and_personal_data_is_deleted() {
     let bench = Bench::open(Kind::Server).await;
     bench.content().deletes = true;
-    let (services, event) = (&bench.alone.node.services, ObjectUuid::parse_hyphenated(&uuid(1)).unwrap());
+    let services = &bench.alone.node.services;
+    let event = ObjectUuid::parse_hyphenated(&uuid(1)).unwrap();
     let withdraw = |class| {
         let order = Order { uuid: event, class, reason: "a test".into(), by: "user 1".into() };
         tokio::task::block_in_place(|| services.withdrawals.withdraw(&order)).unwrap();

@@ -57,7 +57,8 @@ async fn a_server_hears_once_what_was_seen_and_never_at_whom() {
         .map(|seen| (seen["uuid"].as_str().unwrap(), seen["Organisation"]["uuid"].as_str().unwrap()))
         .collect();
     let hyphenated = |hub: HubId| cresset_misp::hub_uuid(&hub).hyphenated();
-    let (me, ee) = (hyphenated(bench.alone.node.services.log.me), hyphenated(hub("EE")));
+    let me = hyphenated(bench.alone.node.services.log.me);
+    let ee = hyphenated(hub("EE"));
     assert_eq!(named, [(&*uuid(0x60), &*me), (&*uuid(0x61), &*ee)].into());
     assert!(!json!(told).to_string().contains("bank"));
     assert_eq!(bench.connector.sync(Direction::Push).await.sightings, 0);

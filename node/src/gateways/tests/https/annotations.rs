@@ -45,7 +45,8 @@ fn texts<'v>(lines: &'v [Value], key: &str) -> Vec<&'v str> {
 #[tokio::test(flavor = "multi_thread")]
 async fn pushed_notes_go_as_far_as_what_they_are_about() {
     let bench = Bench::open().await;
-    let (server, puller) = (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&[]));
+    let server = bench.account(AccountKind::Organisation, &["publishes"]);
+    let puller = bench.stranger(&[]);
     let mut event = layered();
     bench.pushed(&server, "/events/add/metadata:1", json!({ "Event": event })).await;
     bench.pushed(&server, PUSH, note(0, ("Event", LAYERED), MONDAY)).await;
@@ -136,7 +137,8 @@ async fn a_client_writes_changes_and_deletes_its_notes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_reaches_the_owner_and_its_answer_reaches_everybody() {
     let bench = Bench::open().await;
-    let (owner, server) = (bench.account(AccountKind::Person, &["publishes"]), bench.partner());
+    let owner = bench.account(AccountKind::Person, &["publishes"]);
+    let server = bench.partner();
     bench.done(&owner, "/events/add", layered()).await;
     let proposal = |uuid: String, old_id: &str, value: &str| {
         json!({
@@ -177,7 +179,8 @@ async fn a_proposal_reaches_the_owner_and_its_answer_reaches_everybody() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_may_not_change_an_attribute_proposes_the_change() {
     let bench = Bench::open().await;
-    let (owner, other) = (bench.account(AccountKind::Person, &["publishes"]), bench.partner());
+    let owner = bench.account(AccountKind::Person, &["publishes"]);
+    let other = bench.partner();
     bench.done(&owner, "/events/add", layered()).await;
     let (_, refused) =
         bench.call(&other, "POST", &format!("/attributes/edit/{}", uuid(0)), json!({ "comment": "x" })).await;
@@ -196,7 +199,8 @@ async fn a_client_that_may_not_change_an_attribute_proposes_the_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_with_a_restriction_of_its_own_is_refused() {
     let bench = Bench::open().await;
-    let (owner, other) = (bench.account(AccountKind::Person, &["publishes"]), bench.partner());
+    let owner = bench.account(AccountKind::Person, &["publishes"]);
+    let other = bench.partner();
     bench.done(&owner, "/events/add", layered()).await;
     for (key, restriction) in [("Tag", json!([{ "name": "tlp:red" }])), ("distribution", json!("0"))] {
         let proposal = json!({ "type": "domain", "value": "secret.example.org", key: restriction });

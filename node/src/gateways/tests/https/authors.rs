@@ -72,7 +72,8 @@ async fn an_author_does_not_see_what_others_add_under_a_strict_label() {
 #[tokio::test(flavor = "multi_thread")]
 async fn searches_and_sightings_include_the_drafts_of_the_own_organisation() {
     let bench = Bench::open().await;
-    let (author, stranger) = (bench.account(AccountKind::Person, &["publishes"]), bench.stranger(&["contributes"]));
+    let author = bench.account(AccountKind::Person, &["publishes"]);
+    let stranger = bench.stranger(&["contributes"]);
     let mut draft = draft();
     (draft["Attribute"][0]["to_ids"], draft["Tag"]) =
         (json!(true), json!([{ "name": "tlp:green" }, { "name": "PAP:GREEN" }]));

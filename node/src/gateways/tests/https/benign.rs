@@ -125,7 +125,8 @@ async fn each_cause_of_a_missing_value_is_explained() {
     ];
     bench.publish(actionable(attributes)).await;
     let gateways = bench.gateways(&GatewayConfig::default());
-    let (context, block_lists) = (gateways.context, gateways.feeds.block_lists.clone());
+    let context = gateways.context;
+    let block_lists = gateways.feeds.block_lists.clone();
     let listing = Listing { search: bench.alone.node.control.search.clone(), context, block_lists };
     let explain = |value: &str, min_score: u8| -> Explanation {
         let order = ListingOrder { values: vec![value.to_owned()], min_score, ..ListingOrder::default() };

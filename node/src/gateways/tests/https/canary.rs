@@ -174,13 +174,15 @@ pub(super) fn has_canary(text: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_canary_reaches_no_other_hub() {
-    let (bench, mut random) = (Bench::open().await, Random(seed()));
+    let bench = Bench::open().await;
+    let mut random = Random(seed());
     for (row, restriction) in restrictions().iter().enumerate() {
         for place in 0..PLACES {
             let case = Case::new(row * PLACES + place, restriction, place, &mut random);
             let planned =
                 publish::plan(&bench.alone.node.services.publisher, &case.native(), &PublishOrder::default()).unwrap();
-            let (object, views) = (&planned[0].parsed.object, &planned[0].plan.views);
+            let object = &planned[0].parsed.object;
+            let views = &planned[0].plan.views;
             let tree = AttributeTree::build(object, AttributeSeed::new([7; 32])).unwrap();
             assert_eq!(views.iter().map(|view| view.hubs.len()).sum::<usize>(), 2, "{}", case.event);
             for view in views {
@@ -209,7 +211,8 @@ fn passes_on_canary(value: &Value) -> bool {
 
 /// Publishes one event for each place, and returns their UUIDs and control values.
 async fn publish_cases(bench: &Bench, restrictions: &[Value]) -> Vec<(String, String)> {
-    let (mut random, mut published) = (Random(seed()), Vec::new());
+    let mut random = Random(seed());
+    let mut published = Vec::new();
     let first = random.below(restrictions.len());
     for (place, restriction) in (0..PLACES).zip(restrictions.iter().cycle().skip(first)) {
         let case = Case::new(place, restriction, place, &mut random);

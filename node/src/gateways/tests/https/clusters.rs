@@ -41,7 +41,8 @@ async fn offered(bench: &Bench, key: &str) -> Vec<(String, String)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_goes_as_far_as_its_own_distribution_and_its_place_in_the_event_allow() {
     let bench = Bench::open().await;
-    let (server, puller) = (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&[]));
+    let server = bench.account(AccountKind::Organisation, &["publishes"]);
+    let puller = bench.stranger(&[]);
     assert_eq!(bench.get(&server, "/servers/getVersion").await.unwrap()["perm_galaxy_editor"], true);
     for (number, distribution) in [(0, 1), (1, 0), (2, 3), (3, 3)] {
         bench.pushed(&server, "/galaxies/pushCluster", cluster(number, 7, distribution)).await;
@@ -83,7 +84,8 @@ async fn a_cluster_goes_as_far_as_its_own_distribution_and_its_place_in_the_even
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_follows_its_own_versions_and_those_of_its_event() {
     let mut bench = Bench::open().await;
-    let (server, puller) = (bench.account(AccountKind::Organisation, &["publishes"]), bench.partner());
+    let server = bench.account(AccountKind::Organisation, &["publishes"]);
+    let puller = bench.partner();
     let mut event = event(LAYERED, "Otters", "tlp:green");
     (event["Tag"], event["Galaxy"]) = (json!([{ "name": "tlp:green" }, tag(0)]), json!([]));
     bench.pushed(&server, "/events/add/metadata:1", json!({ "Event": event })).await;
@@ -136,7 +138,8 @@ async fn what_is_no_custom_cluster_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn related_clusters_and_notes_on_a_cluster_travel_with_it() {
     let bench = Bench::open().await;
-    let (server, puller) = (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&[]));
+    let server = bench.account(AccountKind::Organisation, &["publishes"]);
+    let puller = bench.stranger(&[]);
     let relating = |version| {
         let relation =
             |number, level| json!({ "referenced_galaxy_cluster_uuid": cluster_uuid(number), "distribution": level });

@@ -39,7 +39,9 @@ pub(super) fn calls(id: &str) -> Vec<Call> {
                 &operation["requestBody"]["content"]["application/json"]["schema"]
             };
             for body in bodies(schema, &document, id, only_reads) {
-                let (operation, method, target) = (format!("{method} {path}"), method.clone(), target.clone());
+                let operation = format!("{method} {path}");
+                let method = method.clone();
+                let target = target.clone();
                 calls.push(Call { operation, method, target, body, only_reads });
             }
         }

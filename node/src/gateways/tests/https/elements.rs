@@ -18,7 +18,8 @@ fn file(names: &[&str]) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_is_read_changed_referred_to_and_deleted() {
     let bench = Bench::open().await;
-    let (writer, stranger) = (drafted(&bench).await, bench.stranger(&["contributes"]));
+    let writer = drafted(&bench).await;
+    let stranger = bench.stranger(&["contributes"]);
     let add = format!("/objects/add/{LAYERED}/breakOnDuplicate:1");
     let mut object = bench.done(&writer, &add, file(&["a.exe", "b.exe"])).await["Object"].take();
     assert_eq!(bench.call(&writer, "POST", &add, file(&["b.exe", "a.exe"])).await.0, StatusCode::FORBIDDEN);
@@ -77,7 +78,8 @@ async fn indicators_in_a_text_become_attributes_once() {
         json!({ "name": "Resolvers", "type": "cidr", "list": ["8.8.8.0/24"], "matching_attributes": ["ip-dst"] });
     std::fs::write(folder.path().join("resolvers.json"), list.to_string()).unwrap();
     let bench = Bench::configured(|config| config.publish.warninglists = Some(folder.path().to_owned())).await;
-    let (writer, target) = (drafted(&bench).await, format!("/events/freeTextImport/{LAYERED}"));
+    let writer = drafted(&bench).await;
+    let target = format!("/events/freeTextImport/{LAYERED}");
     let import = async |more: Value| {
         let mut asked = json!({ "value": "It calls bad[.]example and 8.8.8.8." });
         asked.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -94,7 +96,8 @@ async fn indicators_in_a_text_become_attributes_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_is_read_changed_and_deleted_at_its_own_address() {
     let bench = Bench::open().await;
-    let (writer, address) = (drafted(&bench).await, format!("/events/{LAYERED}"));
+    let writer = drafted(&bench).await;
+    let address = format!("/events/{LAYERED}");
     for method in ["PUT", "POST"] {
         assert_eq!(bench.call(&writer, method, &address, json!({ "info": method })).await.1["Event"]["info"], method);
     }

@@ -83,7 +83,8 @@ async fn galaxies_are_those_of_what_the_caller_sees() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_account_sees_itself_and_its_role() {
     let bench = Bench::open().await;
-    let (writer, _) = (bench.account(AccountKind::Person, &["publishes"]), bench.account(AccountKind::Person, &[]));
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
+    let _ = bench.account(AccountKind::Person, &[]);
     let (_, users) = ask_json(&bench, &writer, "GET", "/admin/users/index", Value::Null).await;
     let (_, me) = ask_json(&bench, &writer, "GET", "/users/view/me", Value::Null).await;
     assert_eq!(users, json!([me]));

@@ -99,8 +99,8 @@ impl Bench {
     }
 
     fn erase_newest(&self, number: usize) {
-        let (catalog, uuid) =
-            (&self.alone.node.services.catalog, ObjectUuid::parse_hyphenated(&event_uuid(number)).unwrap());
+        let catalog = &self.alone.node.services.catalog;
+        let uuid = ObjectUuid::parse_hyphenated(&event_uuid(number)).unwrap();
         self.alone
             .node
             .services
@@ -115,7 +115,8 @@ impl Bench {
 async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     let (bench, _) = Bench::filled(1).await;
     bench.publish(layered()).await;
-    let (access, request) = (bench.gateways(&GatewayConfig::default()).context.access, Arc::new(()));
+    let access = bench.gateways(&GatewayConfig::default()).context.access;
+    let request = Arc::new(());
     let principal = bench.accounts.snapshot().all().next().unwrap().principal();
     let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
     let titles = |term: Term| -> Vec<String> {
@@ -204,7 +205,8 @@ mod slow {
         let targets = ["/events/index/minimal:1/published:1", "/feed/manifest.json"];
         let mut etags = [String::new(), String::new()];
         let mut changed = async || {
-            let (mut changed, before) = (Vec::new(), bench.counters().rows_read);
+            let mut changed = Vec::new();
+            let before = bench.counters().rows_read;
             for (target, etag) in targets.iter().zip(&mut etags) {
                 let (status, new, _) = bench.poll(&key, target, etag).await;
                 assert_eq!(status == StatusCode::NOT_MODIFIED, new == *etag, "{target}");
@@ -315,11 +317,13 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn hidden_events_change_no_listing_count_cursor_or_etag() {
         let (mut bench, key) = Bench::filled(5).await;
-        let (access, request) = (bench.gateways(&GatewayConfig::default()).context.access, Arc::new(()));
+        let access = bench.gateways(&GatewayConfig::default()).context.access;
+        let request = Arc::new(());
         let principal = bench.accounts.snapshot().all().next().unwrap().principal();
         let feed = || {
             let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
-            let (mut pages, mut cursor) = (Vec::<(usize, bool, String)>::new(), None::<String>);
+            let mut pages = Vec::<(usize, bool, String)>::new();
+            let mut cursor = None::<String>;
             while pages.last().is_none_or(|(count, ..)| *count > 0) {
                 let page = reader.changes(cursor.as_deref(), 2).unwrap().unwrap();
                 pages.push((page.changes.len(), page.more, page.cursor.clone()));

@@ -36,7 +36,8 @@ mod slow {
         let key = bench.account(AccountKind::Constituent, &[]);
         let shown: Vec<String> = (0..ATTRIBUTES).step_by(2).map(|number| format!("h{number}.example.org")).collect();
 
-        let (view, search) = (format!("/events/view/{LAYERED}"), "/events/restSearch");
+        let view = format!("/events/view/{LAYERED}");
+        let search = "/events/restSearch";
         for (method, target) in [("GET", view.as_str()), ("GET", &format!("/feed/{LAYERED}.json")), ("POST", search)] {
             let (parts, text) = bench.ask(&key, method, target, &Value::Null).await;
             assert!(parts.status.is_success() && !parts.headers.contains_key("content-length"), "{target}: {parts:?}");

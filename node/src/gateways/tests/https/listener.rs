@@ -41,7 +41,8 @@ struct ClientIdentity {
 
 impl Authority {
     fn new() -> Self {
-        let (key, mut parameters) = (KeyPair::generate().unwrap(), CertificateParams::new(Vec::new()).unwrap());
+        let key = KeyPair::generate().unwrap();
+        let mut parameters = CertificateParams::new(Vec::new()).unwrap();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let pem = parameters.self_signed(&key).unwrap().pem();
@@ -70,7 +71,8 @@ struct Served {
 
 impl Served {
     async fn start(authority: &Authority, connections_per_address: usize) -> Self {
-        let (bench, folder) = (Bench::open().await, tempfile::tempdir().unwrap());
+        let bench = Bench::open().await;
+        let folder = tempfile::tempdir().unwrap();
         let client_ca = folder.path().join("clients.pem");
         std::fs::write(&client_ca, &authority.pem).unwrap();
         let settings = GatewayConfig {
@@ -81,7 +83,8 @@ impl Served {
         };
         let now = UnixSeconds(jiff::Timestamp::now().as_second().unsigned_abs());
         let listener = Listener::open(&settings, folder.path(), "at.hub.example", now).unwrap().unwrap();
-        let (handle, routes) = (Handle::new(), bench.router.clone());
+        let handle = Handle::new();
+        let routes = bench.router.clone();
         let task = tokio::spawn(listener.serve(routes, handle.clone()));
         let port = handle.listening().await.unwrap().port();
         let certificate = self_signed_path(folder.path());
@@ -115,9 +118,11 @@ impl Drop for Served {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_certificate_stands_for_its_account_and_no_other_does() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     let served = Served::start(&authority, 64).await;
-    let (known, unknown) = (authority.certify("misp.example"), authority.certify("unknown.example"));
+    let known = authority.certify("misp.example");
+    let unknown = authority.certify("unknown.example");
     let account = served.bench.certified(AccountKind::Organisation, &known.pem);
 
     let (status, text) = served.whoami(&served.client(HERE, Some(&known))).await.unwrap();
@@ -173,7 +178,8 @@ async fn a_client_that_is_refused_while_it_sends_gets_the_refusal() {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(&served.certificate).unwrap());
     let tls = ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions();
-    let (tls, address) = (Arc::new(tls.unwrap().with_root_certificates(roots).with_no_client_auth()), served.address);
+    let tls = Arc::new(tls.unwrap().with_root_certificates(roots).with_no_client_auth());
+    let address = served.address;
     let reader = served.bench.account(AccountKind::Person, &[]);
     for (key, path, expected) in [
         (reader.as_str(), "events/add", "This account reads"),

@@ -63,9 +63,11 @@ async fn an_assistants_account_calls_nothing_but_its_endpoint() {
 
 /// Calls everything; gives how often, and what was wrong.
 async fn check(bench: &Bench, principal: &Principal) -> (usize, Vec<String>) {
-    let (hidden, absent) = (&principal.hidden, absent_like(&principal.hidden));
+    let hidden = &principal.hidden;
+    let absent = absent_like(&principal.hidden);
     let calls = calls(hidden).into_iter().zip(calls(&absent));
-    let (mut count, mut faults) = (0, Vec::new());
+    let mut count = 0;
+    let mut faults = Vec::new();
     for (call, control) in calls.filter(|(call, _)| !principal.creates.contains(&call.operation.as_str())) {
         let (told, control) =
             tokio::join!(tell(bench, principal, &call, hidden), tell(bench, principal, &control, &absent));

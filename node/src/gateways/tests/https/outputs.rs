@@ -33,7 +33,8 @@ fn sample(format: &str, number: usize, host: &str, remark: &str) -> String {
 
 /// Publishes it with `--label green`, and gives its first object.
 async fn publish(origin: &Services, format: &str, text: String) -> Result<String, ServiceError> {
-    let (publisher, formats) = (&origin.publisher, Formats::default());
+    let publisher = &origin.publisher;
+    let formats = Formats::default();
     let imported = file::import(&formats, text.into_bytes(), About { format: Some(format), ..About::default() });
     let imported = imported.map_err(|error| ServiceError::usage(error.to_string()))?;
     let media_type = imported.stated_media_type().map(str::to_owned);
@@ -50,7 +51,8 @@ async fn publish(origin: &Services, format: &str, text: String) -> Result<String
 
 /// All answers to these requests, for a new account that reads all but TLP:RED.
 async fn read(bench: &Bench, targets: Vec<String>) -> String {
-    let (key, mut told) = (bench.account(AccountKind::Organisation, &["need to know"]), String::new());
+    let key = bench.account(AccountKind::Organisation, &["need to know"]);
+    let mut told = String::new();
     for target in targets {
         let (parts, text) = bench.ask(&key, "GET", &target, &Value::Null).await;
         let is_answered = !parts.status.is_server_error() && parts.status != StatusCode::TOO_MANY_REQUESTS;
@@ -66,12 +68,14 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn what_a_sign_governs_is_in_no_output_of_a_receiving_hub() {
         let bench = Bench::open().await;
-        let (origin, receiver) = (bench.alone.start_peer("EE", Formats::default()).await, &bench.alone.node.services);
+        let origin = bench.alone.start_peer("EE", Formats::default()).await;
+        let receiver = &bench.alone.node.services;
         // Sightings and manifests are made by the hub itself.
         let formats = Vec::from_iter(
             Formats::default().names().filter(|name| !["sightings", "attachment"].contains(name)).chain(["list"]),
         );
-        let (mut objects, mut controls) = (Vec::new(), Vec::new());
+        let mut objects = Vec::new();
+        let mut controls = Vec::new();
         // What no description can fill in.
         let mut lists = vec!["/feeds/rules/yara".to_owned(), "/feeds/rules/sigma".to_owned()];
         for (number, format) in (1..).step_by(3).zip(formats) {

@@ -36,7 +36,8 @@ async fn an_administrator_looks_after_colleagues_and_nobody_else() {
     let own = bench.add("Grid SOC", Person, &[], None);
 
     let added = bench.told(&administrator, "POST", "/accounts", json!({ "name": "analyst" })).await.unwrap();
-    let (analyst, key) = (only(&added).id.clone(), added.key.clone().unwrap());
+    let analyst = only(&added).id.clone();
+    let key = added.key.clone().unwrap();
     assert_eq!(bench.status(&key, "/users/view/me").await, StatusCode::OK);
     // A sharing group that the administrator is not in.
     let senior_id = AccountId::parse(&only(&senior).id).unwrap();

@@ -20,8 +20,10 @@ fn account(bench: &Bench) -> Arc<cresset_gateway::accounts::Account> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_disconnects_keeps_its_permit_while_the_read_goes_on() {
-    let (bench, permits) = (Bench::open().await, Arc::new(Semaphore::new(1)));
-    let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel::<()>());
+    let bench = Bench::open().await;
+    let permits = Arc::new(Semaphore::new(1));
+    let (begin, begun) = oneshot::channel();
+    let (end, ended) = mpsc::channel::<()>();
     let caller = Caller::new(account(&bench), permits.clone().acquire_owned().await.ok());
     let gateways = bench.gateways(&GatewayConfig::default());
     let read = gateways.misp.events().read(caller, Output::INTERACTIVE, move |_| {
@@ -47,7 +49,8 @@ async fn what_is_cached_of_an_erased_object_is_dropped() {
     }
     let bench = Bench::open().await;
     bench.publish(layered()).await;
-    let (access, request) = (bench.gateways(&GatewayConfig::default()).context.access, Arc::new(()));
+    let access = bench.gateways(&GatewayConfig::default()).context.access;
+    let request = Arc::new(());
     let reader = access.reader(account(&bench).principal(), Output::INTERACTIVE, Arc::downgrade(&request));
     let handle = reader.current(&ObjectUuid::parse_hyphenated(LAYERED).unwrap()).unwrap().unwrap();
     reader.derive(&handle, |_| Some(Derived)).unwrap().unwrap();

@@ -294,7 +294,8 @@ async fn a_large_event_is_exported_as_one_stix_report() {
     let bundle = client.json("/events/restSearch/stix2", Value::Null).await;
     let objects = bundle["objects"].as_array().unwrap();
     let of_type = |name: &str| objects.iter().filter(|object| object["type"] == name).collect::<Vec<_>>();
-    let (indicators, reports) = (of_type("indicator"), of_type("report"));
+    let indicators = of_type("indicator");
+    let reports = of_type("report");
     assert_eq!((indicators.len(), reports.len()), (ATTRIBUTES, 2));
     assert_eq!(reports[0]["object_refs"], indicators.iter().map(|object| object["id"].clone()).collect::<Value>());
     assert_eq!(reports[0]["granular_markings"][0]["selectors"], json!([format!("object_refs.[{}]", ATTRIBUTES - 1)]));

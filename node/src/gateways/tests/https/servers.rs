@@ -241,7 +241,8 @@ async fn a_protected_event_without_creator_and_with_uuids_that_misp_rejects_is_s
         let held = peer.sync(&bench).await;
         assert_eq!(values_in(&held), [0, 1, 2, 3]);
         // Offered back under its mapped UUID, it is no new event.
-        let (key, offer) = (bench.account(AccountKind::Organisation, &["publishes"]), json!([{ "Event": held }]));
+        let key = bench.account(AccountKind::Organisation, &["publishes"]);
+        let offer = json!([{ "Event": held }]);
         assert_eq!(bench.ask(&key, "POST", "/events/filterEventIdsForPush", &offer).await.1, "[]");
 
         let attribute = &held["Attribute"][0]["uuid"];

@@ -38,10 +38,8 @@ async fn a_sighting_is_seen_where_its_attribute_is() {
         (StatusCode::NOT_FOUND, (absent, refusal))
     );
     let by_name = |uuid: &str| format!("/sightings/add/{uuid}");
-    let (absent, hidden) = (
-        ask(&bench, &grid, &by_name(HIDDEN), json!({})).await,
-        ask(&bench, &grid, &by_name(&uuid(1)), json!({})).await,
-    );
+    let absent = ask(&bench, &grid, &by_name(HIDDEN), json!({})).await;
+    let hidden = ask(&bench, &grid, &by_name(&uuid(1)), json!({})).await;
     assert_eq!((absent.0, &absent.1["message"]), (hidden.0, &hidden.1["message"]));
 
     let (status, strict) =
@@ -102,12 +100,13 @@ async fn a_sighting_is_seen_where_its_attribute_is() {
 async fn a_server_pushes_each_sighting_once() {
     let bench = Bench::open().await;
     bench.publish(layered()).await;
-    let (misp, grid) = (bench.account(AccountKind::Organisation, &[]), bench.account(AccountKind::Constituent, &[]));
+    let misp = bench.account(AccountKind::Organisation, &[]);
+    let grid = bench.account(AccountKind::Constituent, &[]);
     let names: Vec<String> = (0..3).map(|n| format!("9f1c2d8e-0d3c-4a3d-9f5e-00000000020{n}")).collect();
     let pushed = |name: &String, attribute: String| json!({ "uuid": name, "attribute_uuid": attribute, "date_sighting": "1790000000", "type": "0" });
     let all = json!([pushed(&names[0], uuid(0)), pushed(&names[1], uuid(2)), pushed(&names[2], HIDDEN.to_owned())]);
-    let (save, filter) =
-        (format!("/sightings/bulkSaveSightings/{LAYERED}"), format!("/sightings/filterSightingUuidsForPush/{LAYERED}"));
+    let save = format!("/sightings/bulkSaveSightings/{LAYERED}");
+    let filter = format!("/sightings/filterSightingUuidsForPush/{LAYERED}");
     assert_eq!(ask(&bench, &grid, &save, all.clone()).await.1["success"], "1 sightings added.");
     assert_eq!(ask(&bench, &misp, &save, all.clone()).await.1["success"], "1 sightings added.");
     assert_eq!(ask(&bench, &misp, &save, json!({ "Sighting": all })).await.1["saved"], json!(false));

@@ -8,7 +8,8 @@ async fn lost_data_keys_show_in_status_metrics_and_searches() {
     let bench = Bench::configured(|config| keys = config.erase_dir()).await;
     bench.publish(layered()).await;
     let key = bench.account(AccountKind::Organisation, &[]);
-    let (known, unknown) = (json!({ "value": value(0) }), json!({ "value": "unknown.example.org" }));
+    let known = json!({ "value": value(0) });
+    let unknown = json!({ "value": "unknown.example.org" });
     let (parts, _) = bench.ask(&key, "POST", "/attributes/restSearch", &unknown).await;
     assert!(parts.status == StatusCode::OK && !parts.headers.contains_key("x-cresset-incomplete"));
 

@@ -198,7 +198,8 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_author_sees_what_policy_shows_to_others_only() {
     let bench = Bench::open().await;
-    let (author, colleague) = (bench.stranger(&["contributes"]), bench.stranger(&["contributes"]));
+    let author = bench.stranger(&["contributes"]);
+    let colleague = bench.stranger(&["contributes"]);
     let added = bench.done(&author, "/events/add", event(DRAFT, SECRET_TITLE, "tlp:amber+strict")).await;
     assert_eq!(
         (&added["Event"]["Contribution"]["state"], &added["Event"]["info"]),
@@ -333,7 +334,8 @@ async fn what_is_held_for_a_listed_value_keeps_its_document() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     let bench = Bench::configured(|config| config.publish.hold = 600).await;
-    let (parts, writer) = (&bench.alone.node.services, bench.account(AccountKind::Person, &["publishes"]));
+    let parts = &bench.alone.node.services;
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
     bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
     let copy = bench.known().remove(0);
     bench.alone.pass(601);
@@ -349,7 +351,8 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_draft_that_came_back_without_its_document_locks_no_event() {
     let bench = Bench::open().await;
-    let (store, writer) = (&bench.alone.node.services.store, bench.account(AccountKind::Person, &["publishes"]));
+    let store = &bench.alone.node.services.store;
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
     let lose_document = || {
         let known = bench.known().remove(0);
         store.queues.close_entry(Queue::Contribution, known.number, &codec::encode(&known.contribution)).unwrap();
@@ -390,7 +393,8 @@ async fn a_stop_after_publishing_leaves_no_event_without_an_owner() {
 #[tokio::test(flavor = "multi_thread")]
 async fn events_of_an_earlier_release_keep_their_owner() {
     let bench = Bench::open().await;
-    let (node, writer) = (&bench.alone.node, bench.account(AccountKind::Person, &["publishes"]));
+    let node = &bench.alone.node;
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
     bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
     let uuid = bench.known()[0].contribution.event;
     let owner = || node.services.catalog.owner(&uuid).unwrap();
@@ -410,8 +414,8 @@ async fn events_of_an_earlier_release_keep_their_owner() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_draft_reserves_nothing_against_other_organisations() {
     let bench = Bench::open().await;
-    let (owner, squatter) =
-        (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&["contributes"]));
+    let owner = bench.account(AccountKind::Organisation, &["publishes"]);
+    let squatter = bench.stranger(&["contributes"]);
     let hub = &bench.alone.node.control;
     let squat = |uuid: &str| {
         let tags = json!([{ "name": "tlp:green" }]);
@@ -442,10 +446,11 @@ async fn a_draft_reserves_nothing_against_other_organisations() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_of_others_stands_in_the_place_of_a_draft() {
     let bench = Bench::open().await;
-    let (owner, author) =
-        (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&["contributes", "need to know"]));
+    let owner = bench.account(AccountKind::Organisation, &["publishes"]);
+    let author = bench.stranger(&["contributes", "need to know"]);
     let colleague = bench.stranger(&["contributes"]);
-    let (mut mine, attribute) = (event(DRAFT, "Mine", "tlp:amber"), json!({ "type": "domain", "value": "a.example" }));
+    let mut mine = event(DRAFT, "Mine", "tlp:amber");
+    let attribute = json!({ "type": "domain", "value": "a.example" });
     mine["published"] = json!(false);
     mine["Attribute"] = json!([{ "uuid": ATTRIBUTE, "type": "domain", "category": "Other", "value": "mine.example" }]);
     bench.done(&author, "/events/add", mine).await;
@@ -496,8 +501,8 @@ async fn an_event_of_others_stands_in_the_place_of_a_draft() {
 async fn a_hidden_event_keeps_nobody_from_its_uuid() {
     let bench = Bench::open().await;
     bench.publish(event(SECRET, SECRET_TITLE, "tlp:red")).await;
-    let (contributor, publisher) =
-        (bench.stranger(&["contributes", "need to know"]), bench.account(AccountKind::Organisation, &["publishes"]));
+    let contributor = bench.stranger(&["contributes", "need to know"]);
+    let publisher = bench.account(AccountKind::Organisation, &["publishes"]);
     let told = async |key: &str, uuid: &str, is_published: bool| {
         let mut event = event(uuid, "Mine", "tlp:green");
         event["published"] = json!(is_published);

@@ -40,7 +40,8 @@ impl Decay {
                 "1, the only model here; change it with `modelOverrides`",
             ));
         }
-        let (mut model, mut threshold) = (Model::DEFAULT, f64::from(RECOMMENDED_MIN_SCORE));
+        let mut model = Model::DEFAULT;
+        let mut threshold = f64::from(RECOMMENDED_MIN_SCORE);
         let overrides =
             given(params, "modelOverrides").map(|it| it.as_object().ok_or_else(invalid_override)).transpose()?;
         let positive = |value: &Value| number(value).filter(|number| *number > 0.0).ok_or_else(invalid_override);

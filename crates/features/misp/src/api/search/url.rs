@@ -26,7 +26,8 @@ pub(super) fn positions(scope: Scope) -> &'static str {
 
 /// All parameters of a request by name; `positions` names those that have no name, with spaces between them.
 pub(super) fn parameters(params: Params, positions: &str) -> Result<Fields> {
-    let (mut fields, mut names) = (params.fields, positions.split_whitespace());
+    let mut fields = params.fields;
+    let mut names = positions.split_whitespace();
     for value in params.positional {
         let too_many =
             || ApiError::bad_request("The URL has too many parameters without a name. Write them as `name:value`.");

@@ -79,7 +79,8 @@ async fn a_bridge_keeps_back_each_class_that_never_crosses() {
     assert_eq!(job.status().partner.as_deref(), Some("north"));
 
     // The account itself may export all of them.
-    let (context, request) = (&fixture.hub.context, Arc::new(()));
+    let context = &fixture.hub.context;
+    let request = Arc::new(());
     let principal = context.accounts.snapshot().all().next().unwrap().principal();
     let reader = context.access.reader(principal, Output::outside(Surface::Feed, Marks::All), Arc::downgrade(&request));
     assert!((2..=6).all(|number| reader.get(&uuid(number)).unwrap().is_some()));

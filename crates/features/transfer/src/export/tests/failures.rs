@@ -48,7 +48,8 @@ async fn a_resend_has_the_state_of_today_and_outlasts_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_directory_is_reported_and_costs_no_number() {
     let mut fixture = Fixture::start(AccountKind::Organisation).await;
-    let (job, directory) = (fixture.job(), fixture.far.config().directory);
+    let job = fixture.job();
+    let directory = fixture.far.config().directory;
     fixture.run(&job);
     fs::remove_dir(&directory).unwrap();
     fixture.publish(1, &[GREEN], &[domain("one.example", &[])]).await;
@@ -84,7 +85,8 @@ async fn a_file_that_fails_after_it_is_logged_is_replaced_under_the_next_number(
 async fn no_number_is_used_again_after_a_restore() {
     for has_openings in [true, false] {
         let mut fixture = Fixture::start(AccountKind::Organisation).await;
-        let (job, log) = (fixture.job(), fixture.log().clone());
+        let job = fixture.job();
+        let log = fixture.log().clone();
         send_each(&mut fixture, &job, &[1]).await;
         let rows = fixture.hub.context.storage.key_values(Dataset::TransferExports);
         let backup = rows.range("", "", usize::MAX).unwrap();
@@ -112,7 +114,8 @@ async fn no_number_is_used_again_after_a_restore() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_bad_setting_is_named() {
     let fixture = Fixture::start(AccountKind::Organisation).await;
-    let (good, no_key) = (fixture.far.config(), fixture.far.folder.path().join("no.key"));
+    let good = fixture.far.config();
+    let no_key = fixture.far.folder.path().join("no.key");
     fs::write(&no_key, "a key").unwrap();
     assert!(check_config(std::slice::from_ref(&good)).is_ok());
     let other = ExportConfig { name: "other".into(), ..good.clone() };

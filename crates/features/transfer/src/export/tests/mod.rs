@@ -145,7 +145,8 @@ impl Fixture {
 
 impl Far {
     fn config(&self) -> ExportConfig {
-        let (key_file, directory) = (self.folder.path().join("far.key"), self.folder.path().join("spool"));
+        let key_file = self.folder.path().join("far.key");
+        let directory = self.folder.path().join("spool");
         ExportConfig { name: "north".into(), account: "a client".into(), key_file, directory, partner: None }
     }
 
@@ -161,7 +162,8 @@ impl Far {
 
     /// Verifies and removes the files.
     fn take(&mut self, now: UnixSeconds) -> Vec<Transfer> {
-        let (partner, mut files) = (partner(self.sender, RECEIVER.hub, self.link), Vec::new());
+        let partner = partner(self.sender, RECEIVER.hub, self.link);
+        let mut files = Vec::new();
         for path in self.paths() {
             assert!(is_file_name(path.file_name().unwrap().to_str().unwrap()), "{path:?}");
             Decrypted::open(File::open(&path).unwrap(), &self.key).unwrap().read_to_end(&mut self.plaintext).unwrap();
@@ -186,7 +188,8 @@ impl Far {
 }
 
 fn partner(consortium: ConsortiumId, hub: HubId, link: Link) -> Partner {
-    let (ceiling, until) = (link.ceiling_max(), UnixSeconds(u64::MAX));
+    let ceiling = link.ceiling_max();
+    let until = UnixSeconds(u64::MAX);
     Partner { name: "north".into(), consortium, hub, link, agreement: [1; 32], ceiling, until, sender: None }
 }
 

@@ -57,7 +57,8 @@ async fn a_policy_narrows_what_was_sent_and_widens_it_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_stricter_version_withdraws_the_one_before() {
     let mut fixture = Fixture::bridge(Tlp::Green).await;
-    let (open, turns) = (domain("open.example", &[]), domain("turns.example", &[]));
+    let open = domain("open.example", &[]);
+    let turns = domain("turns.example", &[]);
     for number in 1..=3 {
         fixture.publish(number, &[GREEN], &[open.clone(), turns.clone()]).await;
     }
@@ -82,7 +83,8 @@ async fn a_disabled_account_loses_everything_and_a_mistyped_one_nothing() {
     assert!(fixture.run(&mistyped).is_empty());
     assert!(mistyped.status().target.error.unwrap().message.contains("a clinet"));
 
-    let (accounts, now) = (fixture.hub.context.accounts.clone(), fixture.log().now());
+    let accounts = fixture.hub.context.accounts.clone();
+    let now = fixture.log().now();
     let id = accounts.snapshot().all().next().unwrap().id;
     accounts.change(&id, |account| account.disabled = Some(now)).unwrap();
     assert_eq!(withdrawals(&fixture.run(&job)), [withdrawal(1, Class::Error)]);
@@ -94,7 +96,8 @@ async fn a_disabled_account_loses_everything_and_a_mistyped_one_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_withdrawals_cross_during_a_stop_and_after_the_agreement() {
     let mut fixture = Fixture::bridge(Tlp::Green).await;
-    let (job, log) = (fixture.job(), fixture.log().clone());
+    let job = fixture.job();
+    let log = fixture.log().clone();
     fixture.publish(1, &[GREEN], &[domain("one.example", &[])]).await;
     fixture.run(&job);
     fixture.publish(2, &[GREEN], &[domain("two.example", &[])]).await;
@@ -118,7 +121,8 @@ async fn only_withdrawals_cross_during_a_stop_and_after_the_agreement() {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_withdrawals_are_repeated_in_turn_and_for_thirty_days() {
     let hub = TestGateway::start().await;
-    let (mut ledger, count) = (Ledger::open(&hub.context.storage, &RECEIVER).unwrap(), 3 * REPEATS as u64);
+    let mut ledger = Ledger::open(&hub.context.storage, &RECEIVER).unwrap();
+    let count = 3 * REPEATS as u64;
     let object = |number: u64| ObjectUuid(u128::from(number).to_be_bytes());
     for number in 0..count {
         let mut entry = Entry::default();
@@ -131,7 +135,8 @@ async fn many_withdrawals_are_repeated_in_turn_and_for_thirty_days() {
         ledger.commit().unwrap();
         BTreeSet::from_iter(repeats.into_iter().map(|withdrawal| withdrawal.uuid))
     };
-    let (first, second) = (repeats(count), repeats(count));
+    let first = repeats(count);
+    let second = repeats(count);
     assert_eq!((first.len(), (&first | &second).len()), (2 * REPEATS, 3 * REPEATS));
     assert!(first.contains(&object(count - 1)) && second.contains(&object(count - 1)));
     assert_eq!(repeats(count - 1 + REPEAT_SECONDS), BTreeSet::from([object(count - 1)]));

@@ -55,7 +55,8 @@ impl Hubs {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_red_version_recalls_the_green_one_and_its_notes_and_keeps_the_rest() {
     let mut hubs = Hubs::start().await;
-    let (open, closed) = (SET.indicator(1, GREEN, "open.example.org"), SET.indicator(2, GREEN, "zq1.example.org"));
+    let open = SET.indicator(1, GREEN, "open.example.org");
+    let closed = SET.indicator(2, GREEN, "zq1.example.org");
     let first = uuid_of(&hubs.publish(&[open.clone(), closed.clone()], None).await);
     hubs.publish(&[SET.note(3, GREEN, &closed, "Still active")], None).await;
     assert_eq!(hubs.served(SET).len(), 3);
@@ -79,7 +80,8 @@ async fn a_later_version_with_a_wider_marking_is_released() {
 #[tokio::test(flavor = "multi_thread")]
 async fn files_of_one_request_restrict_each_other() {
     let mut hubs = Hubs::start().await;
-    let (indicator, victim) = (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, RED, "Hospital Zq1"));
+    let indicator = SET.indicator(1, GREEN, "open.example.org");
+    let victim = SET.organisation(2, RED, "Hospital Zq1");
     let first = hubs.bundle(&[indicator.clone(), SET.sighting(3, GREEN, &indicator, &victim)]);
     let second = hubs.bundle(&[victim]);
     hubs.send(format!("{first}\n{second}"), PublishQuery::default()).await;
@@ -90,7 +92,8 @@ async fn files_of_one_request_restrict_each_other() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_publish_on_hold_obeys_what_is_stored_meanwhile() {
     let mut hubs = Hubs::start().await;
-    let (indicator, victim) = (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, RED, "Hospital Zq1"));
+    let indicator = SET.indicator(1, GREEN, "open.example.org");
+    let victim = SET.organisation(2, RED, "Hospital Zq1");
     let bundle = hubs.bundle(&[indicator.clone(), SET.sighting(3, GREEN, &indicator, &victim)]);
     hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
     hubs.publish(&[victim], None).await;
@@ -122,7 +125,8 @@ async fn a_definition_is_remembered_across_a_restart_and_takes_a_label() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_definition_lifts_what_its_held_users_have_restricted() {
     let mut hubs = Hubs::start().await;
-    let (green, indicator) = (SET.definition(1, "tlp", "green"), SET.indicator(2, "", "open.example.org"));
+    let green = SET.definition(1, "tlp", "green");
+    let indicator = SET.indicator(2, "", "open.example.org");
     let note = SET.note(3, id_of(&green), &indicator, "Still active");
     let uuid = uuid_of(&hubs.publish(&[indicator, note], None).await);
     let has_red = |hubs: &Hubs| {
@@ -189,7 +193,8 @@ async fn many_green_reports_do_not_hide_a_restricting_neighbour() {
 async fn a_change_that_restricts_and_releases_restricts_at_once_and_releases_after_the_hold_window() {
     let mut hubs = Hubs::configured(|config| config.publish.hold = 60).await;
     let waiting = SET.indicator(1, &SET.id("marking-definition", 9), "waiting.example.org");
-    let (shared, other) = (SET.indicator(2, GREEN, "shared.example.org"), SET.indicator(3, GREEN, "other.example.org"));
+    let shared = SET.indicator(2, GREEN, "shared.example.org");
+    let other = SET.indicator(3, GREEN, "other.example.org");
     let second = [later(&shared, RED), SET.definition(9, "tlp", "green")];
     for objects in [&[waiting.clone(), shared, other.clone()][..], &second[..]] {
         let bundle = hubs.bundle(objects).to_string();
@@ -228,7 +233,8 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
 
         let (native, order) =
             publisher.take_in(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
-        let (native, terms) = (native.into(), Terms::Order(order));
+        let native = native.into();
+        let terms = Terms::Order(order);
         let request = Request { native, terms, publisher: None, hold_s: None, keep_at_home: false };
         let again = block_in_place(|| submit::release(&publisher, &request)).unwrap();
         drop(locked);
@@ -249,7 +255,8 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
 async fn what_a_reviewer_has_kept_stays_when_another_object_is_recalled() {
     let kept = SET.indicator(1, &SET.id("marking-definition", 9), "kept.example.org");
     let shared = SET.indicator(2, GREEN, "shared.example.org");
-    let (red, green) = (later(&shared, RED), SET.definition(9, "tlp", "green"));
+    let red = later(&shared, RED);
+    let green = SET.definition(9, "tlp", "green");
     for requests in [vec![vec![red.clone(), green.clone()]], vec![vec![red], vec![green]]] {
         let mut hubs = Hubs::start().await;
         let uuid = uuid_of(&hubs.publish(&[kept.clone(), shared.clone()], None).await);
@@ -282,7 +289,8 @@ async fn a_reused_bundle_id_replaces_only_a_version_of_the_same_bundle() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_owner_of_an_object_and_the_operator_can_recall_it() {
     let mut hubs = Hubs::start().await;
-    let (indicator, seer) = (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, GREEN, "Ferry CERT"));
+    let indicator = SET.indicator(1, GREEN, "open.example.org");
+    let seer = SET.organisation(2, GREEN, "Ferry CERT");
     let absent = SET.organisation(3, RED, "Hospital Zq1");
     let sighting = SET.sighting(4, GREEN, &indicator, &absent);
     hubs.publish_for(1, &[indicator.clone(), seer.clone(), sighting.clone()]).await;
@@ -303,7 +311,8 @@ async fn only_the_owner_of_an_object_and_the_operator_can_recall_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn withdrawing_a_restricted_object_releases_nothing_that_it_restricted() {
     let mut hubs = Hubs::start().await;
-    let (one, other) = (SET.indicator(1, GREEN, "open.example.org"), SET.indicator(2, GREEN, "other.example.org"));
+    let one = SET.indicator(1, GREEN, "open.example.org");
+    let other = SET.indicator(2, GREEN, "other.example.org");
     let victim = SET.organisation(3, RED, "Hospital Zq1");
     let uuid = uuid_of(&hubs.publish(std::slice::from_ref(&victim), None).await);
     hubs.publish(&[one.clone(), other.clone(), SET.sighting(4, GREEN, &one, &victim)], None).await;
@@ -333,7 +342,8 @@ mod slow {
             let last = numbers.end;
             let file: Vec<String> = numbers.map(|number| hubs.bundle(&request(number)).to_string()).collect();
             hubs.send(file.join("\n"), PublishQuery::default()).await;
-            let (catalog, mut attempts) = (hubs.origin.services.catalog.clone(), Vec::new());
+            let catalog = hubs.origin.services.catalog.clone();
+            let mut attempts = Vec::new();
             let mut before = settled_counters(&catalog).await;
             // A background task that is late with the file adds to one attempt. A cost of the request is in all of them.
             for number in last..last + 3 {
@@ -352,11 +362,13 @@ mod slow {
         let mut hubs = Hubs::start().await;
         let indicator = SET.indicator(1, GREEN, "zq1.example.org");
         let first = uuid_of(&hubs.publish(std::slice::from_ref(&indicator), None).await);
-        let (publisher, catalog) = (hubs.origin.services.publisher.clone(), hubs.origin.services.catalog.clone());
+        let publisher = hubs.origin.services.publisher.clone();
+        let catalog = hubs.origin.services.catalog.clone();
         settled_counters(&catalog).await;
         // The recall cannot end while its document is locked.
         let locked = publisher.related.marking.enter([first].into());
-        let (bundle, recaller) = (hubs.bundle(&[later(&indicator, RED)]), publisher.clone());
+        let bundle = hubs.bundle(&[later(&indicator, RED)]);
+        let recaller = publisher.clone();
         let cause = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();
         let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };
         let recall =
@@ -377,7 +389,8 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn many_reports_with_terms_of_use_do_not_hide_a_stricter_one() {
         let terms = SET.definition(1, "statement", "Copyright Ferry Labs");
-        let (source, named) = (SET.indicator(2, GREEN, "open.example.org"), SET.organisation(3, "", "Canary Clinic"));
+        let source = SET.indicator(2, GREEN, "open.example.org");
+        let named = SET.organisation(3, "", "Canary Clinic");
         let report = |number, colour: &str, members: &[&Value]| {
             let mut report = SET.report(number, colour, members);
             report["object_marking_refs"] = json!([colour, terms["id"]]);
@@ -410,8 +423,8 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn documents_that_were_stored_without_links_are_found() {
         let mut hubs = Hubs::start().await;
-        let (indicator, victim) =
-            (SET.indicator(1, GREEN, "open.example.org"), SET.organisation(2, RED, "Hospital Zq1"));
+        let indicator = SET.indicator(1, GREEN, "open.example.org");
+        let victim = SET.organisation(2, RED, "Hospital Zq1");
         let uuid =
             uuid_of(&hubs.publish(&[indicator.clone(), SET.sighting(3, GREEN, &indicator, &victim)], None).await);
         let catalog = &hubs.origin.services.catalog;

@@ -156,7 +156,8 @@ impl Hubs {
 
     /// Publishes objects as a new bundle.
     async fn publish(&mut self, objects: &[Value], label: Option<&str>) -> PublishAnswer {
-        let (bundle, label) = (self.bundle(objects), label.map(str::to_owned));
+        let bundle = self.bundle(objects);
+        let label = label.map(str::to_owned);
         self.send(bundle.to_string(), PublishQuery { label, ..PublishQuery::default() }).await
     }
 

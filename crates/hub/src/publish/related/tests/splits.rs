@@ -19,19 +19,22 @@ type Make = fn(Set, &str) -> Sample;
 /// Each way in which one object restricts another, with a canary in the restricted ones.
 const RESTRICTED: [(&str, Make); 8] = [
     ("a sighting at a restricted victim, and a note on it", |set, canary| {
-        let (indicator, victim) = (set.indicator(1, GREEN, "open.example.org"), set.organisation(2, RED, canary));
+        let indicator = set.indicator(1, GREEN, "open.example.org");
+        let victim = set.organisation(2, RED, canary);
         let sighting = set.sighting(3, GREEN, &indicator, &victim);
         let note = set.note(4, GREEN, &sighting, "Seen in a hospital");
         Sample { restricting: vec![victim], others: vec![indicator, sighting, note], label: None }
     }),
     ("a stricter version", |set, canary| {
-        let (open, closed) = (set.indicator(1, GREEN, "open.example.org"), set.indicator(2, GREEN, canary));
-        let (note, link) =
-            (set.note(3, GREEN, &closed, canary), set.relationship(4, GREEN, &open, "related-to", &closed));
+        let open = set.indicator(1, GREEN, "open.example.org");
+        let closed = set.indicator(2, GREEN, canary);
+        let note = set.note(3, GREEN, &closed, canary);
+        let link = set.relationship(4, GREEN, &open, "related-to", &closed);
         Sample { restricting: vec![later(&closed, RED)], others: vec![open, closed, note, link], label: None }
     }),
     ("a labelled victim that only a restricted sighting names", |set, canary| {
-        let (indicator, victim) = (set.indicator(1, "", "open.example.org"), set.organisation(2, "", canary));
+        let indicator = set.indicator(1, "", "open.example.org");
+        let victim = set.organisation(2, "", canary);
         Sample {
             restricting: vec![set.sighting(3, RED, &indicator, &victim)],
             others: vec![indicator, victim],
@@ -39,8 +42,10 @@ const RESTRICTED: [(&str, Make); 8] = [
         }
     }),
     ("the labelled contents of a restricted report", |set, canary| {
-        let (open, closed) = (set.indicator(1, "", "open.example.org"), set.indicator(2, "", canary));
-        let (report, note) = (set.report(3, RED, &[&closed]), set.note(4, GREEN, &closed, "Still active"));
+        let open = set.indicator(1, "", "open.example.org");
+        let closed = set.indicator(2, "", canary);
+        let report = set.report(3, RED, &[&closed]);
+        let note = set.note(4, GREEN, &closed, "Still active");
         Sample { restricting: vec![report], others: vec![open, closed, note], label: Some("green") }
     }),
     ("a producer's own definition", |set, canary| {
@@ -49,13 +54,14 @@ const RESTRICTED: [(&str, Make); 8] = [
         Sample { restricting: vec![definition], others, label: None }
     }),
     ("the target of an attack", |set, canary| {
-        let (actor, victim) =
-            (set.object("threat-actor", 1, GREEN, json!({ "name": "Ferryman" })), set.organisation(2, GREEN, canary));
+        let actor = set.object("threat-actor", 1, GREEN, json!({ "name": "Ferryman" }));
+        let victim = set.organisation(2, GREEN, canary);
         let attack = set.relationship(3, GREEN, &actor, "targets", &victim);
         Sample { restricting: vec![attack], others: vec![actor, victim], label: None }
     }),
     ("a report that names a restricted member in its text", |set, canary| {
-        let (indicator, victim) = (set.indicator(1, GREEN, "open.example.org"), set.organisation(2, AMBER, canary));
+        let indicator = set.indicator(1, GREEN, "open.example.org");
+        let victim = set.organisation(2, AMBER, canary);
         let mut report = set.report(3, GREEN, &[&indicator, &victim]);
         report["description"] = format!("It began at {canary} in March").into();
         Sample { restricting: vec![victim], others: vec![indicator, report], label: None }
@@ -72,22 +78,26 @@ const RESTRICTED: [(&str, Make); 8] = [
 /// Sets whose objects need each other, and may all be shared.
 const UNRESTRICTED: [(&str, Make); 3] = [
     ("the unmarked contents of a report", |set, host| {
-        let (one, other) = (set.indicator(1, "", host), set.indicator(2, GREEN, "open.example.org"));
+        let one = set.indicator(1, "", host);
+        let other = set.indicator(2, GREEN, "open.example.org");
         let link = set.relationship(3, GREEN, &one, "related-to", &other);
         let report = set.report(4, GREEN, &[&one, &other, &link]);
         Sample { restricting: vec![report], others: vec![one, other, link], label: None }
     }),
     ("a producer's own definitions", |set, host| {
-        let (green, terms) =
-            (set.definition(1, "tlp", "green"), set.definition(2, "statement", "Copyright Ferry Labs"));
-        let (one, mut other) = (set.indicator(3, id_of(&green), host), set.indicator(4, GREEN, "open.example.org"));
+        let green = set.definition(1, "tlp", "green");
+        let terms = set.definition(2, "statement", "Copyright Ferry Labs");
+        let one = set.indicator(3, id_of(&green), host);
+        let mut other = set.indicator(4, GREEN, "open.example.org");
         other["object_marking_refs"] = json!([GREEN, terms["id"]]);
         let note = set.note(5, id_of(&green), &one, "Still active");
         Sample { restricting: vec![green, terms], others: vec![one, other, note], label: None }
     }),
     ("labelled objects, versions and sightings", |set, host| {
-        let (indicator, seer) = (set.indicator(1, "", host), set.organisation(2, GREEN, "Ferry CERT"));
-        let (sighting, note) = (set.sighting(3, "", &indicator, &seer), set.note(4, GREEN, &indicator, "Still active"));
+        let indicator = set.indicator(1, "", host);
+        let seer = set.organisation(2, GREEN, "Ferry CERT");
+        let sighting = set.sighting(3, "", &indicator, &seer);
+        let note = set.note(4, GREEN, &indicator, "Still active");
         Sample {
             restricting: vec![later(&note, GREEN)],
             others: vec![indicator, seer, sighting, note],
@@ -133,7 +143,8 @@ fn outcome(hubs: &Hubs, set: Set) -> String {
 async fn check(samples: &[(&str, Make)], is_restricted: bool) {
     let seeds = std::env::var("CRESSET_SPLIT_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
     for (number, (name, make)) in (0..).zip(samples) {
-        let (mut hubs, whole) = (Hubs::start().await, Set(1));
+        let mut hubs = Hubs::start().await;
+        let whole = Set(1);
         let Sample { restricting, others, label } = make(whole, &canary(whole));
         let all = [restricting, others].concat();
         hubs.publish(&all, label).await;
@@ -146,7 +157,9 @@ async fn check(samples: &[(&str, Make)], is_restricted: bool) {
         );
 
         for seed in 0..seeds {
-            let (set, mut random, comes_first) = (Set(2 + seed as u32), Random((number << 32) | seed), seed < 2);
+            let set = Set(2 + seed as u32);
+            let mut random = Random((number << 32) | seed);
+            let comes_first = seed < 2;
             let Sample { restricting, others, .. } = make(set, &canary(set));
             let requests = match comes_first {
                 true => [vec![restricting], random.split(others)].concat(),

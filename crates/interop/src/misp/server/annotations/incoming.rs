@@ -85,7 +85,8 @@ impl NewAnnotation {
         };
         require(given, required)?;
         refuse_own_labels(given, None)?;
-        let (uuid, mut fields) = (own_uuid(given, spare)?, pick(given, &ANALYST_FIELDS));
+        let uuid = own_uuid(given, spare)?;
+        let mut fields = pick(given, &ANALYST_FIELDS);
         raise_distribution(&mut fields, annotator.is_server);
         let of_server = |key: &str| given.get(key).filter(|value| annotator.is_server && !value.is_null());
         let creator = creator(of_server("Orgc"), annotator.organisation);

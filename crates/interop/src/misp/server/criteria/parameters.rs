@@ -163,7 +163,8 @@ impl Span {
             span = span.and(match list(value).as_slice() {
                 [one] => Self { from: Some(moment(one)?), to: None },
                 [one, other] => {
-                    let (one, other) = (moment(one)?, moment(other)?);
+                    let one = moment(one)?;
+                    let other = moment(other)?;
                     Self { from: Some(one.min(other)), to: Some(one.max(other)) }
                 }
                 _ => return Err(CriteriaError::Time(name.to_owned())),
@@ -250,8 +251,8 @@ pub(super) fn page(asked: &Fields) -> Result<Page, CriteriaError> {
         Some(_) => Err(CriteriaError::Number(name)),
     };
     let whole = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-    let (limit, before) =
-        (number("limit")?.map(whole), number("page")?.map_or(0, |page| whole(page.saturating_sub(1))));
+    let limit = number("limit")?.map(whole);
+    let before = number("page")?.map_or(0, |page| whole(page.saturating_sub(1)));
     // Without a limit the first page has everything. A client that asks for pages until one is empty must come to an end.
     Ok(Page { limit: limit.or((before > 0).then_some(usize::MAX)), before })
 }

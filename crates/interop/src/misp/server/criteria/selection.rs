@@ -79,7 +79,8 @@ impl Selection {
 impl Criteria {
     /// What an index can tell about the results.
     pub fn selection(&self) -> Selection {
-        let (event, attribute) = (&self.event, &self.attribute);
+        let event = &self.event;
+        let attribute = &self.attribute;
         let [first, second] = &attribute.parts;
         let mut required = Vec::new();
         let mut require = |filters: &[&Option<Terms>], features: fn(&str) -> Option<Vec<Feature>>| {
@@ -121,7 +122,8 @@ impl Criteria {
 
     /// Whether a filter of the index is a time, which may have been given relative to now.
     pub fn asks_for_times(&self) -> bool {
-        let (event, attribute) = (&self.event, &self.attribute);
+        let event = &self.event;
+        let attribute = &self.attribute;
         let of_event = [event.timestamp, event.publish_timestamp, event.date];
         let of_attribute = [attribute.timestamp, attribute.own_timestamp, attribute.first_seen, attribute.last_seen];
         !of_event.iter().chain(&of_attribute).all(|span| span.is_open())

@@ -96,7 +96,8 @@ impl SightingCriteria {
 
     /// Whether a sighting is a result.
     pub fn accept(&self, served: &ServedSighting) -> bool {
-        let (reporter, kind) = (&served.reporter, served.sighting.kind.number().to_string());
+        let reporter = &served.reporter;
+        let kind = served.sighting.kind.number().to_string();
         let [id, legacy_id] = [number_of, legacy_number_of].map(|id| id(&reporter.uuid).to_string());
         let uuid = reporter.uuid.hyphenated();
         self.seen.holds(served.sighting.seen.0)

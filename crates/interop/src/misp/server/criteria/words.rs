@@ -62,7 +62,8 @@ mod tests {
     /// Whether the search finds the event, and whether the index has it as a candidate.
     fn outcome(filters: &Value) -> (bool, bool) {
         let criteria = Criteria::read(filters.as_object().unwrap(), Scope::Events, 0).unwrap();
-        let (object, served) = (MispFormat.parse(event().to_string().as_bytes()).unwrap(), serve(event()));
+        let object = MispFormat.parse(event().to_string().as_bytes()).unwrap();
+        let served = serve(event());
         let mut texts = Vec::new();
         for unit in object.units.iter() {
             texts.extend(passages(&MispSchema, &unit).iter().map(|passage| Words::of(&passage.text)));

@@ -127,7 +127,8 @@ fn what_stands_in_a_hidden_object_stays_unless_it_is_sent() {
     shown.retain(|element| element.get("name").is_none_or(|name| name != "file"));
     let change = |distribution: &str, attribute: Json| {
         let change = json!({ "Object": [{ "uuid": uuid(4), "name": "x", "distribution": distribution, "Attribute": [attribute] }] });
-        let (stored, change) = (stored.to_string(), change.to_string());
+        let stored = stored.to_string();
+        let change = change.to_string();
         let merged = merge(stored.as_bytes(), change.as_bytes(), Sender::Client(&shown), STAMP).unwrap();
         serde_json::from_slice::<Json>(&merged.document).unwrap()["Event"]["Object"][0].clone()
     };
@@ -168,7 +169,9 @@ fn what_a_server_omits_is_removed() {
     stored["Event"]["Attribute"][0]["Tag"] = json!([{ "name": "PAP:RED" }]);
     let change =
         json!({ "timestamp": "1500", "Attribute": [{ "uuid": uuid(2), "timestamp": "900", "value": "a.example" }] });
-    let (shown, stored, change) = (serve(stored.clone()), stored.to_string(), change.to_string());
+    let shown = serve(stored.clone());
+    let stored = stored.to_string();
+    let change = change.to_string();
     let merged = merge(stored.as_bytes(), change.as_bytes(), Sender::Server(&shown), STAMP).unwrap();
     let after = &serde_json::from_slice::<Json>(&merged.document).unwrap()["Event"];
     assert!(["Tag", "Object", "SharingGroup"].iter().all(|key| after.get(key).is_none()), "{after}");

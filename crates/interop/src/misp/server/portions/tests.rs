@@ -103,7 +103,8 @@ fn a_long_document_is_packed_and_its_annotated_elements_are_found() {
 fn every_event_of_the_corpus_is_the_same_in_portions() {
     let mut most = 0;
     for (path, parsed) in corpus() {
-        let (place, weakest) = (path.display().to_string(), parsed.object.marking.clone());
+        let place = path.display().to_string();
+        let weakest = parsed.object.marking.clone();
         most = most.max(check(&view_of(&parsed, &|_| true), &place));
         check(&view_of(&parsed, &|unit| unit.marking == weakest), &place);
         // In the order of markings.
@@ -151,7 +152,8 @@ fn elements_whose_units_are_far_apart_come_together() {
 
 #[test]
 fn no_portion_shows_what_is_hidden() {
-    let (parsed, is_shown) = (layered(), |unit: &Unit| unit.marking.tlp <= Tlp::Amber);
+    let parsed = layered();
+    let is_shown = |unit: &Unit| unit.marking.tlp <= Tlp::Amber;
     let token = |unit: &Unit| unit.attributes.iter().map(|attribute| attribute.value.clone()).collect::<Vec<_>>();
     let secrets = parsed.object.units.iter().filter(|unit| !is_shown(unit)).flat_map(|unit| token(&unit));
     let secrets: Vec<String> = secrets.filter(|token| token.contains(['.', ' ', ':', '-'])).collect();

@@ -84,7 +84,8 @@ impl ImportReport {
         let mut text = "id,name,organisation,email,key\n".to_owned();
         for account in &mut self.accounts {
             let Some(key) = account.key.take() else { continue };
-            let (id, email) = (account.id.as_deref().unwrap_or_default(), account.email.as_deref().unwrap_or_default());
+            let id = account.id.as_deref().unwrap_or_default();
+            let email = account.email.as_deref().unwrap_or_default();
             let cells = [id, account.name.as_str(), account.organisation.as_str(), email, key.as_str()];
             text.push_str(&cells.map(quote).join(","));
             text.push('\n');

@@ -77,7 +77,8 @@ impl<'a> Plan<'a> {
     fn row(&mut self, edit: &mut Edit, row: &Row) -> Result<(), Fault> {
         let of_row = |error: AccountError| Fault { line: row.line, column: None, reason: error.to_string() };
         let mut account = self.account_of(edit.index(), row)?;
-        let (first_line, mut assets) = (self.listed.get(&account.id).map(|listed| listed.line), Vec::new());
+        let first_line = self.listed.get(&account.id).map(|listed| listed.line);
+        let mut assets = Vec::new();
         for cell in self.table.cells(row).filter(|cell| first_line.is_none() || !cell.text.is_empty()) {
             if let Column::Assets(kind) = cell.column {
                 assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.fault(error))?);
@@ -114,7 +115,8 @@ impl<'a> Plan<'a> {
                 cell.fault("no constituent's account has this id: empty the cell to go by organisation and name")
             });
         }
-        let (name, organisation) = (filled(Column::Name), filled(Column::Organisation));
+        let name = filled(Column::Name);
+        let organisation = filled(Column::Organisation);
         let Some((name, organisation)) = name.or(organisation).zip(organisation.or(name)) else {
             return Err(of_row("the row has neither an organisation nor a name".to_owned()));
         };

@@ -50,7 +50,8 @@ impl Table {
         };
         let header = table.header.ok_or_else(no_header)?;
         let ignored: Vec<String> = ignored.split(',').map(heading_key).filter(|key| !key.is_empty()).collect();
-        let (mut columns, mut faults) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut faults = Vec::new();
         for (at, heading) in header.cells.iter().enumerate() {
             let is_ignored = ignored.contains(&heading_key(heading));
             let column = Column::of_heading(heading).filter(|_| !is_ignored);

@@ -82,7 +82,8 @@ fn batch(notify: Option<&str>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
-    let (hub, request) = (hub_with_constituents().await, Arc::new(()));
+    let hub = hub_with_constituents().await;
+    let request = Arc::new(());
     hub.publish(INTELMQ_MEDIA_TYPE, batch(None)).await;
     let reader = |organisation: &str| {
         hub.context.access.reader(
@@ -99,7 +100,8 @@ async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
 
     let grant = |organisation: &str| reader(organisation).get(&OBJECT).unwrap().unwrap().grant().clone();
     assert_eq!((grant("Grid").strictest_tlp(), grant("Bank").strictest_tlp()), (Tlp::Green, Tlp::Amber));
-    let (digest, checkpoint) = (grant("Grid").digest(), reader("Grid").checkpoint().unwrap());
+    let digest = grant("Grid").digest();
+    let checkpoint = reader("Grid").checkpoint().unwrap();
     assert!(reader("Grid").changed_since(Some(&checkpoint)).unwrap().1.is_some());
     hub.set_assets("Grid", &["203.0.113.0/24"]);
     assert_eq!(addresses(&reader("Grid")), [ATTACKER, BANK]);
@@ -111,7 +113,8 @@ async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_hubs_notification_is_narrowed_too() {
-    let (hub, request) = (hub_with_constituents().await, Arc::new(()));
+    let hub = hub_with_constituents().await;
+    let request = Arc::new(());
     hub.publish(INTELMQ_MEDIA_TYPE, batch(Some("LU"))).await;
     let notified = hub.peer("LU").await;
     let seen = |organisation: &str| {
@@ -127,7 +130,8 @@ async fn another_hubs_notification_is_narrowed_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
-    let (hub, request) = (TestGateway::start().await, Arc::new(()));
+    let hub = TestGateway::start().await;
+    let request = Arc::new(());
     hub.account_of("CERT", AccountKind::Person, &[Right::Cleared]);
     let attribute = |number: u8, address: &str, label: &str| {
         let uuid = ObjectUuid([number; 16]).hyphenated();
@@ -158,7 +162,8 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_assistant_gets_nothing_that_is_for_the_own_organisation_only() {
-    let (hub, request) = (TestGateway::start().await, Arc::new(()));
+    let hub = TestGateway::start().await;
+    let request = Arc::new(());
     hub.account_of("CERT", AccountKind::Organisation, &[]);
     let attribute = |number: u8, address: &str, distribution: &str| {
         let uuid = ObjectUuid([number; 16]).hyphenated();

@@ -34,8 +34,10 @@ async fn a_large_hub_writes_only_its_changes_until_something_must_be_erased() {
     let hub = TestGateway::start().await;
     let rows = Vec::from_iter((0..10_001).map(|number| format!("Town {number},soc@town{number}.example")));
     import(&hub, format!("organisation,email\n{}", rows.join("\n"))).unwrap();
-    let (accounts, directory) = (&hub.context.accounts, hub.directory());
-    let (imported, follower) = (read(directory, "accounts.cbor"), Accounts::open(directory).unwrap());
+    let accounts = &hub.context.accounts;
+    let directory = hub.directory();
+    let imported = read(directory, "accounts.cbor");
+    let follower = Accounts::open(directory).unwrap();
 
     let town = account(&hub, "Town 7");
     accounts.change(&town.id, |account| account.need_to_know = true).unwrap();

@@ -61,7 +61,9 @@ async fn is_accepted(tokens: &TokenVerifier, provider: &Provider) -> bool {
 
 #[tokio::test]
 async fn key_rotation_is_followed() {
-    let (old, new, newest) = (named("old"), named("new"), named("newest"));
+    let old = named("old");
+    let new = named("new");
+    let newest = named("newest");
     let online = Online::start(&[&old]);
     let tokens = online.tokens();
     assert!(is_accepted(&tokens, &old).await);
@@ -94,7 +96,8 @@ async fn stale_keys_are_used_for_a_day_while_the_provider_is_down() {
 
 #[tokio::test]
 async fn an_invalid_response_leaves_the_keys_unchanged() {
-    let (known, other) = (named("current"), named("other"));
+    let known = named("current");
+    let other = named("other");
     let padded = json!({ "keys": [other.published], "x": "x".repeat(KEYS_BYTES_MAX) }).to_string();
     let mut for_encryption = other.published.clone();
     for_encryption["use"] = json!("enc");
@@ -141,7 +144,8 @@ async fn the_query_of_keys_url_is_sent() {
 async fn keys_are_fetched_through_the_proxy() {
     let provider = named("current");
     let online = Online::start(&[&provider]);
-    let (proxy, target) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), online.server.address);
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let target = online.server.address;
     let config = OidcConfig {
         proxy: Some(format!("http://{}", proxy.local_addr().unwrap())),
         ..config_for(&online.server, "/keys")
@@ -149,7 +153,8 @@ async fn keys_are_fetched_through_the_proxy() {
     // One tunnel, to the mock provider whatever the client asks for.
     let (connected, mut requested) = tokio::sync::oneshot::channel();
     let tunnel = tokio::spawn(async move {
-        let (mut client, mut head) = (BufReader::new(proxy.accept().await.unwrap().0), String::new());
+        let mut client = BufReader::new(proxy.accept().await.unwrap().0);
+        let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             assert_ne!(client.read_line(&mut head).await.unwrap(), 0);
         }

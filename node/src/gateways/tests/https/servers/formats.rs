@@ -68,7 +68,8 @@ async fn a_converted_event_keeps_its_markings_follows_its_source_and_does_not_co
     assert!(fresh["Attribute"].as_array().unwrap().iter().all(|attribute| attribute["deleted"] == false));
 
     (held["Tag"], held["distribution"]) = (json!([{ "name": "tlp:clear" }]), json!("3"));
-    let (key, body) = (bench.partner(), json!({ "Event": held }));
+    let key = bench.partner();
+    let body = json!({ "Event": held });
     assert_eq!(bench.pushed(&key, "/events/filterEventIdsForPush", json!([body])).await, json!([]));
     // The second hub has never seen the bundle.
     for hub in [&bench, &Bench::open().await] {

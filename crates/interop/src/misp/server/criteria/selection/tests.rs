@@ -63,7 +63,8 @@ fn is_selected(object: &CtiObject, selection: &Selection) -> bool {
 
 #[test]
 fn every_event_that_a_search_finds_is_selected() {
-    let (object, served) = (MispFormat.parse(event().to_string().as_bytes()).unwrap(), serve(event()));
+    let object = MispFormat.parse(event().to_string().as_bytes()).unwrap();
+    let served = serve(event());
     let derived = served.attributes().last().unwrap().1["uuid"].clone();
     let uuid = ObjectUuid::parse_hyphenated(EVENT).unwrap();
     let values = [
