@@ -15,7 +15,7 @@ use cresset_commands::exit_code::ExitCode;
 use cresset_control::socket::{self, Caller};
 use cresset_control::status::conditions::HubConditions;
 use cresset_crypto::Verifier;
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
@@ -246,7 +246,7 @@ async fn live(
     if let Some(authority) = authority {
         let log = node.services.log.clone();
         let status = node.control.status.timestamps.clone();
-        let timestamper: Arc<dyn Gateway> =
+        let timestamper: Arc<dyn HubFeature> =
             Arc::new(Timestamper::new(authority, log, node.services.store.clone(), status));
         node.control.status.targets.register(&timestamper);
         servers.spawn(timestamper.run(stop.clone()).map(Ok));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::{StatusCode, Uri};
 use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_gateway::outbound::fixture::TestServer;
 use cresset_transfer::Transfers;
 use serde_json::json;
@@ -49,7 +49,8 @@ async fn a_failing_connector_shows_with_cause_and_remedy_until_it_works() {
     });
     let mut source: SourceConfig = serde_json::from_value(settings).unwrap();
     source.every = 1;
-    let gateway: Arc<dyn Gateway> = Arc::new(CsafGateway::new(&bench.context, ProviderConfig::default(), vec![source]));
+    let gateway: Arc<dyn HubFeature> =
+        Arc::new(CsafGateway::new(&bench.context, ProviderConfig::default(), vec![source]));
     bench.hub.node.control.status.targets.register(&gateway);
     page_with(&person, "Not used yet").await;
 
@@ -80,7 +81,7 @@ async fn a_transfer_without_its_partner_shows_with_the_cause() {
     let section = serde_json::from_value(json!({ "partner": "north", "directory": "/nowhere" })).unwrap();
     let transfers = Arc::new(Transfers::new(&bench.context, &node.services, &[], &[section]));
     node.control.status.transfers.register(&transfers);
-    node.control.status.targets.register(&(transfers.clone() as Arc<dyn Gateway>));
+    node.control.status.targets.register(&(transfers.clone() as Arc<dyn HubFeature>));
 
     let stop = CancellationToken::new();
     let running = tokio::spawn(transfers.run(stop.clone()));

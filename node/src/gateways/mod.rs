@@ -17,7 +17,7 @@ use cresset_feeds::FeedsGateway;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::oidc::TokenVerifier;
-use cresset_gateway::{Gateway, GatewayContext};
+use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::GatewayData;
 use cresset_intelmq::IntelMqGateway;
@@ -143,8 +143,8 @@ impl Gateways {
         Ok(Self { notify: Some(Arc::new(notifier)), ..self })
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<dyn Gateway>> {
-        let mut all: Vec<Arc<dyn Gateway>> = vec![
+    pub(crate) fn all(&self) -> Vec<Arc<dyn HubFeature>> {
+        let mut all: Vec<Arc<dyn HubFeature>> = vec![
             self.misp.clone(),
             self.taxii.clone(),
             self.siem.clone(),
@@ -162,7 +162,7 @@ impl Gateways {
             Arc::new(AnalysisGateway::new(&self.context)),
             Arc::new(AttachmentRoutes::new(&self.context, self.attachments.clone())),
         ];
-        all.extend(self.notify.clone().map(|notify| notify as Arc<dyn Gateway>));
+        all.extend(self.notify.clone().map(|notify| notify as Arc<dyn HubFeature>));
         all
     }
 

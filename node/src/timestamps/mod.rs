@@ -12,7 +12,7 @@ use cresset_control::export::timestamps::paths;
 use cresset_control::status::targets::TimestampStatus;
 use cresset_gateway::connector::{self, Connector, Failure, Handle, Progress, Schedule, Trigger};
 use cresset_gateway::outbound::{OutboundError, Remote};
-use cresset_gateway::{Direction, Gateway, HubInfo, TargetStatus, outbound_section};
+use cresset_gateway::{Direction, HubFeature, HubInfo, TargetStatus, outbound_section};
 use cresset_hub::log::LocalLog;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{LogId, TreeSize};
@@ -82,7 +82,7 @@ impl Timestamper {
     }
 }
 
-impl Gateway for Timestamper {
+impl HubFeature for Timestamper {
     fn targets(&self) -> Vec<TargetStatus> {
         vec![self.handle.status()]
     }

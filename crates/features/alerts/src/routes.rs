@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
-use cresset_gateway::{Caller, Gateway, HttpError, read_as};
+use cresset_gateway::{Caller, HttpError, HubFeature, read_as};
 use cresset_hub::access::{Output, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
@@ -41,7 +41,7 @@ impl Alerts {
     }
 }
 
-impl Gateway for Alerts {
+impl HubFeature for Alerts {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         router().with_state(self)
     }

@@ -10,7 +10,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
-use cresset_gateway::{Caller, Gateway, GatewayContext, HttpError, RESULT_COUNT, read_as};
+use cresset_gateway::{Caller, GatewayContext, HttpError, HubFeature, RESULT_COUNT, read_as};
 use cresset_hub::access::Output;
 use futures::future::BoxFuture;
 use serde::Serialize;
@@ -47,7 +47,7 @@ impl AnalysisGateway {
     }
 }
 
-impl Gateway for AnalysisGateway {
+impl HubFeature for AnalysisGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         routes().with_state(self.context.clone())
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_hub::access::{AuthorisedManifest, ObjectHandle, Query, Reader, Term};
 use cresset_hub::error::ServiceError;
 use cresset_hub::startup::Services;
@@ -26,7 +26,7 @@ use crate::status::{Attachment, Availability, Damage, Figures, Selection};
 use crate::upkeep::Upkeep;
 use crate::upload::Uploads;
 
-/// The attachments of a hub. A process must have only one, and [run](Gateway::run) it: that fetches, serves and erases.
+/// The attachments of a hub. A process must have only one, and [run](HubFeature::run) it: that fetches, serves and erases.
 ///
 /// Every method blocks. An attachment that is absent, withdrawn or hidden from the reader is
 /// [not found](cresset_hub::error::ErrorKind::NotFound). In a gateway process, calls fail as
@@ -187,7 +187,7 @@ impl Attachments {
     }
 }
 
-impl Gateway for Attachments {
+impl HubFeature for Attachments {
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         async move {
             let _stops_uploads = self.uploads.stop.clone().drop_guard();

@@ -12,7 +12,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, R
 use axum::response::{Html, IntoResponse, Response};
 use cresset_cli::period::{self, Period};
 use cresset_gateway::limits::pad_search;
-use cresset_gateway::{Caller, ErrorFormat, Gateway, GatewayContext, HttpError, read_as};
+use cresset_gateway::{Caller, ErrorFormat, GatewayContext, HttpError, HubFeature, read_as};
 use cresset_hub::access::Reader;
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
@@ -100,7 +100,7 @@ fn routes() -> OpenApiRouter<Arc<Concerns>> {
     OpenApiRouter::new().routes(routes!(feed)).routes(routes!(page)).routes(routes!(style))
 }
 
-impl Gateway for ConstituentsGateway {
+impl HubFeature for ConstituentsGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         routes().with_state(self.concerns.clone())
     }

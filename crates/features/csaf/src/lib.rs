@@ -14,7 +14,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
@@ -43,7 +43,7 @@ impl CsafGateway {
     }
 }
 
-impl Gateway for CsafGateway {
+impl HubFeature for CsafGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         routes::for_accounts(self.provider.config.public).with_state(self.provider.clone())
     }

@@ -12,7 +12,7 @@ mod rules;
 use std::sync::Arc;
 
 use axum::Extension;
-use cresset_gateway::{Gateway, GatewayContext};
+use cresset_gateway::{GatewayContext, HubFeature};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
@@ -51,7 +51,7 @@ fn routes() -> OpenApiRouter<GatewayContext> {
         .routes(routes!(files::download))
 }
 
-impl Gateway for FeedsGateway {
+impl HubFeature for FeedsGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         routes().layer(Extension(self.block_lists.clone())).with_state(self.context.clone())
     }

@@ -21,7 +21,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_gateway::{Gateway, GatewayContext};
+use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, Needle, Visit};
@@ -80,7 +80,7 @@ impl GatewayData for IntelMqGateway {
     }
 }
 
-impl Gateway for IntelMqGateway {
+impl HubFeature for IntelMqGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         intake_routes().with_state(self.intake.clone()).merge(collector_routes().with_state(self.context.clone()))
     }

@@ -71,7 +71,7 @@ impl Hub {
 
     /// The body of a response, as the client has not read it yet.
     async fn unread(&self, context: &GatewayContext, key: &str, query: &str) -> Body {
-        let router = router(context, None, &[Arc::new(IntelMqGateway::new(context)) as Arc<dyn Gateway>]);
+        let router = router(context, None, &[Arc::new(IntelMqGateway::new(context)) as Arc<dyn HubFeature>]);
         let request = Request::get(format!("{EVENTS}{query}")).header("authorization", key).body(Body::empty());
         router.oneshot(request.unwrap()).await.unwrap().into_body()
     }

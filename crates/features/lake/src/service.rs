@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use futures::future::BoxFuture;
@@ -40,7 +40,7 @@ pub struct ExportRequest {
 }
 
 impl Lakes {
-    /// Nothing is written before [`Gateway::run`]. A section that cannot be used shows as a failing target, and never stops the hub.
+    /// Nothing is written before [`HubFeature::run`]. A section that cannot be used shows as a failing target, and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[LakeConfig]) -> Self {
         let job =
             |(position, config)| Arc::new(Job::new(context, log, config, configs.get(..position).unwrap_or_default()));
@@ -83,7 +83,7 @@ impl Lakes {
     }
 }
 
-impl Gateway for Lakes {
+impl HubFeature for Lakes {
     fn targets(&self) -> Vec<TargetStatus> {
         self.status().into_iter().map(|status| status.target).collect()
     }

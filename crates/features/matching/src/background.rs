@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_gateway::connector::{self, Connector, Failure, Progress, Trigger};
-use cresset_gateway::{Gateway, TargetStatus};
+use cresset_gateway::{HubFeature, TargetStatus};
 use cresset_hub::access::Query;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
@@ -54,7 +54,7 @@ impl Connector for Task {
     }
 }
 
-impl Gateway for Matching {
+impl HubFeature for Matching {
     fn targets(&self) -> Vec<TargetStatus> {
         let offer = self.config.is_some().then(|| self.offer_health.status());
         offer.into_iter().chain(self.takes_part(&self.hub.id()).then(|| self.message_health.status())).collect()

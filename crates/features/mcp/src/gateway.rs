@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::read_body;
 use cresset_gateway::config::GatewayConfig;
-use cresset_gateway::{Caller, ErrorFormat, Gateway, GatewayContext, HttpError};
+use cresset_gateway::{Caller, ErrorFormat, GatewayContext, HttpError, HubFeature};
 use futures::future::BoxFuture;
 use rmcp::model::ErrorCode;
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
@@ -63,7 +63,7 @@ impl McpGateway {
     }
 }
 
-impl Gateway for McpGateway {
+impl HubFeature for McpGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         routes().with_state(self)
     }

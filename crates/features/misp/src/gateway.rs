@@ -7,7 +7,7 @@ use cresset_gateway::accounts::Account;
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::storage::Storage;
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus};
 use cresset_hub::access::{Follower, Output};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
@@ -131,7 +131,7 @@ impl GatewayData for MispGateway {
     }
 }
 
-impl Gateway for MispGateway {
+impl HubFeature for MispGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         api::routes().with_state(self.api.clone())
     }

@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use cresset_alerts::Alerts;
 use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
@@ -142,7 +142,7 @@ impl Notifier {
     }
 }
 
-impl Gateway for Notifier {
+impl HubFeature for Notifier {
     fn targets(&self) -> Vec<TargetStatus> {
         self.status().into_iter().map(|status| status.target).collect()
     }

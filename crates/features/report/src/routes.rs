@@ -8,7 +8,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, RawQuery, State};
 use axum::response::{Html, IntoResponse, Response};
 use cresset_gateway::body::read_body;
-use cresset_gateway::{Caller, Gateway, HttpError};
+use cresset_gateway::{Caller, HttpError, HubFeature};
 use cresset_policy::ClientKind;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -40,7 +40,7 @@ impl Reports {
     }
 }
 
-impl Gateway for Reports {
+impl HubFeature for Reports {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         router().with_state(self)
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
 use cresset_protocol::ids::ObjectUuid;
@@ -40,7 +40,7 @@ impl SiemGateway {
     }
 }
 
-impl Gateway for SiemGateway {
+impl HubFeature for SiemGateway {
     fn targets(&self) -> Vec<TargetStatus> {
         self.entries.iter().map(|(_, status)| status.handle.status()).collect()
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_gateway::{ErrorFormat, Gateway, GatewayContext, TargetStatus, connector};
+use cresset_gateway::{ErrorFormat, GatewayContext, HubFeature, TargetStatus, connector};
 use futures::future::{BoxFuture, join};
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
@@ -59,7 +59,7 @@ impl TaxiiGateway {
     }
 }
 
-impl Gateway for TaxiiGateway {
+impl HubFeature for TaxiiGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         api::routes().with_state(self.server.clone())
     }

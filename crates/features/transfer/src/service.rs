@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_federation::{Partner, Partners, ReceiverKey};
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::startup::Services;
@@ -64,7 +64,7 @@ pub struct PartnerStatus {
 }
 
 impl Transfers {
-    /// Nothing is read or written before [`Gateway::run`]. A section that cannot be used shows as a failing target.
+    /// Nothing is read or written before [`HubFeature::run`]. A section that cannot be used shows as a failing target.
     pub fn new(context: &GatewayContext, hub: &Services, outgoing: &[ExportConfig], incoming: &[ImportConfig]) -> Self {
         let key = Arc::new(TransferKey::new(context));
         Self {
@@ -140,7 +140,7 @@ impl Transfers {
     }
 }
 
-impl Gateway for Transfers {
+impl HubFeature for Transfers {
     fn targets(&self) -> Vec<TargetStatus> {
         self.imports.iter().map(|job| job.handle.status()).chain(self.exports.targets()).collect()
     }

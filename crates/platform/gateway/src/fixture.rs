@@ -26,7 +26,8 @@ use tower::ServiceExt;
 use crate::accounts::{
     AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts, AssetChange, AssetLists, AssetRequest,
 };
-use crate::services::{Gateway, GatewayContext};
+use crate::feature::HubFeature;
+use crate::services::GatewayContext;
 
 /// The Unix user of the operator.
 const OPERATOR: u32 = 1_001;
@@ -83,7 +84,7 @@ pub struct TestGateway {
     /// What gateways are built from.
     pub context: GatewayContext,
     router: Router,
-    gateways: Vec<Arc<dyn Gateway>>,
+    gateways: Vec<Arc<dyn HubFeature>>,
     peers: Mutex<Vec<Services>>,
     /// The hub's services and its clock.
     pub hub: TestHub,
@@ -122,7 +123,7 @@ impl TestGateway {
     }
 
     /// Adds a gateway's routes. Its background work is not started.
-    pub fn mount(&mut self, gateway: Arc<dyn Gateway>) {
+    pub fn mount(&mut self, gateway: Arc<dyn HubFeature>) {
         self.gateways.push(gateway);
         self.router = crate::router(&self.context, None, &self.gateways);
     }

@@ -2,7 +2,7 @@
 //! anonymous only on the routes that a gateway declares public.
 //!
 //! This crate has what every protocol needs: the [`listener`], [`accounts`], authentication, [`limits`], the OpenAPI description,
-//! [`outbound`] HTTP and the [`connector`] runner. A protocol is a [`Gateway`] in a crate of its own, built from [`GatewayContext`].
+//! [`outbound`] HTTP and the [`connector`] runner. A protocol is a [`HubFeature`] in a crate of its own, built from [`GatewayContext`].
 //!
 //! The crate is internal to the node: its API may change in any release.
 
@@ -16,6 +16,7 @@ mod caller;
 pub mod config;
 pub mod connector;
 mod error;
+mod feature;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::panic)]
 pub mod fixture;
@@ -37,9 +38,10 @@ mod targets;
 pub use auth::RouteScopes;
 pub use caller::Caller;
 pub use error::{ErrorFormat, HttpError, status_of};
+pub use feature::HubFeature;
 pub use hub_info::HubInfo;
 pub use reading::read_as;
 pub use router::{describe, router};
 pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};
-pub use services::{Gateway, GatewayContext};
+pub use services::GatewayContext;
 pub use targets::{Direction, TargetStatus, problem_text};

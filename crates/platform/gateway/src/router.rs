@@ -18,9 +18,10 @@ use utoipa::openapi::OpenApi;
 use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate, close_connection, limit_anonymous};
 use crate::body::{drain_body, is_upload};
 use crate::error::{ErrorFormats, HttpError, render_errors};
+use crate::feature::HubFeature;
 use crate::oidc::TokenVerifier;
 use crate::routes::BuiltIn;
-use crate::services::{Gateway, GatewayContext};
+use crate::services::GatewayContext;
 use crate::{openapi, routes};
 
 /// Longest time until a response begins.
@@ -33,7 +34,7 @@ pub fn describe(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
 }
 
 /// Everything that the listener serves.
-pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways: &[Arc<dyn Gateway>]) -> Router {
+pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways: &[Arc<dyn HubFeature>]) -> Router {
     let GatewayContext { hub, access, accounts, .. } = context;
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
     let (public, public_descriptions): (Vec<Router>, Vec<OpenApi>) =

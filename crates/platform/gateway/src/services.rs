@@ -1,56 +1,17 @@
-//! What a gateway is, and what it is built from.
+//! What a feature is built from.
 
 use std::sync::Arc;
 
 use cresset_hub::access::{Access, DefaultPap};
-use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::Sightings;
 use cresset_hub::subject::Subjects;
 use cresset_hub::withdrawal::Withdrawals;
-use cresset_protocol::ids::ObjectUuid;
-use futures::future::BoxFuture;
-use tokio_util::sync::CancellationToken;
-use utoipa_axum::router::OpenApiRouter;
 
-use crate::accounts::{Account, Accounts};
-use crate::error::ErrorFormat;
+use crate::accounts::Accounts;
 use crate::hub_info::HubInfo;
 use crate::storage::Storage;
 use crate::submissions::SubmissionQueue;
-use crate::targets::TargetStatus;
-
-/// A protocol that the hub speaks to its own organisation and its constituents.
-pub trait Gateway: Send + Sync {
-    /// Its HTTPS routes with their description. They are mounted behind authentication and limits, and get the
-    /// [`Caller`](crate::Caller) as an extractor. The description decides who may call a route: see [`RouteScopes`](crate::RouteScopes).
-    fn routes(self: Arc<Self>) -> OpenApiRouter {
-        OpenApiRouter::new()
-    }
-
-    /// Routes for anybody, described with `security(())`. They get no [`Caller`](crate::Caller) and are limited by client address.
-    fn public_routes(self: Arc<Self>) -> OpenApiRouter {
-        OpenApiRouter::new()
-    }
-
-    /// How errors under its paths are written, if its protocol prescribes that.
-    fn error_format(&self) -> Option<ErrorFormat> {
-        None
-    }
-
-    /// Whether this gateway lets an account withdraw an object that its organisation owns. It blocks.
-    fn may_withdraw(&self, _account: &Account, _object: &ObjectUuid) -> Result<bool, ServiceError> {
-        Ok(true)
-    }
-
-    /// The health of its [connectors](crate::connector). It does not block.
-    fn targets(&self) -> Vec<TargetStatus> {
-        Vec::new()
-    }
-
-    /// Its background work; ends when `stop` is cancelled. It also runs on a hub without an HTTPS listener.
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()>;
-}
 
 /// The parts of the hub that gateways may use. A gateway keeps only those that it needs.
 #[derive(Clone)]

@@ -3,16 +3,16 @@
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
-use cresset_gateway::{Direction, Gateway, TargetStatus};
+use cresset_gateway::{Direction, HubFeature, TargetStatus};
 use parking_lot::Mutex;
 
 /// The running gateways. The references are weak, because a gateway keeps the database open.
 #[derive(Default)]
-pub struct Targets(Mutex<Vec<Weak<dyn Gateway>>>);
+pub struct Targets(Mutex<Vec<Weak<dyn HubFeature>>>);
 
 impl Targets {
     /// Reports the targets of a gateway for as long as it lives.
-    pub fn register(&self, gateway: &Arc<dyn Gateway>) {
+    pub fn register(&self, gateway: &Arc<dyn HubFeature>) {
         self.0.lock().push(Arc::downgrade(gateway));
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_hub::access::Query;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::subject::EraseRequest;

@@ -12,7 +12,7 @@ mod tus;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Accounts;
-use cresset_gateway::{Gateway, GatewayContext};
+use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::access::Access;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -43,7 +43,7 @@ impl AttachmentRoutes {
     }
 }
 
-impl Gateway for AttachmentRoutes {
+impl HubFeature for AttachmentRoutes {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         routes::router().merge(tus::router()).with_state(self)
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_hub::access::{Access, AccountId, DefaultPap, Output, Principal, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::request::PublishQuery;

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::connector::{Connector, Progress, Trigger};
 use cresset_gateway::fixture::TestGateway;
@@ -97,7 +97,8 @@ async fn a_provider_changes_no_other_advisory_and_leads_to_no_other_internal_ser
 async fn one_hub_fetches_the_feeds_of_another_with_a_key() {
     let origin = TestGateway::start().await;
     let hub = provider(false).await;
-    let gateway: Arc<dyn Gateway> = Arc::new(CsafGateway::new(&origin.context, ProviderConfig::default(), Vec::new()));
+    let gateway: Arc<dyn HubFeature> =
+        Arc::new(CsafGateway::new(&origin.context, ProviderConfig::default(), Vec::new()));
     let server = TestServer::start(cresset_gateway::router(&origin.context, None, &[gateway]));
     for (id, label) in [("w", "WHITE"), ("g", "GREEN"), ("a", "AMBER")] {
         origin.publish(CSAF_MEDIA_TYPE, advisory(id, label).to_string()).await;

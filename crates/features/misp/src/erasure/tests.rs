@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
-use cresset_gateway::{Gateway, GatewayContext};
+use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::review;
 use cresset_hub::subject::{EraseRequest, Erasure, FindRequest, Findings, Rest, Subjects};

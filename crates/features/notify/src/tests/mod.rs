@@ -17,7 +17,7 @@ use axum::routing::post;
 use cresset_alerts::{AlertForm, Alerts, Author};
 use cresset_gateway::fixture::TestGateway;
 use cresset_gateway::outbound::fixture::TestServer;
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;

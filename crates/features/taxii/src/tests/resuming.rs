@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_gateway::outbound::fixture::TestServer;
 use tokio_util::sync::CancellationToken;
 

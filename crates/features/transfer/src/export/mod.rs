@@ -18,7 +18,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use cresset_gateway::{Gateway, GatewayContext, TargetStatus, connector};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
@@ -37,7 +37,7 @@ pub struct Exports {
 }
 
 impl Exports {
-    /// Nothing is written before [`Gateway::run`]. A section that cannot be used shows as a failing target, and never stops the hub.
+    /// Nothing is written before [`HubFeature::run`]. A section that cannot be used shows as a failing target, and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[ExportConfig]) -> Self {
         let job =
             |(position, config)| Arc::new(Job::new(context, log, config, configs.get(..position).unwrap_or_default()));
@@ -61,7 +61,7 @@ impl Exports {
     }
 }
 
-impl Gateway for Exports {
+impl HubFeature for Exports {
     fn targets(&self) -> Vec<TargetStatus> {
         self.jobs.iter().map(|job| job.handle.status()).collect()
     }

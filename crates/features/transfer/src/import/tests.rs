@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cresset_alerts::{AlertForm, Alerts, Author, EarlyWarningForm};
 use cresset_federation::{Head, Heads, Link, Partner, Partners, is_file_name};
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::connector::Progress;
 use cresset_gateway::fixture::TestGateway;

@@ -1,7 +1,7 @@
 //! Runs the connectors: the background work that pulls from or delivers to a system outside the consortium.
 //!
 //! A [`Connector`] implements one step. The runner decides when to take it, and keeps the health that status, console and metrics show.
-//! A gateway creates a [`Handle`] for each connector, reports [`Handle::status`] in [`Gateway::targets`](crate::Gateway::targets), and
+//! A gateway creates a [`Handle`] for each connector, reports [`Handle::status`] in [`HubFeature::targets`](crate::HubFeature::targets), and
 //! calls [`run`].
 
 mod account;

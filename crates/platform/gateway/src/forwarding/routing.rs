@@ -16,7 +16,7 @@ use crate::accounts::KeyScope;
 use crate::auth::{RouteScopes, close_connection};
 use crate::body::{Streaming, read_body};
 use crate::error::{ErrorFormats, HttpError};
-use crate::services::Gateway;
+use crate::feature::HubFeature;
 
 /// A read is held in memory before it is authenticated, in case the writer has to answer it. Longer ones go to the writer at once.
 const READ_BODY_BYTES_MAX: usize = 256 << 10;
@@ -50,7 +50,7 @@ struct Routing {
 pub fn forward_writes(
     routes: Router,
     scopes: RouteScopes,
-    gateways: &[Arc<dyn Gateway>],
+    gateways: &[Arc<dyn HubFeature>],
     view: Arc<dyn View>,
     writer: Writer,
 ) -> Router {

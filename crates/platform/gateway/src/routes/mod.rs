@@ -18,8 +18,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::accounts::AccountAdmin;
+use crate::feature::HubFeature;
 use crate::limits::RateLimit;
-use crate::services::{Gateway, GatewayContext};
+use crate::services::GatewayContext;
 
 pub use accounts::ACCOUNT_CHANGES_BURST;
 pub use incomplete::RESULT_COUNT;
@@ -31,12 +32,12 @@ pub(crate) struct BuiltIn {
     /// By organisation: each change is written to disk at once.
     account_changes: RateLimit<ObjectUuid>,
     context: GatewayContext,
-    gateways: Vec<Arc<dyn Gateway>>,
+    gateways: Vec<Arc<dyn HubFeature>>,
     description: OpenApi,
 }
 
 impl BuiltIn {
-    pub(crate) fn new(context: &GatewayContext, gateways: Vec<Arc<dyn Gateway>>, description: OpenApi) -> Self {
+    pub(crate) fn new(context: &GatewayContext, gateways: Vec<Arc<dyn HubFeature>>, description: OpenApi) -> Self {
         let admin = AccountAdmin::new(context.accounts.clone(), context.hub.clone());
         let account_changes = RateLimit::new(accounts::CHANGES);
         Self { admin, account_changes, context: context.clone(), gateways, description }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cresset_gateway::Gateway;
+use cresset_gateway::HubFeature;
 use cresset_misp::connector::{Entry as SyncEntry, Outcome, SyncState};
 use tokio_util::sync::CancellationToken;
 

@@ -1,0 +1,51 @@
+//! The interface between the node and its features.
+
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::ObjectUuid;
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::accounts::Account;
+use crate::error::ErrorFormat;
+use crate::targets::TargetStatus;
+
+/// A feature of the hub, with the routes and background work that it adds to the node.
+pub trait HubFeature: Send + Sync {
+    /// Its HTTPS routes with their description. They are mounted behind authentication and limits, and get the
+    /// [`Caller`](crate::Caller) as an extractor. The description decides who may call a route: see [`RouteScopes`](crate::RouteScopes).
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        OpenApiRouter::new()
+    }
+
+    /// Routes for anybody, described with `security(())`. They get no [`Caller`](crate::Caller) and are limited by client address.
+    fn public_routes(self: Arc<Self>) -> OpenApiRouter {
+        OpenApiRouter::new()
+    }
+
+    /// Its routes on the control socket, which its commands call. Only the writer serves them.
+    fn control_routes(self: Arc<Self>) -> Router {
+        Router::new()
+    }
+
+    /// How errors under its paths are written, if its protocol prescribes that.
+    fn error_format(&self) -> Option<ErrorFormat> {
+        None
+    }
+
+    /// Whether this gateway lets an account withdraw an object that its organisation owns. It blocks.
+    fn may_withdraw(&self, _account: &Account, _object: &ObjectUuid) -> Result<bool, ServiceError> {
+        Ok(true)
+    }
+
+    /// The health of its [connectors](crate::connector). It does not block.
+    fn targets(&self) -> Vec<TargetStatus> {
+        Vec::new()
+    }
+
+    /// Its background work; ends when `stop` is cancelled. It also runs on a hub without an HTTPS listener.
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()>;
+}
