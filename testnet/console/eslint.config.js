@@ -5,8 +5,8 @@ import globals from "globals";
 export default [
   js.configs.recommended,
   { rules: { eqeqeq: "error", "prefer-const": "error", "no-implicit-globals": "error" } },
-  { files: ["crates/app/console/assets/*.js"], languageOptions: { globals: globals.browser } },
-  { files: ["crates/app/console/map/*.mjs"], languageOptions: { globals: globals.node } },
+  { files: ["crates/platform/ui/assets/*.js"], languageOptions: { globals: globals.browser } },
+  { files: ["crates/platform/ui/map/*.mjs"], languageOptions: { globals: globals.node } },
   // Tests also hold functions that run in the page.
   { files: ["testnet/console/*.js"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 ];

@@ -54,10 +54,8 @@ impl Bench {
         let accounts = Arc::new(Accounts::open(&directory).unwrap());
         let config = GatewayConfig::default();
         let gateways = Gateways::open(node, accounts, &directory, &config, Vec::new()).unwrap();
-        let alerts = gateways.alerts.clone();
         let operations = gateways.operations(node);
-        let console = Console::new(&gateways.context, console, alerts).unwrap().with_operations(operations);
-        let console = console.with_attachments(node.attachments.clone());
+        let console = Console::new(&gateways.context, console, gateways.console_services(operations)).unwrap();
         Self { context: gateways.context.clone(), console, hub }
     }
 

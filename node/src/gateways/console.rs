@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_console::operations::Operations;
-use cresset_console::{Console, OpenError, server};
+use cresset_console::{Console, ConsoleServices, OpenError, server};
 use cresset_hub::state::folder::Folder;
 
 use super::Gateways;
@@ -36,10 +36,18 @@ impl Gateways {
             return Ok(self);
         };
         let listener = storage::announce(&config.hub, &self.context, storage::CONSOLE, listener)?;
-        let console =
-            Console::new(&self.context, &config.console, self.alerts.clone())?.with_notifier(self.notify.clone());
-        let console = console.with_reports(self.reports.clone()).with_matching(self.matching.clone());
-        let console = console.with_attachments(self.attachments.clone());
-        Ok(Self { console: Some(Arc::new(console.with_operations(operations).listening(listener))), ..self })
+        let console = Console::new(&self.context, &config.console, self.console_services(operations))?;
+        Ok(Self { console: Some(Arc::new(console.listening(listener))), ..self })
+    }
+
+    pub(crate) fn console_services(&self, operations: Operations) -> ConsoleServices {
+        ConsoleServices {
+            features: self.all(),
+            alerts: self.alerts.clone(),
+            matching: self.matching.clone(),
+            reports: self.reports.clone(),
+            attachments: Some(self.attachments.clone()),
+            operations: Some(operations),
+        }
     }
 }

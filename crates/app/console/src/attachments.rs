@@ -13,10 +13,10 @@ use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_ui::{Fields, Form, Map, Page, PageError, PageResult, Tone, Viewer, render, text};
 use tokio::time::Instant;
 
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render};
-use crate::ui::{Map, Tone, text};
+use crate::navigation;
 
 const PER_PAGE: usize = 50;
 
@@ -75,7 +75,12 @@ async fn list(service: Service, viewer: Viewer, query: Fields) -> PageResult {
     let filter = about.map(|about| format!("&about={}", about.hyphenated())).unwrap_or_default();
     let older = (rows.len() > PER_PAGE).then(|| format!("/attachments?from={}{filter}", skip + PER_PAGE));
     rows.truncate(PER_PAGE);
-    render(&ListPage { page: viewer.page(Nav::Attachments, "Attachments"), rows, is_filtered: about.is_some(), older })
+    render(&ListPage {
+        page: viewer.page(navigation::ATTACHMENTS, "Attachments"),
+        rows,
+        is_filtered: about.is_some(),
+        older,
+    })
 }
 
 async fn show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
@@ -83,7 +88,7 @@ async fn show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageR
     let status =
         read(service, &viewer, move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?)));
     let row = Row { summary: status.await? };
-    render(&DetailPage { page: viewer.page(Nav::Attachments, row.title()), map: row.map(), row })
+    render(&DetailPage { page: viewer.page(navigation::ATTACHMENTS, row.title()), map: row.map(), row })
 }
 
 /// It is part of reading, so analysts may do it too.

@@ -17,8 +17,9 @@ use cresset_gateway::accounts::Account;
 use cresset_hub::access::{Marks, Output};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
 
-use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render};
+use crate::navigation;
 
 const ACCOUNTS_PER_PAGE: usize = 50;
 const OBJECTS_PER_PAGE: usize = 20;
@@ -90,7 +91,7 @@ async fn of_object(
         (one, cell)
     };
     let rows = audience.constituents((number - 1) * ACCOUNTS_PER_PAGE..number * ACCOUNTS_PER_PAGE).map(row).collect();
-    let page = viewer.page(Nav::Search, "Constituents concerned");
+    let page = viewer.page(navigation::SEARCH, "Constituents concerned");
     render(&AudiencePage { page, object: audience.object, total, excluded, number, pages, rows })
 }
 
@@ -109,7 +110,7 @@ async fn of_account(
     let rows =
         found.items.into_iter().map(|it| (it.object, Cell::new(it.reasons, it.readable.unwrap_or(Readable::All))));
     render(&AccountPage {
-        page: viewer.page(Nav::Search, format!("What concerns {}", account.organisation.name)),
+        page: viewer.page(navigation::SEARCH, format!("What concerns {}", account.organisation.name)),
         id: account.id.to_string(),
         assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
         rows: rows.collect(),
@@ -200,8 +201,8 @@ mod tests {
     use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 
     use super::*;
-    use crate::fixture::{Browser, account};
     use crate::{Console, ConsoleConfig};
+    use cresset_ui::fixture::{Browser, account};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn an_advisory_leads_to_its_constituents_and_says_who_may_not_read_it() {

@@ -1,69 +1,24 @@
-//! Requests to a console's router, as a signed-in browser makes them.
+//! A console for tests, without the services that need a whole node.
 
-use axum::Router;
-use axum::body::Body;
-use axum::http::{Request, header};
-use cresset_gateway::GatewayContext;
-use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::{Reply, Right, TestGateway};
-use cresset_hub::access::AccountId;
-use cresset_hub::log::two_person::SignInMethod;
-use tower::ServiceExt;
-use url::form_urlencoded::Serializer;
+use std::sync::Arc;
 
-use crate::frame::{Purpose, Site};
+use cresset_alerts::Alerts;
+use cresset_analysis::AnalysisGateway;
+use cresset_gateway::{GatewayContext, HubFeature};
+use cresset_matching::Matching;
+use cresset_report::Reports;
 
-/// A browser with or without a session.
-pub(crate) struct Browser {
-    router: Router,
-    pub(crate) cookie: String,
-    pub(crate) token: String,
+use crate::app::{Console, ConsoleServices};
+use crate::config::ConsoleConfig;
+
+pub(crate) fn services(context: &GatewayContext) -> ConsoleServices {
+    let alerts = Arc::new(Alerts::new(context));
+    let matching = Arc::new(Matching::new(context, alerts.clone(), None));
+    let reports = Arc::new(Reports::new(context, alerts.clone()));
+    let features: Vec<Arc<dyn HubFeature>> = vec![reports.clone(), Arc::new(AnalysisGateway::new(context))];
+    ConsoleServices { features, alerts, matching, reports, attachments: None, operations: None }
 }
 
-/// Adds an account.
-pub(crate) fn account(hub: &TestGateway, kind: AccountKind, rights: &[Right]) -> AccountId {
-    let before = hub.context.accounts.snapshot();
-    hub.account(kind, rights);
-    hub.context.accounts.snapshot().all().map(|account| account.id).find(|id| before.get(id).is_none()).unwrap()
-}
-
-impl Browser {
-    /// Not signed in.
-    pub(crate) fn new(router: Router) -> Self {
-        Self { router, cookie: String::new(), token: String::new() }
-    }
-
-    /// Signed in with an account.
-    pub(crate) fn signed_in(router: Router, context: &GatewayContext, account: &AccountId) -> Self {
-        let site = Site::new(context, None);
-        let session = site.sessions.issue(Purpose::Session, account, SignInMethod::Link).unwrap();
-        let (_, cookie) = site.set_cookie("session", &session.reveal());
-        Self { router, cookie: cookie.split(';').next().unwrap().to_owned(), token: session.derive("form") }
-    }
-
-    pub(crate) async fn get(&self, target: &str) -> Reply {
-        self.send(Request::get(target).body(Body::empty()).unwrap()).await
-    }
-
-    /// Submits a form with the session's token.
-    pub(crate) async fn post(&self, target: &str, fields: &[(&str, &str)]) -> Reply {
-        let body = Serializer::new(String::new()).extend_pairs(fields).append_pair("token", &self.token).finish();
-        self.send(Request::post(target).header(header::ORIGIN, "https://hub.example").body(body.into()).unwrap()).await
-    }
-
-    pub(crate) async fn send(&self, request: Request<Body>) -> Reply {
-        let (parts, body) = self.open(request).await.into_parts();
-        Reply {
-            status: parts.status,
-            headers: parts.headers,
-            body: axum::body::to_bytes(body, usize::MAX).await.unwrap(),
-        }
-    }
-
-    /// The response before its body is read.
-    pub(crate) async fn open(&self, mut request: Request<Body>) -> axum::response::Response {
-        request.headers_mut().insert(header::HOST, "hub.example".parse().unwrap());
-        request.headers_mut().insert(header::COOKIE, self.cookie.parse().unwrap());
-        self.router.clone().oneshot(request).await.unwrap()
-    }
+pub(crate) fn console(context: &GatewayContext) -> Console {
+    Console::new(context, &ConsoleConfig::default(), services(context)).unwrap()
 }

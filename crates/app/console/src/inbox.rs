@@ -9,9 +9,10 @@ use axum::routing::get;
 use cresset_alerts::{AlertEntry, Alerts, Escalation, Filter, MessageEntry};
 use cresset_matching::{Matching, ReceivedQuery};
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::{Page, PageResult, Viewer, render};
 
 use crate::alerts::present::{self, ShowAlert, ShowMessage};
-use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::navigation;
 use crate::operations::{Queues, Waiting};
 
 /// Rows of each kind.
@@ -54,7 +55,7 @@ struct Sources {
 }
 
 async fn show(State(Sources { alerts, matching, queue }): State<Sources>, viewer: Viewer) -> PageResult {
-    let page = viewer.page(Nav::Inbox, "Inbox");
+    let page = viewer.page(navigation::INBOX, "Inbox");
     let context = viewer.context().clone();
     let reading = viewer.read(move |reader| {
         let open = |limit| Filter { open: true, since: None, limit };
@@ -71,7 +72,7 @@ async fn show(State(Sources { alerts, matching, queue }): State<Sources>, viewer
                 request.about.as_deref().map(|about| present::holding(&context, reader, about)).transpose()?;
             let mut task = Task::from(request);
             if let Some(holding) = holding.flatten() {
-                let objects = crate::ui::text::counted(holding.objects.len(), "object");
+                let objects = cresset_ui::text::counted(holding.objects.len(), "object");
                 task.summary += &format!(" · It reveals a value that is in {objects} of yours");
             }
             tasks.push(task);
@@ -91,9 +92,9 @@ impl Task {
     fn of_query(query: &ReceivedQuery, due: u64) -> Self {
         Self {
             kind: "Query",
-            path: Nav::Matching.path().to_owned(),
+            path: navigation::MATCHING.path.to_owned(),
             title: format!("Private matching of up to {} values", query.size),
-            summary: format!("{} · Waits for your approval", present::hub_name(&query.from)),
+            summary: format!("{} · Waits for your approval", query.from.country_name()),
             tlp: Tlp::AmberStrict,
             since: query.at,
             due: Some(due),
@@ -103,7 +104,7 @@ impl Task {
 
 impl From<Waiting> for Task {
     fn from(item: Waiting) -> Self {
-        let parts = [item.source.clone(), crate::ui::text::sentence(&item.reason)];
+        let parts = [item.source.clone(), cresset_ui::text::sentence(&item.reason)];
         Self {
             kind: item.kind.label(),
             path: item.path(),
@@ -122,7 +123,7 @@ impl From<MessageEntry> for Task {
             kind: request.kind_name(),
             path: request.path(),
             title: request.excerpt(),
-            summary: format!("{} · Waits for your answer", present::hub_name(&request.from)),
+            summary: format!("{} · Waits for your answer", request.from.country_name()),
             tlp: request.tlp,
             since: request.stored,
             due: None,

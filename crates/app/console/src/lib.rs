@@ -3,8 +3,8 @@
 //! Content comes only through the signed-in person's `Reader`. Pages work without scripts and load nothing from elsewhere. The console
 //! never passes a request on to the control socket, which acts for the whole hub.
 //!
-//! A page is a handler that takes a [`frame::Viewer`], and a template that extends `base.html` and has a [`frame::Page`] named `page`.
-//! Templates share the macros of `ui.html`, the components of [`ui`] and the classes of `assets/console.css`.
+//! This crate has sign-in, the hub's own pages, and the pages that combine features. Each feature brings its other pages itself. All are
+//! built on [`cresset_ui`].
 //!
 //! The crate is internal to the node: its API may change in any release.
 
@@ -20,24 +20,21 @@ mod constituents;
 mod error;
 #[cfg(test)]
 mod fixture;
-pub mod frame;
 mod inbox;
 mod matching;
+mod navigation;
 mod objects;
 mod operate;
 pub mod operations;
 mod participation;
 mod pivot;
-mod refusals;
 mod release;
 mod report;
 mod search;
 pub mod server;
 mod signin;
 mod situation;
-mod subscriptions;
-pub mod ui;
 
-pub use app::Console;
+pub use app::{Console, ConsoleServices};
 pub use config::{ConsoleConfig, SignOnConfig};
 pub use error::OpenError;

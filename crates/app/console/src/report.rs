@@ -12,8 +12,9 @@ use axum::routing::get;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::{COUNT_WAIT, Report, ReportRequest, Reports, Sections};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with};
 
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
+use crate::navigation;
 use crate::operations::{Operations, Source, Terms, WaitingKind};
 
 /// How long the page waits for a count before it says that the hub is counting.
@@ -110,7 +111,7 @@ async fn draw(reports: &Arc<Reports>, can_release: bool, viewer: &Viewer, mut fo
         }
     }
     let page = ReportPage {
-        page: viewer.page(Nav::Report, "Situation report"),
+        page: viewer.page(navigation::REPORT, "Situation report"),
         form,
         periods: &PERIODS,
         audiences: &AUDIENCES,

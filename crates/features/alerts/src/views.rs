@@ -16,6 +16,13 @@ pub struct HubName {
     pub domain: String,
 }
 
+impl HubName {
+    /// The name of the hub's country, for display.
+    pub fn country_name(&self) -> String {
+        if self.country.is_empty() { "Unnamed hub".to_owned() } else { cresset_ui::text::country(&self.country) }
+    }
+}
+
 /// Which alerts a list holds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

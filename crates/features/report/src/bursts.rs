@@ -5,11 +5,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 
 use crate::activity::{Countries, DAY_S, DailyCount, HISTORY_DAYS};
 use crate::selection::{Figure, Selection};
-use crate::text;
 
 /// Earlier weeks without which no week is judged.
 pub const HISTORY_WEEKS_MIN: usize = 8;

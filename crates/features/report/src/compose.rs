@@ -10,6 +10,7 @@ use cresset_hub::text::clean;
 use cresset_hub::withdrawal::{Class, class_name};
 use cresset_interop::observable::CveId;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_ui::text;
 
 use crate::activity::{Counted, DAY_S, DailyCount, HISTORY_DAYS};
 use crate::bursts::Bursts;
@@ -18,7 +19,6 @@ use crate::inputs::{Opener, UNTITLED, Used};
 use crate::model::{Named, Report, Row, Section, Warning, Withdrawal};
 use crate::request::Scope;
 use crate::selection::Selection;
-use crate::text;
 use crate::warnings::open_warnings;
 
 /// Entries that are listed.

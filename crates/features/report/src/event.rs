@@ -2,12 +2,12 @@
 
 use std::fmt::Write;
 
+use cresset_ui::text;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::activity::fact::REPORT_TAG;
 use crate::model::{Named, Report, Row, Spread};
-use crate::text;
 
 impl Report {
     /// The event, with `now` as its version; `None` unless the report was made for other hubs. Publish it as derived from

@@ -6,10 +6,10 @@ use cresset_alerts::Severity;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::text;
 
 use crate::model::{Named, Report, Row, Warning};
 use crate::selection::Figure;
-use crate::text;
 
 /// The console's page for the objects of a figure.
 pub const OBJECTS_PATH: &str = "/situation/objects";

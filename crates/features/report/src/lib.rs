@@ -24,7 +24,6 @@ mod selection;
 mod service;
 #[cfg(test)]
 mod tests;
-pub mod text;
 mod warnings;
 
 pub use audience::Audience;

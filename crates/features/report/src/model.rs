@@ -6,11 +6,11 @@ use cresset_alerts::Severity;
 use cresset_hub::inputs::Inputs;
 use cresset_interop::alert::tlp_label;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 
 use crate::bursts::Bursts;
 use crate::selection::Figure;
-use crate::text;
 
 /// The situation in a period. Days are dates in UTC, countries are two letters, and texts of others are cleaned for display.
 #[derive(Clone, Debug, Serialize, Deserialize)]

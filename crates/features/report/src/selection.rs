@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_hub::error::ServiceError;
 use cresset_interop::sector::Sectors;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 use url::form_urlencoded;
 
@@ -13,7 +14,6 @@ use crate::activity::fact::Fact;
 use crate::activity::term::Key;
 use crate::activity::{Counted, Countries, Entry};
 use crate::audience::Audience;
-use crate::text;
 
 /// Stands for the country of a hub that is not named.
 const UNNAMED: &str = "none";

@@ -11,6 +11,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::accounts::Account;
 use crate::error::ErrorFormat;
+use crate::navigation::NavEntry;
 use crate::targets::TargetStatus;
 
 /// A feature of the hub, with the routes and background work that it adds to the node.
@@ -29,6 +30,21 @@ pub trait HubFeature: Send + Sync {
     /// Its routes on the control socket, which its commands call. Only the writer serves them.
     fn control_routes(self: Arc<Self>) -> Router {
         Router::new()
+    }
+
+    /// Its console pages. The console mounts them behind its session guard, origin check and security headers.
+    fn pages(self: Arc<Self>) -> Router {
+        Router::new()
+    }
+
+    /// Its entries in the console's navigation.
+    fn navigation(&self) -> &[NavEntry] {
+        &[]
+    }
+
+    /// CSS for its pages, which the console appends to its stylesheet.
+    fn styles(&self) -> &'static str {
+        ""
     }
 
     /// How errors under its paths are written, if its protocol prescribes that.

@@ -7,11 +7,12 @@ use cresset_gateway::accounts::{
 };
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
+use cresset_ui::text::sector_name;
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with};
 
 use super::present::{KEY_DAYS_DEFAULT, attempt, groups, key_days, show_key};
 use super::{assets, rights};
-use crate::alerts::present::sector_name;
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
+use crate::navigation;
 use crate::operations::user_number;
 
 #[derive(Template)]
@@ -118,7 +119,7 @@ fn page(viewer: &Viewer, form: Fields) -> PageResult {
     let kind = kind(viewer, &form)?.1;
     let sectors = Sector::NAMES.iter().map(|name| ((*name).to_owned(), sector_name(name)));
     let page = NewPage {
-        page: viewer.page(Nav::Accounts, "Add an account"),
+        page: viewer.page(navigation::ACCOUNTS, "Add an account"),
         is_constituent: kind == ClientKind::Constituent,
         is_person: kind == ClientKind::Person,
         rights: rights::options(&viewer.account, kind),

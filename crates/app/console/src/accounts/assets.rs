@@ -3,8 +3,7 @@
 use cresset_gateway::accounts::AssetLists;
 use cresset_interop::assets::{Asset, AssetKind};
 use cresset_interop::observable::Mailbox;
-
-use crate::frame::Fields;
+use cresset_ui::Fields;
 
 /// Faults that are shown for one field.
 const FAULTS_MAX: usize = 10;

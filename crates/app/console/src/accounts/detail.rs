@@ -11,11 +11,12 @@ use cresset_gateway::accounts::{
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
+use cresset_ui::text::sector_name;
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with};
 
 use super::present::{AccountRow, KEY_DAYS_DEFAULT, attempt, groups, key_days, show_key};
 use super::{assets, rights};
-use crate::alerts::present::sector_name;
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
+use crate::navigation;
 use crate::operations::user_number;
 
 #[derive(Template)]
@@ -168,7 +169,7 @@ fn filled(typed: Fields, account: &Account) -> Fields {
 }
 
 fn page(viewer: &Viewer, account: Arc<Account>, typed: Fields, is_saved: bool) -> PageResult {
-    let page = viewer.page(Nav::Accounts, &account.name);
+    let page = viewer.page(navigation::ACCOUNTS, &account.name);
     let operator = &viewer.account;
     let page = DetailPage {
         row: AccountRow::new(&account, page.now),

@@ -8,12 +8,13 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
 use cresset_hub::access::AccountId;
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Upload, Viewer, render, render_with};
 use zeroize::Zeroizing;
 
 use super::cache::OperatorCache;
 use super::present::{KEY_DAYS_DEFAULT, attempt, key_days};
 use super::rights::obstacle;
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Upload, Viewer, render, render_with};
+use crate::navigation;
 use crate::operations::user_number;
 
 /// Accounts that a dry run lists.
@@ -96,7 +97,7 @@ async fn dry_run(waiting: &Waiting, viewer: &Viewer, mut form: Fields, files: Ve
     };
     report.accounts.truncate(LISTED_MAX);
     let ticket = waiting.files.put(viewer.account.id, (file, options));
-    render(&DryRunPage { page: viewer.page(Nav::Accounts, "Dry run of the import"), report, ticket })
+    render(&DryRunPage { page: viewer.page(navigation::ACCOUNTS, "Dry run of the import"), report, ticket })
 }
 
 async fn import(waiting: &Arc<Waiting>, viewer: &Viewer, mut form: Fields) -> PageResult {
@@ -144,7 +145,7 @@ fn checked(
 }
 
 fn page(waiting: &Waiting, viewer: &Viewer, form: Fields, done: Option<(u64, u64)>) -> PageResult {
-    let page = viewer.page(Nav::Accounts, "Import constituents");
+    let page = viewer.page(navigation::ACCOUNTS, "Import constituents");
     let keys = waiting.keys.ticket(&viewer.account.id);
     render_with(form.status(), &ImportPage { page, form, done, keys })
 }

@@ -5,9 +5,10 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use cresset_gateway::accounts::{AccountKind, AccountQuery};
 use cresset_hub::access::AccountId;
+use cresset_ui::{Fields, Form, Page, PageResult, Viewer, render};
 
 use super::present::{AccountRow, KEY_WARN_DAYS, admin};
-use crate::frame::{Fields, Form, Nav, Page, PageResult, Viewer, render};
+use crate::navigation;
 
 const ACCOUNTS_PER_PAGE: usize = 50;
 const FILTERS: [(&str, &str); 6] = [
@@ -60,7 +61,7 @@ pub(super) async fn export(viewer: Viewer, Form { fields, .. }: Form) -> PageRes
 }
 
 async fn list(viewer: Viewer, form: Fields) -> PageResult {
-    let page = viewer.page(Nav::Accounts, "Accounts");
+    let page = viewer.page(navigation::ACCOUNTS, "Accounts");
     let mut shown = ListPage { page, form, filters: FILTERS, accounts: Vec::new(), offset: 0, total: 0 };
     if viewer.may_act() {
         let admin = admin(&viewer);

@@ -5,9 +5,9 @@ use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, AccountList
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::UnixSeconds;
+use cresset_ui::{Fields, Page, PageError, PageResult, Tone, Viewer, render, text};
 
-use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render};
-use crate::ui::{Tone, text};
+use crate::navigation;
 
 /// Time to rotate a key.
 pub(super) const KEY_WARN_DAYS: u64 = 30;
@@ -113,6 +113,6 @@ pub(super) fn groups(viewer: &Viewer) -> Vec<(String, String)> {
 /// The only page that ever has the key.
 pub(super) fn show_key(viewer: &Viewer, changed: AccountList, is_person: bool) -> PageResult {
     let (account, key) = changed.accounts.into_iter().next().zip(changed.key).ok_or_else(PageError::not_found)?;
-    let page = viewer.page(Nav::Accounts, format!("API key of {}", account.name));
+    let page = viewer.page(navigation::ACCOUNTS, format!("API key of {}", account.name));
     render(&KeyPage { page, id: account.id, key, is_person })
 }

@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 
 use cresset_gateway::accounts::Account;
 use cresset_policy::ClientKind;
-
-use crate::frame::{Fields, PageError};
+use cresset_ui::{Fields, PageError};
 
 /// Why an operator cannot add, enable or change an account. Staff see TLP:AMBER and every sharing group, so those are theirs to grant.
 pub(super) fn obstacle(operator: &Account, account: &Account) -> Option<&'static str> {

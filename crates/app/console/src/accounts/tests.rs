@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use axum::http::{Request, StatusCode, header};
-use cresset_alerts::Alerts;
 use cresset_gateway::accounts::{Account, AccountKind, AssetLists};
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_ui::fixture::{Browser, account};
 
-use crate::fixture::{Browser, account};
-use crate::{Console, ConsoleConfig};
+use crate::fixture;
 
 fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
-    let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context))).unwrap();
+    let console = fixture::console(&hub.context);
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{AlertEntry, AlertForm, Alerts, Author, UpdateForm};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with};
 
 use super::forms::{self, Options, finish, prose, reject, uuid, words};
 use super::present::ShowAlert;
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
+use crate::navigation;
 
 #[derive(Template)]
 #[template(path = "alerts/new.html")]
@@ -144,11 +145,11 @@ fn current_values(entry: &AlertEntry) -> Fields {
 }
 
 fn new_page(viewer: &Viewer, form: Fields) -> PageResult {
-    let page = viewer.page(Nav::Alerts, "Send an alert");
+    let page = viewer.page(navigation::ALERTS, "Send an alert");
     let hub = &viewer.context().hub;
     render_with(form.status(), &NewPage { page, form, hubs: forms::hubs(hub), groups: forms::groups(hub) })
 }
 
 fn update_page(viewer: &Viewer, entry: AlertEntry, form: Fields) -> PageResult {
-    render_with(form.status(), &UpdatePage { page: viewer.page(Nav::Alerts, "Update an alert"), entry, form })
+    render_with(form.status(), &UpdatePage { page: viewer.page(navigation::ALERTS, "Update an alert"), entry, form })
 }

@@ -6,12 +6,12 @@ use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertDetail, AlertEntry, Alerts, Author, SensorReport};
+use cresset_ui::{Form, Map, Page, PageError, PageResult, Viewer, render, text};
 
 use super::forms::{page_error, uuid};
 use super::present::{self, ShowAlert, ShowMessage};
 use crate::attachments::{self, Row, Service};
-use crate::frame::{Form, Nav, Page, PageError, PageResult, Viewer, render};
-use crate::ui::{Map, text};
+use crate::navigation;
 
 /// Attachments that the page lists itself.
 const ATTACHED_MAX: usize = 10;
@@ -40,7 +40,7 @@ pub(super) async fn show(
     let entry = viewer.read(move |reader| listed.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.alert.is_none() {
         return render(&DetailPage {
-            page: viewer.page(Nav::Alerts, entry.title()),
+            page: viewer.page(navigation::ALERTS, entry.title()),
             entry,
             detail: None,
             map: None,
@@ -76,7 +76,7 @@ pub(super) async fn acknowledge(
 
 async fn opened(alerts: Arc<Alerts>, files: Service, viewer: &Viewer, id: &str) -> PageResult {
     let id = uuid(id)?;
-    let mut page = viewer.page(Nav::Alerts, "");
+    let mut page = viewer.page(navigation::ALERTS, "");
     let reading = viewer.read(move |reader| {
         let detail = alerts.show(reader, &id)?.ok_or_else(PageError::not_found)?;
         let ids = detail.entry.alert.iter().flat_map(|alert| &alert.related);
@@ -104,7 +104,7 @@ impl DetailPage {
     }
 
     fn sectors(names: &[String]) -> String {
-        names.iter().map(present::sector_name).collect::<Vec<_>>().join(", ")
+        names.iter().map(text::sector_name).collect::<Vec<_>>().join(", ")
     }
 
     /// Of an area or line, its middle.

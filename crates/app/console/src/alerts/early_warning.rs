@@ -5,11 +5,10 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{Alerts, Author, EarlyWarningDraft, EarlyWarningForm};
+use cresset_ui::{Fields, Form, Page, PageResult, Viewer, render_with, text};
 
 use super::forms::{finish, page_error, prose, reject, uuid};
-use super::present;
-use crate::frame::{Fields, Form, Nav, Page, PageResult, Viewer, render_with};
-use crate::ui::text;
+use crate::navigation;
 
 #[derive(Template)]
 #[template(path = "alerts/early_warning.html")]
@@ -51,5 +50,8 @@ async fn draft_page(alerts: &Arc<Alerts>, viewer: &Viewer, alert: String, typed:
     let prepared =
         || Fields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
     let form = typed.unwrap_or_else(prepared);
-    render_with(form.status(), &DraftPage { page: viewer.page(Nav::Alerts, "Early warning"), alert, draft, form })
+    render_with(
+        form.status(),
+        &DraftPage { page: viewer.page(navigation::ALERTS, "Early warning"), alert, draft, form },
+    )
 }

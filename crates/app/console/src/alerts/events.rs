@@ -8,11 +8,10 @@ use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use cresset_alerts::{AlertEntry, Alerts, Author, Filter};
+use cresset_ui::{Fields, PageError, Viewer};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-
-use crate::frame::{Fields, PageError, Viewer};
 
 /// How often a quiet stream checks that its session still lasts.
 const SESSION_CHECK: Duration = Duration::from_secs(5);

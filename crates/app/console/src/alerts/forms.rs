@@ -7,10 +7,11 @@ use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::text::{self, sector_name};
+use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
 
-use super::present::{kind_name, sector_name};
-use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render};
-use crate::ui::text;
+use super::present::kind_name;
+use crate::navigation;
 
 /// Values with their texts.
 pub(super) type Options = Vec<(String, String)>;
@@ -28,7 +29,7 @@ pub(super) fn finish(viewer: &Viewer, sent: Sent, next: String) -> PageResult {
     if sent.warnings.is_empty() {
         return Ok(Redirect::to(&next).into_response());
     }
-    render(&SentPage { page: viewer.page(Nav::Alerts, "Sent"), sent, next })
+    render(&SentPage { page: viewer.page(navigation::ALERTS, "Sent"), sent, next })
 }
 
 /// Puts an error into the form, so that nothing typed is lost.

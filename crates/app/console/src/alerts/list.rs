@@ -5,9 +5,10 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::State;
 use cresset_alerts::{AlertEntry, Alerts, Filter};
+use cresset_ui::{Fields, Page, PageResult, Viewer, render};
 
 use super::present::ShowAlert;
-use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render};
+use crate::navigation;
 
 const ROWS_MAX: usize = 200;
 
@@ -21,7 +22,7 @@ struct ListPage {
 }
 
 pub(super) async fn show(State(alerts): State<Arc<Alerts>>, viewer: Viewer, query: Fields) -> PageResult {
-    let page = viewer.page(Nav::Alerts, "Alerts");
+    let page = viewer.page(navigation::ALERTS, "Alerts");
     let open = !query.has("show", "all");
     let filter = Filter { open, since: None, limit: ROWS_MAX + 1 };
     let mut entries = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?)).await?;

@@ -1,6 +1,6 @@
 //! How alerts and messages read in lists.
 
-use cresset_alerts::{AlertEntry, AlertKind, HubName, MessageEntry, MessageKind, Severity};
+use cresset_alerts::{AlertEntry, AlertKind, MessageEntry, MessageKind, Severity};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
@@ -10,9 +10,8 @@ use cresset_matching::Holding;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-pub(crate) use cresset_report::text::sector_name;
-
-use crate::ui::{Map, Tone, text};
+use cresset_ui::text::{self, sector_name};
+use cresset_ui::{Map, Tone};
 
 /// Characters of a message in a list.
 const EXCERPT_CHARS: usize = 140;
@@ -57,7 +56,7 @@ impl ShowAlert for AlertEntry {
     }
 
     fn summary(&self) -> String {
-        let mut parts = vec![hub_name(&self.from)];
+        let mut parts = vec![self.from.country_name()];
         if let Some(alert) = &self.alert {
             parts.push(kind_name(alert.kind));
             let sectors: Vec<String> = alert.sectors.iter().take(3).map(sector_name).collect();
@@ -118,11 +117,6 @@ impl ShowMessage for MessageEntry {
         };
         mark_exercise(&text, self.message.as_ref().is_some_and(|message| message.exercise))
     }
-}
-
-/// Its country, by name.
-pub(crate) fn hub_name(hub: &HubName) -> String {
-    if hub.country.is_empty() { "Unnamed hub".to_owned() } else { text::country(&hub.country) }
 }
 
 pub(crate) fn kind_name(kind: AlertKind) -> String {

@@ -6,10 +6,11 @@ use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{Alerts, Author, Filter, MessageEntry, MessageForm, MessageKind};
 use cresset_matching::Holding;
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render, render_with};
 
 use super::forms::{self, Options, finish, prose, reject, uuid};
 use super::present::{self, ShowMessage};
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
+use crate::navigation;
 
 const ROWS_MAX: usize = 200;
 
@@ -42,7 +43,7 @@ struct ThreadPage {
 }
 
 pub(super) async fn list(State(alerts): State<Arc<Alerts>>, viewer: Viewer) -> PageResult {
-    let page = viewer.page(Nav::Alerts, "Alerts");
+    let page = viewer.page(navigation::ALERTS, "Alerts");
     let filter = Filter { limit: ROWS_MAX, ..Filter::default() };
     render(&ListPage { page, messages: viewer.read(move |reader| Ok(alerts.messages(reader, &filter)?)).await? })
 }
@@ -100,14 +101,14 @@ pub(super) async fn answer(
 
 fn ask_page(viewer: &Viewer, form: Fields) -> PageResult {
     let title = if form.has("kind", MessageKind::FalsePositive) { "Report a false positive" } else { "Ask other hubs" };
-    let page = viewer.page(Nav::Alerts, title);
+    let page = viewer.page(navigation::ALERTS, title);
     let hubs = forms::hubs(&viewer.context().hub);
     render_with(form.status(), &AskPage { page, form, hubs })
 }
 
 async fn thread_page(alerts: Arc<Alerts>, viewer: &Viewer, id: &str, form: Fields) -> PageResult {
     let id = uuid(id)?;
-    let mut page = viewer.page(Nav::Alerts, "");
+    let mut page = viewer.page(navigation::ALERTS, "");
     let context = viewer.context().clone();
     let read = viewer.read(move |reader| {
         let messages = alerts.thread(reader, &id)?;
@@ -119,6 +120,6 @@ async fn thread_page(alerts: Arc<Alerts>, viewer: &Viewer, id: &str, form: Field
         Ok((first, messages, subject, holding))
     });
     let (first, messages, subject, holding) = read.await?;
-    page.title = format!("{} from {}", first.kind_name(), present::hub_name(&first.from));
+    page.title = format!("{} from {}", first.kind_name(), first.from.country_name());
     render_with(form.status(), &ThreadPage { page, first, messages, subject, holding, form })
 }

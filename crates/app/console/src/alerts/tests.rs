@@ -1,20 +1,17 @@
 //! The alert forms and the stream of notices, without a browser.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use cresset_alerts::Alerts;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Right, TestGateway};
 use cresset_protocol::ids::UnixSeconds;
+use cresset_ui::fixture::{Browser, account};
 use futures::StreamExt;
 
-use crate::fixture::{Browser, account};
-use crate::{Console, ConsoleConfig};
+use crate::fixture;
 
 fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
-    let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context))).unwrap();
+    let console = fixture::console(&hub.context);
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 

@@ -17,10 +17,9 @@ use cresset_matching::{
 };
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with, text};
 
-use crate::alerts::present;
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
-use crate::ui::text;
+use crate::navigation;
 
 /// Rows of each list.
 const ROWS_MAX: usize = 100;
@@ -131,8 +130,8 @@ async fn overview_page(matching: Arc<Matching>, viewer: &Viewer, form: Fields) -
     if !viewer.may_act() {
         overview.queries.clear();
     }
-    let hubs = overview.hubs.iter().map(|peer| (peer.hub.domain.clone(), present::hub_name(&peer.hub))).collect();
-    let page = viewer.page(Nav::Matching, "Private matching");
+    let hubs = overview.hubs.iter().map(|peer| (peer.hub.domain.clone(), peer.hub.country_name())).collect();
+    let page = viewer.page(navigation::MATCHING, "Private matching");
     render_with(form.status(), &OverviewPage { page, overview, form, hubs })
 }
 
@@ -142,11 +141,11 @@ async fn query_page(matching: &Arc<Matching>, viewer: &Viewer, id: ObjectUuid, f
     let mut choices = vec![(String::new(), "Choose a match".to_owned())];
     for value in &query.values {
         for hub in &value.hubs {
-            let words = format!("{} to {}", text::defang(value.value.clone()), present::hub_name(hub));
+            let words = format!("{} to {}", text::defang(value.value.clone()), hub.country_name());
             choices.push((format!("{} {}", hub.domain, value.value), words));
         }
     }
-    let page = viewer.page(Nav::Matching, format!("Query for {}", text::counted(query.values.len(), "value")));
+    let page = viewer.page(navigation::MATCHING, format!("Query for {}", text::counted(query.values.len(), "value")));
     render_with(form.status(), &QueryPage { page, query, form, choices })
 }
 

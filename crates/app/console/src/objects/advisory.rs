@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
+use cresset_ui::Tone;
+use cresset_ui::text::label;
 use serde_json::Value;
 
 use super::outline::{Prose, shortened};
-use crate::ui::Tone;
-use crate::ui::text::label;
 
 /// Notes and references of the advisory, and remediations of one vulnerability.
 const ITEMS_MAX: usize = 8;

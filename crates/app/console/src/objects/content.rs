@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_analysis::exploited::Catalogue;
+use cresset_analysis::exploited::{Catalogue, Exploited};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, Reader};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
@@ -14,6 +14,7 @@ use cresset_interop::observable::CveId;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_ui::{Fields, PageError, Viewer};
 
 use super::advisory::{Advisory, Vulnerability};
 use super::indicators::{self as rows, IndicatorRow};
@@ -21,7 +22,6 @@ use super::outline::{Outline, Prose};
 use super::pager::Pager;
 use super::rules::Rule;
 use super::units::{self, UnitRow};
-use crate::frame::{Fields, PageError, Viewer};
 
 /// Items on a page.
 const INDICATORS_PER_PAGE: usize = 50;
@@ -127,6 +127,7 @@ impl Content {
     /// The page that a request names: of the object as what it is, or of all its parts.
     pub(super) fn new(
         viewer: &Viewer,
+        exploited: &Exploited,
         reader: &Reader<'_>,
         shown: &AuthorisedView,
         request: &Fields,
@@ -167,7 +168,7 @@ impl Content {
                 rows::add_events(context, shown, &mut content.indicators);
             }
             Kind::Advisory => {
-                let catalogue = viewer.site.exploited.catalogue()?;
+                let catalogue = exploited.catalogue()?;
                 let now = context.hub.now();
                 let mut rated =
                     Vec::from_iter(vulnerabilities.iter().map(|it| (it, Exploitation::new(&catalogue, it, now))));

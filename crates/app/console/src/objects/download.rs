@@ -10,10 +10,10 @@ use cresset_interop::files::{FileKind, file_of};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
+use cresset_ui::{Fields, PageError, PageResult, Viewer};
 use tokio::time::Instant;
 
 use super::naming::object_id;
-use crate::frame::{Fields, PageError, PageResult, Viewer};
 
 /// The formats that objects convert to: media type, name in requests, and name for people.
 const CONVERSIONS: [(&str, &str, &str); 2] = [(MISP_MEDIA_TYPE, "misp", "MISP"), (STIX_MEDIA_TYPE, "stix", "STIX")];

@@ -9,10 +9,10 @@ use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::values_in;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_provenance::StoreError;
+use cresset_ui::text::{counted, label};
 
 use super::outline::{field, shortened};
 use super::units::{self, UnitRow};
-use crate::ui::text::{counted, label};
 
 /// Units of one IntelMQ event that are looked at for further values.
 const EVENT_UNITS_MAX: usize = 8;

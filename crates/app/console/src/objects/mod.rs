@@ -16,13 +16,18 @@ pub(crate) mod units;
 pub(crate) mod withdrawals;
 mod withdrawn;
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::routing::{get, post};
+use cresset_analysis::exploited::Exploited;
+use cresset_gateway::GatewayContext;
 
-pub(crate) fn routes() -> Router {
+pub(crate) fn routes(context: &GatewayContext) -> Router {
     Router::new()
         .route("/objects/{uuid}", get(object::show).post(object::open_red))
         .route("/objects/{uuid}/parts", get(object::parts).post(object::red_parts))
         .route("/objects/{uuid}/download", get(download::download))
         .route("/objects/{uuid}/sightings", post(sightings::report))
+        .with_state(Arc::new(Exploited::new(context)))
 }

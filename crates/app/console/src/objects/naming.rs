@@ -6,10 +6,10 @@ use cresset_hub::text::mark_exercise;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
+use cresset_ui::PageError;
+use cresset_ui::text::country;
 
 use super::units::UNTITLED;
-use crate::frame::PageError;
-use crate::ui::text::country;
 
 /// The title of an object that is TLP:RED as a whole.
 pub(super) const CLOSED: &str = "Opens on request";

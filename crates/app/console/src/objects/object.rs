@@ -1,8 +1,11 @@
 //! The page of one object: its content, who sent it, who has seen it, and what can be done with it.
 
+use std::sync::Arc;
+
 use askama::Template;
-use axum::extract::Path;
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
+use cresset_analysis::exploited::Exploited;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
@@ -13,6 +16,8 @@ use cresset_interop::fields::of_object;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::FieldRoles;
+use cresset_ui::text::counted;
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Tone, Viewer, render};
 use tokio::time::Instant;
 
 use super::content::{Content, Kind};
@@ -21,10 +26,8 @@ use super::naming::{CLOSED, Named, object_id, origin};
 use super::outline::{Names, shortened};
 use super::sightings::{Sightings, Tally};
 use super::units::{self, UnitRow};
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render};
+use crate::navigation;
 use crate::pivot::Related;
-use crate::ui::Tone;
-use crate::ui::text::counted;
 
 /// Versions that are listed, the newest first.
 const VERSIONS_MAX: usize = 20;
@@ -71,28 +74,51 @@ struct Details {
     inputs: Vec<Named>,
 }
 
+type ExploitedState = State<Arc<Exploited>>;
+
 /// What a request asks for.
 struct Request {
+    exploited: Arc<Exploited>,
     fields: Fields,
     as_parts: bool,
     opens_red: bool,
 }
 
-pub(super) async fn show(viewer: Viewer, Path(uuid): Path<String>, fields: Fields) -> PageResult {
-    page(viewer, &uuid, Request { fields, as_parts: false, opens_red: false }).await
+pub(super) async fn show(
+    State(exploited): ExploitedState,
+    viewer: Viewer,
+    Path(uuid): Path<String>,
+    fields: Fields,
+) -> PageResult {
+    page(viewer, &uuid, Request { exploited, fields, as_parts: false, opens_red: false }).await
 }
 
 /// Only a form opens TLP:RED: a link or a prefetch must not write to the reading log.
-pub(super) async fn open_red(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
-    page(viewer, &uuid, Request { fields, as_parts: false, opens_red: true }).await
+pub(super) async fn open_red(
+    State(exploited): ExploitedState,
+    viewer: Viewer,
+    Path(uuid): Path<String>,
+    Form { fields, .. }: Form,
+) -> PageResult {
+    page(viewer, &uuid, Request { exploited, fields, as_parts: false, opens_red: true }).await
 }
 
-pub(super) async fn parts(viewer: Viewer, Path(uuid): Path<String>, fields: Fields) -> PageResult {
-    page(viewer, &uuid, Request { fields, as_parts: true, opens_red: false }).await
+pub(super) async fn parts(
+    State(exploited): ExploitedState,
+    viewer: Viewer,
+    Path(uuid): Path<String>,
+    fields: Fields,
+) -> PageResult {
+    page(viewer, &uuid, Request { exploited, fields, as_parts: true, opens_red: false }).await
 }
 
-pub(super) async fn red_parts(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
-    page(viewer, &uuid, Request { fields, as_parts: true, opens_red: true }).await
+pub(super) async fn red_parts(
+    State(exploited): ExploitedState,
+    viewer: Viewer,
+    Path(uuid): Path<String>,
+    Form { fields, .. }: Form,
+) -> PageResult {
+    page(viewer, &uuid, Request { exploited, fields, as_parts: true, opens_red: true }).await
 }
 
 async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
@@ -120,7 +146,7 @@ async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
         if !has_closed_red && details.is_none() {
             return Ok(None);
         }
-        let page = person.page(Nav::Search, details.as_ref().map_or(CLOSED, |details| &details.title));
+        let page = person.page(navigation::SEARCH, details.as_ref().map_or(CLOSED, |details| &details.title));
         render(&ObjectPage {
             page,
             uuid: id.hyphenated(),
@@ -167,7 +193,15 @@ impl Details {
         let all = shown.view().units();
         let media_type = shown.view().share().media_type.as_str();
         let (kind, what) = Kind::of(media_type);
-        let content = Content::new(viewer, reader, shown, &request.fields, request.as_parts, request.opens_red)?;
+        let content = Content::new(
+            viewer,
+            &request.exploited,
+            reader,
+            shown,
+            &request.fields,
+            request.as_parts,
+            request.opens_red,
+        )?;
         let transferred = reader.transferred(shown)?;
         Ok(Self {
             title: units::heading(context, shown),

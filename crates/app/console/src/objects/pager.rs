@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::frame::Fields;
+use cresset_ui::Fields;
 
 /// Units on one page.
 const UNITS_PER_PAGE: usize = 100;

@@ -2,9 +2,9 @@
 
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::text::label;
 
 use super::outline::{field, lines, shortened};
-use crate::ui::text::label;
 
 /// Fields of metadata, and values, of one rule.
 const ITEMS_MAX: usize = 16;

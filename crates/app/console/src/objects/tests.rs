@@ -1,23 +1,20 @@
 //! The pages of objects of each kind, with sightings and downloads.
 
-use std::sync::Arc;
-
 use axum::http::StatusCode;
-use cresset_alerts::Alerts;
 use cresset_analysis::exploited::Exploited;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Right, TestGateway};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_test_support::{data, files_under};
+use cresset_ui::fixture::{Browser, account};
 use serde_json::json;
 
-use crate::fixture::{Browser, account};
-use crate::{Console, ConsoleConfig};
+use crate::fixture;
 
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000001";
 
 fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
-    let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context))).unwrap();
+    let console = fixture::console(&hub.context);
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 

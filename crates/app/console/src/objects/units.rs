@@ -13,8 +13,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind};
-
-use crate::ui::text::utc;
+use cresset_ui::text::utc;
 
 /// A longer text is folded away.
 const LINE_CHARS_MAX: usize = 240;

@@ -13,14 +13,14 @@ use cresset_hub::access::Reader;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_ui::text::{counted, sentence, utc};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Tone, Viewer, render_with};
 
 use super::naming::{Named, object_id};
 use super::pager::Pager;
 use super::withdrawn::to_unblock;
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
+use crate::navigation;
 use crate::operations::{Operations, WithdrawalList, WithdrawalRegister};
-use crate::ui::Tone;
-use crate::ui::text::{counted, sentence, utc};
 
 /// Stands for the title of an object of which nothing is left.
 const DESTROYED: &str = "Destroyed object";
@@ -90,7 +90,7 @@ async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> P
         if let Some(object) = form.parse("object", uuid).filter(|_| person.may_act()) {
             let hub = person.context().hub.id();
             if let Some(named) = name(&register, reader, &object)?.filter(|named| named.handle.origin == hub) {
-                let page = person.page(Nav::Withdrawals, "Withdraw this object?");
+                let page = person.page(navigation::WITHDRAWALS, "Withdraw this object?");
                 return render_with(form.status(), &ConfirmPage { page, form, classes: &CLASSES, named });
             }
             if form.error("object").is_none() {
@@ -102,7 +102,10 @@ async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> P
         for object in list.own.iter().map(|one| &one.object).chain(list.received.iter().map(|one| &one.object)) {
             names.extend(name(&register, reader, &object_id(object)?)?.map(|named| (object.clone(), named)));
         }
-        render_with(form.status(), &ListPage { page: person.page(Nav::Withdrawals, "Withdrawals"), form, list, names })
+        render_with(
+            form.status(),
+            &ListPage { page: person.page(navigation::WITHDRAWALS, "Withdrawals"), form, list, names },
+        )
     });
     draw.await
 }
@@ -130,7 +133,7 @@ async fn show(State(register): Register, viewer: Viewer, Path(object): Path<Stri
     let person = viewer.clone();
     let draw = viewer.read(move |reader| {
         let named = name(&register, reader, &object)?;
-        let page = person.page(Nav::Withdrawals, named.as_ref().map_or(DESTROYED, |named| &named.title));
+        let page = person.page(navigation::WITHDRAWALS, named.as_ref().map_or(DESTROYED, |named| &named.title));
         if let Some(withdrawal) = register.own(reader, &object)? {
             return render_with(form.status(), &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS });
         }

@@ -2,10 +2,10 @@
 
 use askama::Template;
 use axum::extract::State;
+use cresset_ui::{Page, PageResult, Tone, Viewer, render};
 
-use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::navigation;
 use crate::operations::{Connection, Operations};
-use crate::ui::Tone;
 
 #[derive(Template)]
 #[template(path = "operate/connections.html")]
@@ -22,7 +22,7 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -
         connections.iter_mut().for_each(|connection| connection.backlog = None);
     }
     connections.sort_by_key(|connection| connection.error.is_none());
-    render(&ConnectionsPage { page: viewer.page(Nav::Connections, "Connections"), connections })
+    render(&ConnectionsPage { page: viewer.page(navigation::CONNECTIONS, "Connections"), connections })
 }
 
 impl Connection {

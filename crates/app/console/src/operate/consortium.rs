@@ -3,11 +3,11 @@
 use askama::Template;
 use axum::extract::State;
 use cresset_api::contacts::ContactEntry;
+use cresset_ui::text::{counted, country};
+use cresset_ui::{Map, Page, PageResult, Shade, Tone, Viewer, render};
 
-use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::navigation;
 use crate::operations::{Member, Operations, Verdict};
-use crate::ui::text::{counted, country};
-use crate::ui::{Map, Shade, Tone};
 
 #[derive(Template)]
 #[template(path = "operate/consortium.html")]
@@ -36,7 +36,7 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -
     let others = counted(members.len().saturating_sub(1), "other hub");
     let lead =
         format!("{}, roster version {}. {connected} of {others} connected.", roster.body().name, roster.version());
-    render(&ConsortiumPage { page: viewer.page(Nav::Consortium, "Consortium"), lead, map, members })
+    render(&ConsortiumPage { page: viewer.page(navigation::CONSORTIUM, "Consortium"), lead, map, members })
 }
 
 impl Member {

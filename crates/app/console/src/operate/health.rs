@@ -2,10 +2,11 @@
 
 use askama::Template;
 use axum::extract::State;
+use cresset_ui::text::counted;
+use cresset_ui::{Page, PageResult, Viewer, render};
 
-use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::navigation;
 use crate::operations::{Check, Operations, Verdict};
-use crate::ui::text::counted;
 
 #[derive(Template)]
 #[template(path = "operate/health.html")]
@@ -27,7 +28,7 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -
         Verdict::Warning => format!("This hub works, with {}", counted(count, "warning")),
         Verdict::Fault => format!("This hub has {}", counted(count, "fault")),
     };
-    render(&HealthPage { page: viewer.page(Nav::Health, "Health"), verdict, headline, checks })
+    render(&HealthPage { page: viewer.page(navigation::HEALTH, "Health"), verdict, headline, checks })
 }
 
 impl Check {

@@ -6,11 +6,11 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use cresset_api::log::LogAnswer;
 use cresset_hub::log::anchoring::Level;
+use cresset_ui::text::{country, sentence};
+use cresset_ui::{Fields, Page, PageError, PageResult, Role, Tone, Viewer, render, render_with};
 
-use crate::frame::{Fields, Nav, Page, PageError, PageResult, Role, Viewer, render, render_with};
+use crate::navigation;
 use crate::operations::{AccessEntry, Leaf, Operations};
-use crate::ui::Tone;
-use crate::ui::text::{country, sentence};
 
 const LEAVES: u64 = 25;
 const ACCESSES: u64 = 100;
@@ -64,7 +64,7 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
     logs.sort_by(|a, b| a.1.cmp(&b.1));
     let older = leaves.last().map(|leaf| leaf.entry.index).filter(|index| *index > 0);
     let form = form.with("origin", &log.origin);
-    let page = viewer.page(Nav::Log, "Log");
+    let page = viewer.page(navigation::LOG, "Log");
     let consortium = roster.consortium().to_string();
     render_with(form.status(), &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older })
 }
@@ -83,7 +83,7 @@ pub(super) async fn accesses(State(operations): State<Operations>, viewer: Viewe
     }
     let before = query.text("before").parse().ok();
     let (entries, older) = viewer.blocking(move || Ok(operations.logs.accesses(before, ACCESSES)?)).await?;
-    render(&AccessPage { page: viewer.page(Nav::Log, "Access log"), entries, older })
+    render(&AccessPage { page: viewer.page(navigation::LOG, "Access log"), entries, older })
 }
 
 impl Leaf {

@@ -10,9 +10,9 @@ mod transfers;
 
 use axum::Router;
 use axum::routing::get;
+use cresset_ui::Tone;
 
 use crate::operations::{Operations, Verdict};
-use crate::ui::Tone;
 
 pub(crate) fn routes(operations: &Operations) -> Router {
     Router::new()

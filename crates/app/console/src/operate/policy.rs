@@ -2,10 +2,11 @@
 
 use askama::Template;
 use axum::extract::State;
+use cresset_ui::text::country;
+use cresset_ui::{Fields, Page, PageResult, Viewer, render_with};
 
-use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render_with};
+use crate::navigation;
 use crate::operations::{Operations, PolicyInForce, Preview};
-use crate::ui::text::country;
 
 #[derive(Template)]
 #[template(path = "operate/policy.html")]
@@ -19,7 +20,7 @@ struct PolicyPage {
 
 pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, mut form: Fields) -> PageResult {
     let hub = &viewer.context().hub;
-    let page = viewer.page(Nav::Policy, "Policy");
+    let page = viewer.page(navigation::POLICY, "Policy");
     let roster = hub.membership().roster.clone();
     let others = roster.hubs().iter().filter(|other| other.id != hub.id());
     let mut hubs: Vec<_> =

@@ -3,10 +3,10 @@
 use askama::Template;
 use axum::extract::State;
 use cresset_hub::benign::{DeclarationStatus, HubSites};
+use cresset_ui::{Page, PageResult, Tone, Viewer, render};
 
-use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::navigation;
 use crate::operations::Operations;
-use crate::ui::Tone;
 
 #[derive(Template)]
 #[template(path = "operate/sites.html")]
@@ -17,7 +17,7 @@ struct SitesPage {
 
 pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
     let hubs = viewer.blocking(move || Ok(operations.sites.list(None))).await?;
-    render(&SitesPage { page: viewer.page(Nav::Sites, "Declared sites"), hubs })
+    render(&SitesPage { page: viewer.page(navigation::SITES, "Declared sites"), hubs })
 }
 
 impl SitesPage {

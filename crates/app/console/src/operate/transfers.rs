@@ -4,10 +4,10 @@ use askama::Template;
 use axum::extract::State;
 use cresset_gateway::TargetStatus;
 use cresset_transfer::TransferStatus;
+use cresset_ui::{Page, PageResult, Tone, Viewer, render};
 
-use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::navigation;
 use crate::operations::Operations;
-use crate::ui::Tone;
 
 #[derive(Template)]
 #[template(path = "operate/transfers.html")]
@@ -18,7 +18,7 @@ struct TransfersPage {
 
 pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
     let transfers = viewer.blocking(move || Ok(operations.monitor.transfers())).await?;
-    render(&TransfersPage { page: viewer.page(Nav::Transfers, "Transfers"), transfers })
+    render(&TransfersPage { page: viewer.page(navigation::TRANSFERS, "Transfers"), transfers })
 }
 
 impl TransfersPage {

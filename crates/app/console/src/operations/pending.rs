@@ -12,7 +12,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::view::VerifiedView;
 use parking_lot::Mutex;
 
-use crate::operations::Terms;
+use super::release::Terms;
 
 /// One shift, so that a second person can be found.
 const LIFE_S: u64 = 8 * 3_600;

@@ -6,8 +6,7 @@ use cresset_hub::access::AuthorisedView;
 use cresset_hub::inputs::Inputs;
 use cresset_policy::Rule;
 use cresset_protocol::ids::UnixSeconds;
-
-use crate::ui::text::without_options;
+use cresset_ui::text::without_options;
 
 /// Where a document comes from.
 #[derive(Clone, Debug)]

@@ -18,10 +18,10 @@ use cresset_policy::input::contribution_tier;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_report::activity::Activity;
 use cresset_report::activity::indicators::{Indicators, Participation, WEEKS};
-use cresset_report::text::format_title;
+use cresset_ui::text::{self, format_title};
+use cresset_ui::{Bars, Page, PageError, PageResult, Sparkline, Viewer, render};
 
-use crate::frame::{Nav, Page, PageError, PageResult, Viewer, render};
-use crate::ui::{Bars, Sparkline, text};
+use crate::navigation;
 
 /// Contributors on the page; the CSV file has all.
 const CONTRIBUTORS_SHOWN_MAX: usize = 200;
@@ -67,7 +67,7 @@ async fn show(State(activity): State<Arc<Activity>>, viewer: Viewer) -> PageResu
         ("By label", bars("Label", &hubs, |figures| &figures.labels, |tlp| tlp.to_string())),
     ];
     render(&ParticipationPage {
-        page: viewer.page(Nav::Participation, "Participation"),
+        page: viewer.page(navigation::PARTICIPATION, "Participation"),
         counted_at: counted.as_ref().map(|counted| counted.at.0),
         is_estimated: participation.is_estimated,
         hubs,

@@ -1,14 +1,12 @@
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_alerts::Alerts;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestGateway;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_ui::fixture::{Browser, account};
 use serde_json::json;
 
-use crate::fixture::{Browser, account};
-use crate::{Console, ConsoleConfig};
+use crate::fixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_stays_text_in_the_page_and_in_the_spreadsheet() {
@@ -20,7 +18,7 @@ async fn a_name_stays_text_in_the_page_and_in_the_spreadsheet() {
         "Attribute": [{ "type": "domain", "value": "one.evil.example", "to_ids": true }],
     }});
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
-    let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context))).unwrap();
+    let console = fixture::console(&hub.context);
     let browser = Browser::signed_in(console.router(), &hub.context, &account(&hub, AccountKind::Person, &[]));
     let began = Instant::now();
     let csv = loop {

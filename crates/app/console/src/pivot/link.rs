@@ -3,9 +3,8 @@
 use cresset_analysis::{Mention, ObjectRow};
 use cresset_hub::text::mark_exercise;
 use cresset_interop::topic::TopicKind;
-
-use crate::frame::Page;
-use crate::ui::text::{country, defang, through};
+use cresset_ui::Page;
+use cresset_ui::text::{country, defang, through};
 
 /// A link to the page of a value or topic.
 pub(super) struct Link {

@@ -9,12 +9,12 @@ use cresset_hub::error::ServiceError;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::topic::TopicKind;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_ui::text::{defang, formatted, number};
+use cresset_ui::{Columns, Fields, Form, Page, PageError, PageResult, Pivot, Viewer, render};
 use tokio::time::Instant;
 
 use super::link::Link;
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Pivot, Viewer, render};
-use crate::ui::Columns;
-use crate::ui::text::{defang, formatted, number};
+use crate::navigation;
 
 const DAY_S: u64 = 86_400;
 /// Columns of the time line, at least and at most.
@@ -41,7 +41,7 @@ pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: Field
     // The index also finds hidden objects, and ruling one out takes a moment.
     pad_search(started).await;
     let is_value = !["tag", "name"].contains(&profile.kind.as_str()) && TopicKind::named(&profile.kind).is_none();
-    let page = viewer.page(Nav::Search, if is_value { defang(&profile.name) } else { profile.name.clone() });
+    let page = viewer.page(navigation::SEARCH, if is_value { defang(&profile.name) } else { profile.name.clone() });
     render(&ProfilePage {
         path: format!("/about/{token}"),
         seen_with: seen_with(&page, &profile),

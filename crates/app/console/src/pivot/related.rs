@@ -4,10 +4,11 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use cresset_analysis::related::{RelatedObject, RelatedObjects, related_to};
 use cresset_hub::access::{AuthorisedView, Reader};
+use cresset_ui::{Page, PageError, Viewer};
 
 use super::graph::{Graph, TimeLine};
 use super::link::Link;
-use crate::frame::{Nav, Page, PageError, Viewer};
+use crate::navigation;
 
 /// Reasons in a row of the table.
 const REASONS_MAX: usize = 4;
@@ -27,7 +28,7 @@ impl HtmlSafe for Related {}
 impl Related {
     /// For an object that the viewer has opened. It blocks.
     pub(crate) fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
-        let page = viewer.page(Nav::Search, "");
+        let page = viewer.page(navigation::SEARCH, "");
         let answer = related_to(viewer.context(), reader, shown)?;
         Ok(Self { graph: Graph::new(&page, &answer), time_line: TimeLine::new(&answer), page, answer })
     }

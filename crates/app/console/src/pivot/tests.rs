@@ -1,15 +1,12 @@
-use std::sync::Arc;
-
 use axum::http::StatusCode;
-use cresset_alerts::Alerts;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Right, TestGateway};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_ui::fixture::{Browser, account};
+use cresset_ui::{Layout, Pivot, Site};
 use serde_json::json;
 
-use crate::fixture::{Browser, account};
-use crate::frame::{Pivot, Site};
-use crate::{Console, ConsoleConfig};
+use crate::fixture;
 
 fn uuid(number: u8) -> String {
     format!("0b1c2d3e-0000-4000-8000-{number:012}")
@@ -30,7 +27,7 @@ async fn publish(hub: &TestGateway, number: u8, title: &str, label: &str) {
 }
 
 fn sign_in(hub: &TestGateway, rights: &[Right]) -> Browser {
-    let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context))).unwrap();
+    let console = fixture::console(&hub.context);
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 
@@ -42,7 +39,7 @@ async fn a_value_has_a_page_that_hidden_objects_do_not_change_and_takes_a_sighti
     publish(&hub, 1, "<i>First wave", "tlp:green").await;
     publish(&hub, 2, "Second wave", "tlp:green").await;
     // Another process of the hub makes the same links.
-    let pivots = Site::new(&hub.context, None).pivots;
+    let pivots = Site::new(&hub.context, None, Layout::default()).pivots;
     let path = pivots.url(&Pivot::Value("lure[.]example".into()));
     let page = operator.get(&path).await.text();
     let actor = pivots.url(&Pivot::Topic("actor:<b>Heron".into()));

@@ -2,9 +2,10 @@
 
 use askama::Template;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::{Fields, Page, PageResult, Viewer, render_with};
 
 use super::terms::{self, Choices};
-use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render_with};
+use crate::navigation;
 use crate::objects::pager::Pager;
 use crate::objects::units::{self, UnitRow};
 use crate::operations::{Case, Question, Waiting, WaitingKind};
@@ -52,7 +53,7 @@ pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
         },
     };
     let page = CasePage {
-        page: viewer.page(Nav::Release, units::heading(context, &view)),
+        page: viewer.page(navigation::RELEASE, units::heading(context, &view)),
         form: terms::fill_in(form, &terms),
         item,
         obstacle,

@@ -7,9 +7,10 @@ use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render, render_with};
 
 use super::{case, plan, terms};
-use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
+use crate::navigation;
 use crate::operations::{Decision, Operations, Released, Source, Terms, WaitingKind};
 
 type Address = Path<(String, String)>;
@@ -72,7 +73,8 @@ pub(super) async fn act(
                 Ok(Done::See(path)) => return Ok(Redirect::to(&path).into_response()),
                 Ok(Done::Released(released)) => {
                     let is_logged = released.objects.iter().any(|object| object.is_logged);
-                    let page = viewer.page(Nav::Release, if is_logged { "Released" } else { "Nothing was released" });
+                    let page =
+                        viewer.page(navigation::RELEASE, if is_logged { "Released" } else { "Nothing was released" });
                     return render(&ReleasedPage { page, released });
                 }
                 Err(error) => form.refuse("", error)?,
@@ -95,7 +97,10 @@ async fn page(operations: Operations, viewer: Viewer, (kind, id): (WaitingKind, 
         // Nothing is disclosed to the person who has supplied it.
         let is_author = kind == WaitingKind::Plan && operations.releases.is_author(reader, id);
         if is_red && !is_author && !form.has("open", "yes") {
-            return render_with(form.status(), &ClosedPage { page: person.page(Nav::Release, summary.title), form });
+            return render_with(
+                form.status(),
+                &ClosedPage { page: person.page(navigation::RELEASE, summary.title), form },
+            );
         }
         if kind == WaitingKind::Plan {
             let plan = operations.releases.plan(reader, id)?.ok_or_else(PageError::not_found)?;

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use cresset_gateway::GatewayContext;
+use cresset_ui::text::country;
 
 use crate::objects::units::{self, UnitRow};
 use crate::operations::{HubPlan, Outcome, PlannedObject};
-use crate::ui::text::country;
 
 /// A part of a plan.
 pub(super) struct Matrix {

@@ -1,10 +1,11 @@
 //! A plan: the dry run, who has approved it, and its confirmation.
 
 use askama::Template;
+use cresset_ui::{Fields, Page, PageResult, Viewer, render_with};
 
 use super::matrix::Matrix;
 use super::terms::{self, Choices};
-use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render_with};
+use crate::navigation;
 use crate::objects::pager::Pager;
 use crate::operations::{Plan, user_number};
 
@@ -32,7 +33,7 @@ pub(super) fn draw(viewer: &Viewer, plan: Plan, form: Fields, is_red: bool) -> P
     let is_open = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && !matrix.recipients.is_empty();
     let needs_other = !plan.second_person.is_empty() && plan.approvals.iter().all(|approval| approval.user == me);
     let page = PlanPage {
-        page: viewer.page(Nav::Release, "Dry run"),
+        page: viewer.page(navigation::RELEASE, "Dry run"),
         form: terms::fill_in(form, &plan.terms),
         matrix,
         pager,

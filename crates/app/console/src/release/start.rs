@@ -3,9 +3,10 @@
 use askama::Template;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect};
+use cresset_ui::{Fields, Form, Page, PageResult, Viewer, render_with};
 
 use super::terms::{self, Choices};
-use crate::frame::{Fields, Form, Nav, Page, PageResult, Viewer, render_with};
+use crate::navigation;
 use crate::operations::{Operations, Source, Waiting, WaitingKind};
 
 /// A plan's page plans its document again.
@@ -36,7 +37,7 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, f
         "holds" => Some("The release is undone."),
         _ => None,
     };
-    let page = viewer.page(Nav::Release, "Release");
+    let page = viewer.page(navigation::RELEASE, "Release");
     let choices = Choices::new(&viewer.context().hub);
     render_with(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
 }

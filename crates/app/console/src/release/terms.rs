@@ -1,10 +1,10 @@
 //! The fields that say to whom and how a document is released.
 
 use cresset_gateway::HubInfo;
+use cresset_ui::Fields;
+use cresset_ui::text::country;
 
-use crate::frame::Fields;
 use crate::operations::Terms;
-use crate::ui::text::country;
 
 const LABELS: [(&str, &str); 6] = [
     ("", "As the document says"),

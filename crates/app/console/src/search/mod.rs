@@ -14,10 +14,9 @@ use cresset_analysis::{AnalysisError, QueryError};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_search;
 use cresset_hub::access::Reader;
+use cresset_ui::{Fields, Form, PageError, PageResult, Viewer};
 use serde::Serialize;
 use tokio::time::Instant;
-
-use crate::frame::{Fields, Form, PageError, PageResult, Viewer};
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/search", get(words::newest).post(submit))

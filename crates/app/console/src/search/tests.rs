@@ -1,16 +1,13 @@
 //! The search page, without a browser.
 
-use std::sync::Arc;
-
 use axum::http::StatusCode;
-use cresset_alerts::Alerts;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestGateway;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_ui::fixture::{Browser, account};
 use serde_json::json;
 
-use crate::fixture::{Browser, account};
-use crate::{Console, ConsoleConfig};
+use crate::fixture;
 
 /// A hub with 30 events of one campaign. Event `n` has the domain `hostN.heron-mail.org`.
 async fn start() -> (TestGateway, Browser) {
@@ -23,7 +20,7 @@ async fn start() -> (TestGateway, Browser) {
         }})
     };
     hub.publish(MISP_MEDIA_TYPE, json!(Vec::from_iter((0..30).map(event))).to_string()).await;
-    let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context))).unwrap();
+    let console = fixture::console(&hub.context);
     let browser = Browser::signed_in(console.router(), &hub.context, &account(&hub, AccountKind::Person, &[]));
     (hub, browser)
 }

@@ -15,12 +15,11 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_report::text::format_title;
+use cresset_ui::text::{country, format_title, number, sector_name};
+use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render_with};
 
 use super::{ask, export, file, reject};
-use crate::alerts::present::sector_name;
-use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render_with};
-use crate::ui::text::{country, number};
+use crate::navigation;
 
 /// Hits on a page.
 const ROWS: usize = 25;
@@ -143,7 +142,7 @@ impl WordsPage {
         let formats = context.access.formats().content_types().map(short_name);
         let labels = Tlp::ALL.into_iter().filter(|tlp| is_cleared || *tlp != Tlp::Red);
         Self {
-            page: viewer.page(Nav::Search, "Search"),
+            page: viewer.page(navigation::SEARCH, "Search"),
             form,
             is_cleared,
             countries: or_any(sorted(countries)),

@@ -6,8 +6,7 @@ use cresset_api::console::{Link, LinkRequest};
 use cresset_gateway::accounts::{Account, AccountIndex};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
-
-use crate::frame::{Purpose, Role, Site};
+use cresset_ui::{Purpose, Role, Site};
 
 /// Accounts that an error lists.
 const LISTED_MAX: usize = 20;

@@ -1,4 +1,4 @@
-//! Signing in and out.
+//! Signing in.
 
 mod link;
 mod oidc;
@@ -8,4 +8,4 @@ mod tests;
 
 pub(crate) use link::issue as issue_link;
 pub(crate) use oidc::Provider;
-pub(crate) use routes::{SignIn, routes, sign_out};
+pub(crate) use routes::{SignIn, routes};

@@ -8,6 +8,7 @@ use axum::http::{Method, header};
 use cresset_gateway::config::OidcConfig;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_gateway::outbound::{AllowList, Egress, Remote, read_secret};
+use cresset_ui::Secret;
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
@@ -18,7 +19,6 @@ use zeroize::Zeroizing;
 
 use crate::config::SignOnConfig;
 use crate::error::OpenError;
-use crate::frame::Secret;
 
 /// Largest answer of the provider.
 const ANSWER_BYTES_MAX: usize = 256 << 10;

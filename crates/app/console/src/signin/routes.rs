@@ -12,10 +12,10 @@ use axum::routing::{get, post};
 use axum_server::tls::TlsInfo;
 use cresset_gateway::accounts::Account;
 use cresset_hub::log::two_person::SignInMethod;
+use cresset_ui::{Fields, PageError, PageResult, Purpose, Role, Secret, Site, render, render_with};
 use data_encoding::BASE64URL_NOPAD;
 
 use super::oidc::Provider;
-use crate::frame::{Fields, Form, PageError, PageResult, Purpose, Role, Secret, Site, Viewer, render, render_with};
 
 /// Largest form of somebody who is not signed in.
 const FORM_BYTES_MAX: usize = 8 << 10;
@@ -34,6 +34,7 @@ pub(crate) struct SignIn {
 #[template(path = "signin.html")]
 struct SignInPage<'a> {
     hub: String,
+    assets_version: String,
     next: &'a str,
     has_provider: bool,
     /// Whose client certificate the browser has shown.
@@ -52,13 +53,6 @@ pub(crate) fn routes(state: Arc<SignIn>) -> Router {
         .route("/signin/callback", get(from_provider))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
         .with_state(state)
-}
-
-pub(crate) async fn sign_out(viewer: Viewer, _: Form) -> PageResult {
-    let site = viewer.site.clone();
-    let session = viewer.session.clone();
-    viewer.blocking(move || Ok(site.sessions.end(Purpose::Session, &session)?)).await?;
-    Ok(([viewer.site.set_cookie("session", "")], Redirect::to("/signin")).into_response())
 }
 
 async fn choose(State(door): State<Arc<SignIn>>, extensions: Extensions, query: Fields) -> PageResult {
@@ -138,7 +132,13 @@ impl SignIn {
     fn page<'a>(&self) -> SignInPage<'a> {
         let hub = self.site.context.hub.name();
         let has_provider = self.provider.is_some();
-        SignInPage { hub, has_provider, next: "/", ..SignInPage::default() }
+        SignInPage {
+            assets_version: self.site.layout.assets_version.clone(),
+            hub,
+            has_provider,
+            next: "/",
+            ..SignInPage::default()
+        }
     }
 
     fn callback(&self) -> String {

@@ -1,23 +1,20 @@
 //! Signing in, roles, and the guards around forms.
 
-use std::sync::Arc;
-
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
-use cresset_alerts::Alerts;
 use cresset_api::console::LinkRequest;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
 use cresset_protocol::ids::UnixSeconds;
+use cresset_ui::fixture::{Browser, account};
 
 use super::routes::local_path;
-use crate::fixture::{Browser, account};
-use crate::{Console, ConsoleConfig};
+use crate::{Console, ConsoleConfig, fixture};
 
 fn console(hub: &TestGateway) -> (Console, Router) {
     let config = ConsoleConfig { listen: Some(([127, 0, 0, 1], 1).into()), ..ConsoleConfig::default() };
-    let console = Console::new(&hub.context, &config, Arc::new(Alerts::new(&hub.context))).unwrap();
+    let console = Console::new(&hub.context, &config, fixture::services(&hub.context)).unwrap();
     let router = console.router();
     (console, router)
 }

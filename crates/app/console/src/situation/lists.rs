@@ -7,13 +7,13 @@ use axum::extract::{RawQuery, State};
 use cresset_alerts::{AlertEntry, Alerts, Filter, LIMIT_MAX};
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::{Activity, DAY_S, HISTORY_DAYS};
-use cresset_report::text::{format_title, source};
 use cresset_report::{ListedObject, Listing, OBJECTS_PATH, PAGE_SIZE, Selection, open_warnings};
+use cresset_ui::text::{self, format_title, source};
+use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
 
 use super::visits;
 use crate::alerts::present::ShowAlert;
-use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render};
-use crate::ui::text;
+use crate::navigation;
 
 pub(super) const WARNINGS_PATH: &str = "/situation/warnings";
 pub(super) const NEW_PATH: &str = "/situation/new";
@@ -90,14 +90,15 @@ pub(super) async fn objects(State((_, activity)): Services, viewer: Viewer, RawQ
     let number = page_number(&Fields::decode(query.as_bytes()), "page");
     let first = selection.span.start / DAY_S;
     let last = selection.span.end.saturating_sub(1) / DAY_S;
-    let date = cresset_report::text::date;
+    let date = cresset_ui::text::date;
     let days = match selection.span.end {
         u64::MAX => format!("Since {}", date(first)),
         _ if first == last => date(first),
         _ => format!("{} to {}", date(first), date(last)),
     };
     let conditions = [vec![days], selection.conditions()].concat().join(" · ");
-    let page = viewer.page(Nav::Situation, if selection.is_withdrawn { "Withdrawn objects" } else { "Objects shared" });
+    let page =
+        viewer.page(navigation::SITUATION, if selection.is_withdrawn { "Withdrawn objects" } else { "Objects shared" });
     let prefix = format!("{}&page=", url(&selection));
     let objects = list(&activity, &viewer, [(selection, prefix, number)]).await?.pop();
     render(&ObjectsPage { page, conditions, objects })
@@ -120,13 +121,13 @@ pub(super) async fn warnings(State((alerts, _)): Services, viewer: Viewer, query
     };
     entries.retain(|entry| !entry.exercise);
     let warnings = Warnings::page(entries, format!("{WARNINGS_PATH}?{condition}page="), page_number(&query, "page"));
-    render(&WarningsPage { page: viewer.page(Nav::Situation, title), warnings })
+    render(&WarningsPage { page: viewer.page(navigation::SITUATION, title), warnings })
 }
 
 pub(super) async fn new(State((alerts, activity)): Services, viewer: Viewer, query: Fields) -> PageResult {
     let is_day = query.has("hours", 24);
     let last_visit = note_visit(&viewer).await?;
-    let page = viewer.page(Nav::Situation, if is_day { "The last 24 hours" } else { "Since your last visit" });
+    let page = viewer.page(navigation::SITUATION, if is_day { "The last 24 hours" } else { "Since your last visit" });
     let wanted = last_visit.filter(|_| !is_day).unwrap_or(page.now.saturating_sub(DAY_S));
     let since = wanted.max((page.now / DAY_S).saturating_sub(HISTORY_DAYS) * DAY_S);
     let prefix = |name: &str| format!("{NEW_PATH}?{}{name}=", if is_day { "hours=24&" } else { "" });

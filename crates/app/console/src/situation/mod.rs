@@ -17,13 +17,12 @@ use cresset_alerts::{AlertEntry, Alerts, Filter};
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::Activity;
 use cresset_report::{OBJECTS_PATH, open_warnings};
+use cresset_ui::{Fields, Map, Page, PageResult, Shade, Tone, Viewer, render, text};
 
 use self::lists::{NEW_PATH, Services, WARNINGS_PATH, affected, note_visit, url};
 use self::trends::Trends;
 use crate::alerts::present::{self, ShowAlert};
-use crate::attachments;
-use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render};
-use crate::ui::{Map, Shade, Tone, text};
+use crate::{attachments, navigation};
 
 /// The periods on offer, in days.
 const PERIODS: [u64; 3] = [7, 30, 90];
@@ -64,7 +63,7 @@ async fn show(
     viewer: Viewer,
     query: Fields,
 ) -> PageResult {
-    let page = viewer.page(Nav::Situation, "Situation");
+    let page = viewer.page(navigation::SITUATION, "Situation");
     let hub = &viewer.context().hub;
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
     let reading = viewer.read(move |reader| {

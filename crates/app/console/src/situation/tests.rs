@@ -1,16 +1,14 @@
-use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_alerts::Alerts;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestGateway;
 use cresset_hub::access::AccountId;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_report::{OBJECTS_PATH, Reports};
+use cresset_report::OBJECTS_PATH;
+use cresset_ui::fixture::{Browser, account};
 use serde_json::json;
 
-use crate::fixture::{Browser, account};
-use crate::{Console, ConsoleConfig};
+use crate::{Console, ConsoleConfig, fixture};
 
 async fn publish(hub: &TestGateway, number: u8, title: &str, tags: &[&str]) {
     let event = json!({ "Event": {
@@ -23,11 +21,10 @@ async fn publish(hub: &TestGateway, number: u8, title: &str, tags: &[&str]) {
 
 /// At a console that has just started and counted.
 async fn sign_in(hub: &TestGateway, id: &AccountId) -> Browser {
-    let alerts = Arc::new(Alerts::new(&hub.context));
-    let reports = Arc::new(Reports::new(&hub.context, alerts.clone()));
+    let services = fixture::services(&hub.context);
     let principal = hub.context.accounts.snapshot().get(id).unwrap().principal();
-    reports.activity.counted_within(principal, Duration::from_secs(600)).await.unwrap().unwrap();
-    let console = Console::new(&hub.context, &ConsoleConfig::default(), alerts).unwrap().with_reports(reports);
+    services.reports.activity.counted_within(principal, Duration::from_secs(600)).await.unwrap().unwrap();
+    let console = Console::new(&hub.context, &ConsoleConfig::default(), services).unwrap();
     Browser::signed_in(console.router(), &hub.context, id)
 }
 

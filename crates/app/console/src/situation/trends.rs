@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use cresset_gateway::HubInfo;
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::{Countries, DAY_S, DailyCount};
-use cresset_report::text::{format_title, sector_name, source};
 use cresset_report::{Burst, Bursts, Selection};
+use cresset_ui::text::{self, format_title, sector_name, source};
+use cresset_ui::{Bars, Columns, Sparkline};
 
 use super::lists::url;
-use crate::ui::{Bars, Columns, Sparkline, text};
 
 /// Rows of a ranking, and series of the chart; the rest is summed.
 const ROWS_MAX: usize = 7;

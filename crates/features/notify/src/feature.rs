@@ -1,0 +1,45 @@
+//! Connects notifications to the node.
+
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_gateway::{HubFeature, NavEntry, TargetStatus, connector};
+use futures::future::{BoxFuture, join_all};
+use tokio::task::block_in_place;
+use tokio_util::sync::CancellationToken;
+
+use crate::sender::Sender;
+use crate::service::Notifier;
+use crate::{collect, pages};
+
+impl HubFeature for Notifier {
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.status().into_iter().map(|status| status.target).collect()
+    }
+
+    fn pages(self: Arc<Self>) -> Router {
+        pages::routes(self)
+    }
+
+    fn navigation(&self) -> &[NavEntry] {
+        &[pages::SUBSCRIPTIONS]
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if let Err(error) = block_in_place(|| self.forget_removed_channels()) {
+                tracing::warn!(%error, "cannot delete the state of removed notification channels");
+            }
+            let stop = stop.child_token();
+            let senders = self.channels.iter().map(|slot| (slot.current().handle.clone(), Sender::new(slot.clone())));
+            let senders: Vec<_> = senders.collect();
+            let ending = &stop;
+            let collectors = self.channels.iter().map(|slot| async move {
+                collect::run(slot, ending).await;
+                ending.cancel();
+            });
+            let collectors = join_all(collectors.collect::<Vec<_>>());
+            tokio::join!(connector::run(senders, stop.clone()), collectors);
+        })
+    }
+}

@@ -1,0 +1,210 @@
+//! Notification channels, and what each reports. Destinations and ceilings come from the configuration alone.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect};
+use axum::routing::get;
+use cresset_alerts::{SECTORS, Severity};
+use cresset_gateway::{NavEntry, NavGroup};
+use cresset_hub::access::AccountId;
+use cresset_ui::text::{self, sector_name};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Tone, Viewer, render, render_with};
+
+use crate::channel::ChannelStatus;
+use crate::config::Topic;
+use crate::service::Notifier;
+use crate::subscription::{SubscribeError, Subscription};
+
+pub(crate) const SUBSCRIPTIONS: NavEntry =
+    NavEntry::new(NavGroup::Operate, 40, "Subscriptions", "/subscriptions", "bell");
+
+#[derive(Template)]
+#[template(path = "list.html")]
+struct ListPage {
+    page: Page,
+    channels: Vec<ChannelRow>,
+}
+
+#[derive(Template)]
+#[template(path = "channel.html")]
+struct ChannelPage {
+    page: Page,
+    channel: ChannelRow,
+    /// Whether the console can change it at all.
+    is_adjustable: bool,
+    watch: Vec<String>,
+    form: Fields,
+    /// What has just been done; may be empty.
+    done: &'static str,
+    topics: Vec<(String, String)>,
+    severities: Vec<(String, String)>,
+    sectors: Vec<(String, String)>,
+}
+
+struct ChannelRow {
+    status: ChannelStatus,
+    tone: Tone,
+    state: &'static str,
+    /// `None` without clearance, because it also counts notices about TLP:RED.
+    backlog: Option<u64>,
+    topics: String,
+    /// Which alerts it gets, if not all.
+    filter: String,
+    changed_by: String,
+}
+
+pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
+    Router::new()
+        .route("/subscriptions", get(list))
+        .route("/subscriptions/{name}", get(show).post(act))
+        .with_state(notifier)
+}
+
+async fn list(State(notifier): State<Arc<Notifier>>, viewer: Viewer) -> PageResult {
+    let channels = notifier.status().into_iter().map(|status| ChannelRow::new(status, &viewer)).collect();
+    render(&ListPage { page: viewer.page(SUBSCRIPTIONS, "Subscriptions"), channels })
+}
+
+async fn show(
+    State(notifier): State<Arc<Notifier>>,
+    viewer: Viewer,
+    Path(name): Path<String>,
+    query: Fields,
+) -> PageResult {
+    let done = match query.text("done") {
+        "save" => "The subscription is saved, and applies from now on.",
+        "reset" => "The subscription of the configuration file applies again.",
+        "test" => "The test message was accepted.",
+        _ => "",
+    };
+    render(&ChannelPage { done, ..ChannelPage::new(&notifier, &viewer, &name)? })
+}
+
+async fn act(
+    State(notifier): State<Arc<Notifier>>,
+    viewer: Viewer,
+    Path(name): Path<String>,
+    Form { mut fields, .. }: Form,
+) -> PageResult {
+    viewer.require_operator()?;
+    let mut page = ChannelPage::new(&notifier, &viewer, &name)?;
+    let action = fields.text("action").to_owned();
+    let wanted = match action.as_str() {
+        "save" => Some(read(&mut fields)),
+        "reset" => None,
+        "test" => {
+            let status = notifier.test(&name).await?;
+            let Some(error) = status.target.error.clone() else { return finish(&name, &action) };
+            page.form.reject("", format!("The test message was not accepted: {error}"));
+            page.channel = ChannelRow::new(status, &viewer);
+            return render_with(page.form.status(), &page);
+        }
+        _ => return Err(PageError::bad_request("A subscription is saved, reset or tested.")),
+    };
+    if fields.is_valid() {
+        let by = viewer.account.id;
+        let channel = name.clone();
+        let change = move || match wanted {
+            Some(subscription) => Ok(notifier.subscribe(&channel, subscription, &by)),
+            None => Ok(notifier.reset(&channel, &by)),
+        };
+        match viewer.blocking(change).await? {
+            Ok(()) => return finish(&name, &action),
+            Err(SubscribeError::Invalid(error)) => fields.reject(error.key(), error.reason()),
+            Err(SubscribeError::Service(error)) => return Err(error.into()),
+        }
+    }
+    render_with(fields.status(), &ChannelPage { form: fields, ..page })
+}
+
+/// The name is that of a channel, and so needs no escaping.
+fn finish(name: &str, action: &str) -> PageResult {
+    Ok(Redirect::to(&format!("/subscriptions/{name}?done={action}")).into_response())
+}
+
+/// The fields have the names of the configuration's keys. The topic `watch` follows from its values.
+fn read(form: &mut Fields) -> Subscription {
+    let mut topics = BTreeSet::new();
+    for name in form.all("subscribe") {
+        match serde_json::from_value::<Topic>(name.as_str().into()) {
+            Ok(topic) => topics.extend([topic]),
+            Err(_) => form.reject("subscribe", format!("unknown topic `{name}`")),
+        }
+    }
+    let severity = form.parse("severity", |name| Severity::from_name(name).ok_or("unknown severity"));
+    let mut seen = BTreeSet::new();
+    let values = form.text("watch").lines().map(str::trim).filter(|line| !line.is_empty() && seen.insert(*line));
+    let watch: Vec<String> = values.map(str::to_owned).collect();
+    topics.extend((!watch.is_empty()).then_some(Topic::Watch));
+    Subscription { topics, severity, sectors: form.all("sectors"), watch }
+}
+
+fn filled(subscription: &Subscription) -> Fields {
+    let form = Fields::default().with("watch", subscription.watch.join("\n"));
+    let form = subscription.severity.iter().fold(form, |form, severity| form.with("severity", severity.name()));
+    let form = subscription.topics.iter().fold(form, |form, topic| form.with("subscribe", topic.to_string()));
+    subscription.sectors.iter().fold(form, |form, sector| form.with("sectors", sector))
+}
+
+fn topic_name(topic: Topic) -> String {
+    match topic {
+        Topic::Overdue => "Overdue acknowledgements".to_owned(),
+        Topic::Requests => "Requests and answers".to_owned(),
+        Topic::Watch => "Watched values".to_owned(),
+        Topic::Reviews => "Overdue reviews".to_owned(),
+        Topic::Expiry => "Expiring keys and certificates".to_owned(),
+        Topic::Peers => "Hubs that are away".to_owned(),
+        other => text::label(other),
+    }
+}
+
+impl ChannelPage {
+    fn new(notifier: &Notifier, viewer: &Viewer, name: &str) -> Result<Self, PageError> {
+        let status = notifier.status().into_iter().find(|status| status.target.name == name);
+        let channel = ChannelRow::new(status.ok_or_else(PageError::not_found)?, viewer);
+        let subscription = notifier.subscription(name)?;
+        let topics = Topic::ADJUSTABLE.into_iter().filter(|topic| *topic != Topic::Watch);
+        let severities = Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity)));
+        Ok(Self {
+            page: viewer.page(SUBSCRIPTIONS, name),
+            channel,
+            is_adjustable: subscription.is_adjustable(),
+            form: filled(&subscription),
+            watch: subscription.watch,
+            done: "",
+            topics: topics.map(|topic| (topic.to_string(), topic_name(topic))).collect(),
+            severities: std::iter::once((String::new(), "Any".to_owned())).chain(severities).collect(),
+            sectors: SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))).collect(),
+        })
+    }
+}
+
+impl ChannelRow {
+    fn new(status: ChannelStatus, viewer: &Viewer) -> Self {
+        let (tone, state) = match (&status.target.error, status.target.last_success) {
+            (Some(_), _) => (Tone::Bad, "Failing"),
+            (None, Some(_)) => (Tone::Ok, "Working"),
+            (None, None) => (Tone::Idle, "Not used yet"),
+        };
+        let severity = status.severity.map(|severity| format!("{} and above", text::label(severity)));
+        let sectors = status.sectors.iter().map(sector_name);
+        let accounts = viewer.context().accounts.snapshot();
+        let changer = status.changed.as_ref().and_then(|change| accounts.get(&AccountId::parse(&change.account)?));
+        Self {
+            tone,
+            state,
+            backlog: viewer.account.cleared.then_some(status.target.backlog),
+            topics: Vec::from_iter(status.topics.iter().copied().map(topic_name)).join(", "),
+            filter: Vec::from_iter(severity.into_iter().chain(sectors)).join(", "),
+            changed_by: changer.map_or_else(|| "a removed account".to_owned(), |account| account.name.clone()),
+            status,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

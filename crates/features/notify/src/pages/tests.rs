@@ -1,0 +1,62 @@
+//! The pages about subscriptions, without a browser. Nothing is sent.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use cresset_alerts::{Alerts, Severity};
+use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_hub::error::ServiceError;
+use cresset_ui::fixture::Browser;
+use serde_json::json;
+
+use crate::conditions::{Condition, Conditions};
+use crate::config::{ChannelConfig, Topic};
+use crate::service::Notifier;
+
+struct Healthy;
+
+impl Conditions for Healthy {
+    fn current(&self, _: Topic) -> Result<Vec<Condition>, ServiceError> {
+        Ok(Vec::new())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_changes_what_an_inside_channel_reports() {
+    let hub = TestGateway::start().await;
+    let channel = |name: &str, topic: &str| -> ChannelConfig {
+        let url = "https://chat.example/hooks/unshown";
+        serde_json::from_value(json!({ "name": name, "subscribe": [topic], "url": url, "key_file": "key" })).unwrap()
+    };
+    let alerts = Arc::new(Alerts::new(&hub.context));
+    let configs = [channel("chat", "peers"), channel("network", "early-warning")];
+    let notifier = Arc::new(Notifier::new(&hub.context, alerts.clone(), Arc::new(Healthy), &configs).unwrap());
+    let unconfigured = Arc::new(Notifier::new(&hub.context, alerts, Arc::new(Healthy), &[]).unwrap());
+    assert!(
+        Browser::for_feature(&hub, unconfigured, &[]).get("/subscriptions").await.text().contains("notifies nobody")
+    );
+    let operator = Browser::for_feature(&hub, notifier.clone(), &[Right::Publishes]);
+    let analyst = Browser::for_feature(&hub, notifier.clone(), &[]);
+    let path = "/subscriptions/chat";
+    let configured = notifier.subscription("chat").unwrap();
+
+    let save = ("action", "save");
+    let form = [save, ("subscribe", "alerts"), ("severity", "high"), ("watch", "a.example\r\n\r\n<b>\r\na.example")];
+    assert_eq!(analyst.post(path, &form).await.status, StatusCode::FORBIDDEN);
+    assert_eq!(operator.post("/subscriptions/network", &form).await.status, StatusCode::UNPROCESSABLE_ENTITY);
+    for wrong in [("subscribe", "early-warning"), ("subscribe", "concerns"), ("subscribe", "x"), ("severity", "x")] {
+        assert_eq!(operator.post(path, &[save, wrong]).await.status, StatusCode::UNPROCESSABLE_ENTITY);
+    }
+    assert_eq!(notifier.subscription("chat").unwrap(), configured);
+
+    operator.post(path, &form).await;
+    let changed = notifier.subscription("chat").unwrap();
+    assert_eq!((changed.topics, changed.severity), ([Topic::Alerts, Topic::Watch].into(), Some(Severity::High)));
+    assert_eq!(changed.watch, ["a.example", "<b>"]);
+    for target in ["/subscriptions", path] {
+        let page = analyst.get(target).await.text();
+        assert!(page.contains("Changed by") && page.contains("chat.example") && !page.contains("unshown"), "{page}");
+    }
+    operator.post(path, &[("action", "reset")]).await;
+    assert_eq!(notifier.subscription("chat").unwrap(), configured);
+}

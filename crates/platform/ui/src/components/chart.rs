@@ -1,0 +1,239 @@
+//! Charts as SVG. Horizontal positions are percentages, so that text keeps its size at every width.
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+
+/// Height of the plot of [`Columns`], and the room above it, in pixels.
+const PLOT_HEIGHT: f64 = 140.0;
+const PLOT_TOP: f64 = 18.0;
+/// Labels under the plot; more would collide at 320 pixels.
+const AXIS_LABELS_MAX: usize = 5;
+
+/// Values over time as stacked columns, with a legend and the same figures as a table.
+#[derive(Clone, Debug, Template)]
+#[template(path = "ui/columns.html")]
+pub struct Columns {
+    title: String,
+    labels: Vec<String>,
+    /// Where each column leads; empty if none does.
+    links: Vec<String>,
+    series: Vec<Series>,
+}
+
+#[derive(Clone, Debug)]
+struct Series {
+    name: String,
+    class: String,
+    values: Vec<u64>,
+    suffix: String,
+}
+
+struct Segment<'a> {
+    x: String,
+    y: String,
+    height: String,
+    class: &'a str,
+    title: String,
+    link: Option<String>,
+}
+
+/// A figure of the table, and where it leads.
+type Cell = (u64, Option<String>);
+
+impl Columns {
+    /// A chart with one column for each label.
+    pub fn new(title: impl Into<String>, labels: impl IntoIterator<Item = String>) -> Self {
+        Self { title: title.into(), labels: labels.into_iter().collect(), links: Vec::new(), series: Vec::new() }
+    }
+
+    /// Makes each column a link.
+    pub fn linked(self, links: impl IntoIterator<Item = String>) -> Self {
+        Self { links: links.into_iter().collect(), ..self }
+    }
+
+    /// Lets the last series narrow the link of a column by appending to it.
+    pub fn narrowed(mut self, suffix: impl Into<String>) -> Self {
+        if let Some(series) = self.series.last_mut() {
+            series.suffix = suffix.into();
+        }
+        self
+    }
+
+    /// Adds a series in the next of six colours.
+    pub fn series(self, name: impl Into<String>, values: impl IntoIterator<Item = u64>) -> Self {
+        let class = format!("s{}", self.series.len() % 6 + 1);
+        self.coloured_series(name, class, values)
+    }
+
+    /// Adds a series in the colour of a class of the stylesheet.
+    pub fn coloured_series(
+        mut self,
+        name: impl Into<String>,
+        class: impl Into<String>,
+        values: impl IntoIterator<Item = u64>,
+    ) -> Self {
+        let values = values.into_iter().chain(std::iter::repeat(0)).take(self.labels.len()).collect();
+        self.series.push(Series { name: name.into(), class: class.into(), values, suffix: String::new() });
+        self
+    }
+
+    fn values(&self, column: usize) -> Vec<u64> {
+        self.series.iter().map(|series| series.values.get(column).copied().unwrap_or(0)).collect()
+    }
+
+    /// A round, even number that no column exceeds.
+    fn top(&self) -> u64 {
+        let highest =
+            (0..self.labels.len()).map(|column| self.values(column).iter().sum()).max().unwrap_or(0u64).max(2);
+        let unit = 10u64.pow(highest.ilog10());
+        let steps = [1, 2, 3, 4, 6, 8, 10].into_iter().map(|step| unit.saturating_mul(step));
+        steps.filter(|top| top % 2 == 0).find(|top| *top >= highest).unwrap_or(highest)
+    }
+
+    fn grid(&self) -> [(f64, u64); 2] {
+        [(PLOT_TOP, self.top()), (PLOT_TOP + PLOT_HEIGHT / 2.0, self.top() / 2)]
+    }
+
+    /// The left edge of a column and the width of all, in percent. The first eighth is left to the scale.
+    fn slot(&self, column: usize) -> (f64, f64) {
+        let width = 93.0 / self.labels.len().max(1) as f64;
+        (7.0 + width * column as f64, width)
+    }
+
+    fn width(&self) -> String {
+        format!("{:.2}%", self.slot(0).1 * 0.72)
+    }
+
+    fn segments(&self) -> Vec<Segment<'_>> {
+        let mut segments = Vec::new();
+        let scale = PLOT_HEIGHT / self.top() as f64;
+        for (column, label) in self.labels.iter().enumerate() {
+            let (left, width) = self.slot(column);
+            let mut y = PLOT_TOP + PLOT_HEIGHT;
+            for (series, value) in self.series.iter().zip(self.values(column)).filter(|(_, value)| *value > 0) {
+                let height = value as f64 * scale;
+                y -= height;
+                segments.push(Segment {
+                    x: format!("{:.2}%", left + width * 0.14),
+                    y: format!("{y:.1}"),
+                    height: format!("{height:.1}"),
+                    class: &series.class,
+                    title: format!("{label}, {}: {}", series.name, crate::text::number(value)),
+                    link: self.link(column, series),
+                });
+            }
+        }
+        segments
+    }
+
+    fn axis(&self) -> Vec<(String, &str)> {
+        let step = self.labels.len().div_ceil(AXIS_LABELS_MAX).max(1);
+        let shown = self.labels.iter().enumerate().skip(step / 2).step_by(step);
+        let centre = |(left, width): (f64, f64)| format!("{:.2}%", left + width / 2.0);
+        shown.map(|(column, label)| (centre(self.slot(column)), label.as_str())).collect()
+    }
+
+    fn link(&self, column: usize, series: &Series) -> Option<String> {
+        self.links.get(column).map(|link| format!("{link}{}", series.suffix))
+    }
+
+    fn rows(&self) -> Vec<(&str, Option<&String>, Vec<Cell>)> {
+        let cells = |column: usize| {
+            let values = self.series.iter().zip(self.values(column));
+            values.map(|(series, value)| (value, self.link(column, series).filter(|_| value > 0))).collect()
+        };
+        let labels = self.labels.iter().enumerate();
+        labels.map(|(column, label)| (label.as_str(), self.links.get(column), cells(column))).collect()
+    }
+}
+
+/// Named values as a table with a bar in each row.
+#[derive(Clone, Debug, Template)]
+#[template(path = "ui/bars.html")]
+pub struct Bars {
+    name: String,
+    unit: String,
+    rows: Vec<Bar>,
+}
+
+#[derive(Clone, Debug)]
+struct Bar {
+    label: String,
+    value: u64,
+    before: Option<u64>,
+    link: Option<String>,
+}
+
+impl Bars {
+    /// With the headings of its two columns, such as "Sector" and "Objects".
+    pub fn new(name: impl Into<String>, unit: impl Into<String>) -> Self {
+        Self { name: name.into(), unit: unit.into(), rows: Vec::new() }
+    }
+
+    /// Adds a row; with the value of the previous period, it also shows the change.
+    pub fn push(&mut self, label: impl Into<String>, value: u64, before: Option<u64>) {
+        self.rows.push(Bar { label: label.into(), value, before, link: None });
+    }
+
+    /// Adds a row that leads to what it counts.
+    pub fn push_linked(&mut self, label: impl Into<String>, value: u64, before: Option<u64>, link: String) {
+        self.rows.push(Bar { label: label.into(), value, before, link: Some(link) });
+    }
+
+    /// Whether it has no rows.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    fn compares(&self) -> bool {
+        self.rows.iter().any(|row| row.before.is_some_and(|before| before > 0))
+    }
+
+    fn width(&self, row: &Bar) -> String {
+        let highest = self.rows.iter().map(|row| row.value).max().unwrap_or(0).max(1);
+        format!("{:.1}%", row.value as f64 * 100.0 / highest as f64)
+    }
+}
+
+/// A trend without a scale. It is decoration: put the figure beside it.
+#[derive(Clone, Debug, Template)]
+#[template(
+    ext = "html",
+    source = r#"<svg class="spark" viewBox="0 0 100 24" preserveAspectRatio="none" aria-hidden="true"><polyline points="{{ points }}"/></svg>"#
+)]
+pub struct Sparkline {
+    points: String,
+}
+
+impl Sparkline {
+    /// Of values at equal intervals.
+    pub fn new(values: &[u64]) -> Self {
+        let highest = values.iter().copied().max().unwrap_or(0).max(1);
+        let last = values.len().max(2) - 1;
+        let point = |(index, value): (usize, &u64)| {
+            format!("{:.1},{:.1} ", index as f64 * 100.0 / last as f64, 23.0 - *value as f64 * 22.0 / highest as f64)
+        };
+        Self { points: values.iter().enumerate().map(point).collect() }
+    }
+}
+
+impl HtmlSafe for Columns {}
+impl HtmlSafe for Bars {}
+impl HtmlSafe for Sparkline {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scale_is_round_and_holds_the_highest_stack() {
+        let top = |a, b| Columns::new("", ["x".to_owned()]).series("a", [a]).series("b", [b]).top();
+        assert_eq!([top(0, 0), top(1, 2), top(20, 9), top(500, 401)], [2, 4, 30, 1_000]);
+    }
+
+    #[test]
+    fn labels_stay_text() {
+        let html = Columns::new("<t>", ["<l>".to_owned()]).series("<s>", [1]).to_string();
+        assert!(["<t>", "<l>", "<s>"].iter().all(|markup| !html.contains(markup)), "{html}");
+    }
+}

@@ -1,0 +1,82 @@
+//! Requests to a console's router, as a signed-in browser makes them.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Request, header};
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_gateway::{GatewayContext, HubFeature};
+use cresset_hub::access::AccountId;
+use cresset_hub::log::two_person::SignInMethod;
+use tower::ServiceExt;
+use url::form_urlencoded::Serializer;
+
+use crate::frame::{Layout, Purpose, Site, router};
+
+/// A browser with or without a session.
+pub struct Browser {
+    router: Router,
+    /// The `Cookie` header that it sends.
+    pub cookie: String,
+    /// The CSRF token that it adds to forms.
+    pub token: String,
+}
+
+/// Adds an account.
+pub fn account(hub: &TestGateway, kind: AccountKind, rights: &[Right]) -> AccountId {
+    let before = hub.context.accounts.snapshot();
+    hub.account(kind, rights);
+    hub.context.accounts.snapshot().all().map(|account| account.id).find(|id| before.get(id).is_none()).unwrap()
+}
+
+impl Browser {
+    /// Not signed in.
+    pub fn new(router: Router) -> Self {
+        Self { router, cookie: String::new(), token: String::new() }
+    }
+
+    /// Signed in with an account.
+    pub fn signed_in(router: Router, context: &GatewayContext, account: &AccountId) -> Self {
+        let site = Site::new(context, None, Layout::default());
+        let session = site.sessions.issue(Purpose::Session, account, SignInMethod::Link).unwrap();
+        let (_, cookie) = site.set_cookie("session", &session.reveal());
+        Self { router, cookie: cookie.split(';').next().unwrap().to_owned(), token: session.derive("form") }
+    }
+
+    /// Signed in as a new person, to a console that has only the pages of one feature.
+    pub fn for_feature(hub: &TestGateway, feature: Arc<dyn HubFeature>, rights: &[Right]) -> Self {
+        let site = Arc::new(Site::new(&hub.context, None, Layout::new(&[], std::slice::from_ref(&feature))));
+        let person = account(hub, AccountKind::Person, rights);
+        Self::signed_in(router(&site, feature.pages(), Router::new()), &hub.context, &person)
+    }
+
+    /// Opens a page.
+    pub async fn get(&self, target: &str) -> Reply {
+        self.send(Request::get(target).body(Body::empty()).unwrap()).await
+    }
+
+    /// Submits a form with the session's token.
+    pub async fn post(&self, target: &str, fields: &[(&str, &str)]) -> Reply {
+        let body = Serializer::new(String::new()).extend_pairs(fields).append_pair("token", &self.token).finish();
+        self.send(Request::post(target).header(header::ORIGIN, "https://hub.example").body(body.into()).unwrap()).await
+    }
+
+    /// Sends any request, and reads the response.
+    pub async fn send(&self, request: Request<Body>) -> Reply {
+        let (parts, body) = self.open(request).await.into_parts();
+        Reply {
+            status: parts.status,
+            headers: parts.headers,
+            body: axum::body::to_bytes(body, usize::MAX).await.unwrap(),
+        }
+    }
+
+    /// The response before its body is read.
+    pub async fn open(&self, mut request: Request<Body>) -> axum::response::Response {
+        request.headers_mut().insert(header::HOST, "hub.example".parse().unwrap());
+        request.headers_mut().insert(header::COOKIE, self.cookie.parse().unwrap());
+        self.router.clone().oneshot(request).await.unwrap()
+    }
+}

@@ -1,0 +1,91 @@
+//! Errors as pages.
+
+use std::fmt::Display;
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::{HttpError, status_of};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_provenance::StoreError;
+
+/// What a handler returns.
+pub type PageResult = Result<Response, PageError>;
+
+/// Why a page cannot be shown. The guard draws it inside the layout; text in backticks appears as code.
+#[derive(Clone, Debug)]
+pub struct PageError {
+    /// The HTTP status.
+    pub status: StatusCode,
+    /// The cause.
+    pub message: String,
+    /// What to do next.
+    pub hint: Option<String>,
+}
+
+impl PageError {
+    /// With any status.
+    pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into(), hint: None }
+    }
+
+    /// The same for what is absent and what is hidden.
+    pub fn not_found() -> Self {
+        Self::new(StatusCode::NOT_FOUND, "There is nothing here that your account may see.")
+            .hint("Check the address. What you are looking for may have been withdrawn.")
+    }
+
+    /// Status 400.
+    pub fn bad_request(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    /// Status 403.
+    pub fn forbidden(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, message)
+    }
+
+    /// A fault of the hub. The cause goes to the log only.
+    pub fn internal(cause: &dyn Display) -> Self {
+        HttpError::internal(cause).into()
+    }
+
+    /// Adds what to do next.
+    pub fn hint(self, hint: impl Into<String>) -> Self {
+        Self { hint: Some(hint.into()), ..self }
+    }
+}
+
+impl IntoResponse for PageError {
+    fn into_response(self) -> Response {
+        let mut response = (self.status, self.message.clone()).into_response();
+        response.extensions_mut().insert(self);
+        response
+    }
+}
+
+impl From<HttpError> for PageError {
+    fn from(error: HttpError) -> Self {
+        Self::new(error.status(), error.message())
+    }
+}
+
+impl From<ServiceError> for PageError {
+    fn from(error: ServiceError) -> Self {
+        match error.kind {
+            ErrorKind::ReadOnly | ErrorKind::Internal => HttpError::from(error).into(),
+            kind => Self { status: status_of(kind), message: error.message, hint: error.hint },
+        }
+    }
+}
+
+impl From<StoreError> for PageError {
+    fn from(error: StoreError) -> Self {
+        HttpError::from(error).into()
+    }
+}
+
+impl From<tokio::task::JoinError> for PageError {
+    fn from(error: tokio::task::JoinError) -> Self {
+        Self::internal(&error)
+    }
+}

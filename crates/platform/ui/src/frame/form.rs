@@ -1,0 +1,193 @@
+//! Submitted forms and query strings, with the errors found in them.
+
+use std::fmt::Display;
+
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_protocol::diagnostic::Diagnostic;
+use cresset_protocol::limits::REASON_BYTES_MAX;
+use url::form_urlencoded;
+
+use super::error::PageError;
+use super::multipart;
+use super::page::FORM_TOKEN;
+use super::viewer::Viewer;
+
+/// Largest form, with its files.
+const FORM_BYTES_MAX: usize = 32 << 20;
+/// Fields of one form.
+const FIELDS_MAX: usize = 10_000;
+
+/// What somebody typed, and what is wrong with it. The field macros of `ui.html` show both.
+///
+/// As an extractor it is the query string.
+#[derive(Clone, Debug, Default)]
+pub struct Fields {
+    values: Vec<(String, String)>,
+    errors: Vec<(String, String)>,
+}
+
+/// An extractor for a POST form, URL-encoded or multipart, whose token is valid. It says nothing about the role.
+#[derive(Debug)]
+pub struct Form {
+    /// Its text fields.
+    pub fields: Fields,
+    /// The files that were chosen.
+    pub files: Vec<Upload>,
+}
+
+/// A file in a form.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Upload {
+    /// The name of its field.
+    pub field: String,
+    /// Its name, as the browser gave it.
+    pub name: String,
+    /// Its content.
+    pub bytes: Vec<u8>,
+}
+
+impl Fields {
+    /// Reads URL-encoded pairs.
+    pub fn decode(encoded: &[u8]) -> Self {
+        Self { values: form_urlencoded::parse(encoded).into_owned().take(FIELDS_MAX).collect(), errors: Vec::new() }
+    }
+
+    /// Adds a value, to fill a form in beforehand.
+    pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.values.push((name.to_owned(), value.into()));
+        self
+    }
+
+    /// The first value of a field as it was typed; empty if there is none.
+    pub fn raw(&self, name: &str) -> &str {
+        self.values.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+    }
+
+    /// The same without surrounding white space.
+    pub fn text(&self, name: &str) -> &str {
+        self.raw(name).trim()
+    }
+
+    /// The same, or `None` if it is empty.
+    pub fn optional(&self, name: &str) -> Option<String> {
+        Some(self.text(name)).filter(|text| !text.is_empty()).map(str::to_owned)
+    }
+
+    /// All values of a field, such as a group of check boxes.
+    pub fn all(&self, name: &str) -> Vec<String> {
+        self.values.iter().filter(|(known, _)| known == name).map(|(_, value)| value.clone()).collect()
+    }
+
+    /// Whether a field has this value: a box is ticked, or an option chosen.
+    pub fn has(&self, name: &str, value: impl Display) -> bool {
+        let value = value.to_string();
+        self.values.iter().any(|pair| pair.0 == name && pair.1 == value)
+    }
+
+    /// The text of a field; records an error if it is empty.
+    pub fn required(&mut self, name: &str) -> String {
+        self.optional(name).unwrap_or_else(|| {
+            self.reject(name, "This field is required.");
+            String::new()
+        })
+    }
+
+    /// Parses a field unless it is empty; records the error.
+    pub fn parse<T, E: Display>(&mut self, name: &str, parse: impl FnOnce(&str) -> Result<T, E>) -> Option<T> {
+        parse(&self.optional(name)?).map_err(|error| self.reject(name, error)).ok()
+    }
+
+    /// Records what is wrong with a field; with an empty name, with the form as a whole.
+    pub fn reject(&mut self, name: &str, reason: impl Display) {
+        self.errors.push((name.to_owned(), reason.to_string()));
+    }
+
+    /// Records why the hub refused, so that the form comes back as it was typed. What is absent, and faults, get a page of their own.
+    pub fn refuse(&mut self, name: &str, error: ServiceError) -> Result<(), PageError> {
+        if matches!(error.kind, ErrorKind::NotFound | ErrorKind::ReadOnly | ErrorKind::Internal) {
+            return Err(error.into());
+        }
+        self.reject(name, error.problem().one_line());
+        Ok(())
+    }
+
+    /// The field `reason`, which is recorded with an order.
+    pub fn reason(&mut self) -> String {
+        let reason = self.required("reason");
+        if reason.len() > REASON_BYTES_MAX {
+            self.reject("reason", format!("Shorten it to {REASON_BYTES_MAX} bytes."));
+        }
+        reason
+    }
+
+    /// The first error of a field.
+    pub fn error(&self, name: &str) -> Option<&str> {
+        self.errors.iter().find(|(known, _)| known == name).map(|(_, reason)| reason.as_str())
+    }
+
+    /// All errors, each with its field.
+    pub fn errors(&self) -> &[(String, String)] {
+        &self.errors
+    }
+
+    /// Whether no error was recorded.
+    pub fn is_valid(&self) -> bool {
+        self.errors.is_empty()
+    }
+
+    /// The status of the page that shows the form.
+    pub fn status(&self) -> StatusCode {
+        if self.is_valid() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Fields {
+    type Rejection = PageError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, PageError> {
+        Ok(Self::decode(parts.uri.query().unwrap_or_default().as_bytes()))
+    }
+}
+
+impl<S: Sync> FromRequest<S> for Form {
+    type Rejection = PageError;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, PageError> {
+        let (mut parts, body) = request.into_parts();
+        let viewer = Viewer::from_request_parts(&mut parts, state).await?;
+        let body = axum::body::to_bytes(body, FORM_BYTES_MAX).await.map_err(|_| {
+            let message = format!("The form is incomplete, or larger than {} MiB.", FORM_BYTES_MAX >> 20);
+            PageError::new(StatusCode::PAYLOAD_TOO_LARGE, message).hint("Release large files with `cresset publish`.")
+        })?;
+        let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let form = match content_type.and_then(multipart::boundary) {
+            Some(boundary) => Self::from_parts(boundary, &body)?,
+            None => Self { fields: Fields::decode(&body), files: Vec::new() },
+        };
+        if !viewer.session.derives(FORM_TOKEN, form.fields.raw("token")) {
+            return Err(PageError::forbidden("The form belongs to another session. Nothing was changed.")
+                .hint("Go back, copy what you typed, and reload the page."));
+        }
+        Ok(form)
+    }
+}
+
+impl Form {
+    fn from_parts(boundary: &str, body: &[u8]) -> Result<Self, PageError> {
+        let parts = multipart::parse(boundary, body, FIELDS_MAX);
+        let mut form = Self { fields: Fields::default(), files: Vec::new() };
+        for part in parts.ok_or_else(|| PageError::bad_request("The form is malformed."))? {
+            let field = part.field.to_owned();
+            match part.file_name {
+                // A file field that was left empty.
+                Some("") => {}
+                Some(name) => form.files.push(Upload { field, name: name.to_owned(), bytes: part.content.to_vec() }),
+                None => form.fields.values.push((field, String::from_utf8_lossy(part.content).into_owned())),
+            }
+        }
+        Ok(form)
+    }
+}

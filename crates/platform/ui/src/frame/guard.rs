@@ -1,0 +1,140 @@
+//! What stands between a request and a page: the session, the role, the origin, and the headers of the response.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use askama::Template;
+use axum::Router;
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state, map_response};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::post;
+use tower_http::catch_panic::CatchPanicLayer;
+use url::form_urlencoded::byte_serialize;
+
+use super::error::{PageError, PageResult};
+use super::form::Form;
+use super::page::{Page, render_with};
+use super::role::Role;
+use super::sessions::Purpose;
+use super::site::Site;
+use super::viewer::Viewer;
+
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
+
+const HEADERS: [(&str, &str); 7] = [
+    ("content-security-policy", CONTENT_SECURITY_POLICY),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+    // Under `no-referrer` browsers would send `Origin: null` with our own forms.
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+
+#[derive(Template)]
+#[template(path = "error.html")]
+struct ErrorPage<'a> {
+    page: Page,
+    error: &'a PageError,
+}
+
+/// Mounts `pages` behind the session guard, and `public` and the static files outside it. Every response gets the security headers.
+pub fn router(site: &Arc<Site>, pages: Router, public: Router) -> Router {
+    pages
+        .route("/signout", post(sign_out))
+        .fallback(async || PageError::not_found())
+        .method_not_allowed_fallback(async || PageError::not_found())
+        .layer(from_fn_with_state(site.clone(), require_session))
+        .merge(public)
+        .merge(site.layout.asset_routes())
+        .layer(CatchPanicLayer::new())
+        .layer(map_response(secure))
+}
+
+/// Middleware that passes a request on with its [`Viewer`], draws errors, and logs the request.
+async fn require_session(State(site): State<Arc<Site>>, mut request: Request, next: Next) -> Response {
+    let started = Instant::now();
+    let Some(session) = site.session(request.headers()) else { return to_sign_in(&request) };
+    let viewer = match Viewer::of(site, session).await {
+        Ok(Some(viewer)) => viewer,
+        Ok(None) => return to_sign_in(&request),
+        Err(error) => return error.into_response(),
+    };
+    let method = request.method().clone();
+    let route = request.extensions().get::<MatchedPath>().cloned();
+    let response = if viewer.role == Role::Auditor && request.uri().path() == "/" {
+        Redirect::to("/log").into_response()
+    } else if let Err(error) = admit(&viewer, &request) {
+        error.into_response()
+    } else {
+        request.extensions_mut().insert(viewer.clone());
+        next.run(request).await
+    };
+    let route = route.as_ref().map_or("-", MatchedPath::as_str);
+    let account = viewer.account.id;
+    let status = response.status().as_u16();
+    let ms = started.elapsed().as_millis() as u64;
+    tracing::info!(target: "cresset::access", %method, route, %account, status, ms, "console");
+    match response.extensions().get::<PageError>() {
+        Some(error) => render_error(error, &viewer),
+        None => response,
+    }
+}
+
+/// Adds the security headers that a response does not have yet.
+async fn secure(mut response: Response) -> Response {
+    for (name, value) in HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+async fn sign_out(viewer: Viewer, _: Form) -> PageResult {
+    let site = viewer.site.clone();
+    let session = viewer.session.clone();
+    viewer.blocking(move || Ok(site.sessions.end(Purpose::Session, &session)?)).await?;
+    Ok(([viewer.site.set_cookie("session", "")], Redirect::to("/signin")).into_response())
+}
+
+fn render_error(error: &PageError, viewer: &Viewer) -> Response {
+    let title = match error.status {
+        StatusCode::NOT_FOUND => "Not found",
+        StatusCode::FORBIDDEN => "Not allowed",
+        status if status.is_client_error() => "Invalid request",
+        _ => "Something went wrong",
+    };
+    let page = ErrorPage { page: viewer.frame(None, title.to_owned()), error };
+    render_with(error.status, &page).into_response()
+}
+
+fn admit(viewer: &Viewer, request: &Request) -> Result<(), PageError> {
+    let path = request.uri().path();
+    if viewer.role == Role::Auditor && !(path == "/log" || path.starts_with("/log/") || path == "/signout") {
+        return Err(PageError::forbidden("An auditor's account sees the log only."));
+    }
+    if !request.method().is_safe() && !viewer.site.is_same_origin(request.headers()) {
+        return Err(PageError::forbidden("The form was not sent from this console. Nothing was changed.")
+            .hint("Behind a proxy, set `url` in `[console]` to the address that people open."));
+    }
+    Ok(())
+}
+
+/// Remembers the page, so that a link in a notification leads to its alert after signing in.
+fn to_sign_in(request: &Request) -> Response {
+    if request.headers().get(header::ACCEPT).is_some_and(|accept| accept == "text/event-stream") {
+        return StatusCode::FORBIDDEN.into_response();
+    }
+    let wanted = request.uri().path_and_query().map(|target| target.as_str());
+    match wanted.filter(|target| request.method() == Method::GET && *target != "/") {
+        Some(target) => {
+            Redirect::to(&format!("/signin?next={}", byte_serialize(target.as_bytes()).collect::<String>()))
+        }
+        None => Redirect::to("/signin"),
+    }
+    .into_response()
+}

@@ -1,0 +1,127 @@
+//! What `base.html` needs, and how a template becomes a response.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::http::StatusCode;
+use axum::response::{Html, IntoResponse, Response};
+use cresset_gateway::{NavEntry, NavGroup};
+
+use super::error::PageError;
+use super::layout::Layout;
+use super::pivot::{Pivot, Pivots};
+use super::role::Role;
+
+/// The label under which a session's form token is derived.
+pub(super) const FORM_TOKEN: &str = "form";
+
+/// The frame of a page. Templates that extend `base.html` have it in a field named `page`.
+#[derive(Clone, Debug)]
+pub struct Page {
+    /// The heading.
+    pub title: String,
+    /// The time of the request, in POSIX seconds.
+    pub now: u64,
+    /// The token that every POST form carries; the macro `ui::token()` writes it.
+    pub token: String,
+    /// Whether to offer actions.
+    pub may_act: bool,
+    /// Whether to offer acknowledging and relaying alerts.
+    pub handles_alerts: bool,
+    /// Country and domain of this hub.
+    pub hub: String,
+    /// The viewer's name.
+    pub person: String,
+    /// The viewer's role.
+    pub role: Role,
+    /// The navigation and the static files.
+    pub layout: Arc<Layout>,
+    pub(crate) nav: Option<NavEntry>,
+    pub(crate) pivots: Pivots,
+}
+
+impl Page {
+    /// The navigation entries that the viewer sees, under their headings.
+    pub fn groups(&self) -> Vec<(&'static str, Vec<NavEntry>)> {
+        let entries = || self.layout.navigation.iter().copied();
+        if self.is_auditor() {
+            return vec![("Audit", entries().filter(|entry| entry.path == "/log").collect())];
+        }
+        let of = |group: NavGroup| Vec::from_iter(entries().filter(|entry| entry.group == group));
+        vec![("Watch", of(NavGroup::Watch)), ("Share", of(NavGroup::Share)), ("Operate", of(NavGroup::Operate))]
+    }
+
+    /// Whether the viewer is an auditor.
+    pub fn is_auditor(&self) -> bool {
+        self.role == Role::Auditor
+    }
+
+    /// Whether this page belongs to the navigation entry with that path.
+    pub fn is_at(&self, path: &str) -> bool {
+        self.nav.is_some_and(|nav| nav.path == path)
+    }
+
+    /// The path of the page of a value.
+    pub fn value_url(&self, value: impl AsRef<str>) -> String {
+        self.pivots.url(&Pivot::Value(value.as_ref().to_owned()))
+    }
+
+    /// The path of the page of a tag.
+    pub fn tag_url(&self, tag: impl AsRef<str>) -> String {
+        self.pivots.url(&Pivot::Tag(tag.as_ref().to_owned()))
+    }
+
+    /// The path of the page of a name that objects mention.
+    pub fn name_url(&self, name: impl AsRef<str>) -> String {
+        self.pivots.url(&Pivot::Name(name.as_ref().to_owned()))
+    }
+
+    /// The path of the page of a topic. `kind` is the name of its kind, such as `actor`.
+    pub fn topic_url(&self, kind: impl AsRef<str>, name: impl AsRef<str>) -> String {
+        self.pivots.url(&Pivot::Topic(format!("{}:{}", kind.as_ref(), name.as_ref())))
+    }
+}
+
+/// A page with status 200.
+pub fn render(template: &impl Template) -> Result<Response, PageError> {
+    render_with(StatusCode::OK, template)
+}
+
+/// A page with another status, such as [`Fields::status`](crate::Fields::status).
+pub fn render_with(status: StatusCode, template: &impl Template) -> Result<Response, PageError> {
+    let html = template.render().map_err(|error| PageError::internal(&error))?;
+    Ok((status, Html(reveal_overrides(html))).into_response())
+}
+
+/// Spells out the characters with which others' text could reverse what is shown, as in `gpj.exe`. What somebody typed into a text area
+/// stays as it is, because it will be submitted again.
+fn reveal_overrides(html: String) -> String {
+    let is_override = |character: char| matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if !html.contains(is_override) {
+        return html;
+    }
+    let mut shown = String::with_capacity(html.len());
+    // Escaped text has no `<`, so each part but the first begins with the name of a tag.
+    for part in html.split_inclusive('<') {
+        let is_typed = part.starts_with("textarea") || part.starts_with("input");
+        for character in part.chars() {
+            if is_override(character) && !is_typed {
+                shown.extend(character.escape_unicode());
+            } else {
+                shown.push(character);
+            }
+        }
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn direction_overrides_are_spelled_out_except_in_fields() {
+        let html = "<p>a\u{202e}gpj.exe</p><textarea>\u{202e}</textarea>".to_owned();
+        assert_eq!(reveal_overrides(html), "<p>a\\u{202e}gpj.exe</p><textarea>\u{202e}</textarea>");
+    }
+}

@@ -1,0 +1,112 @@
+//! Links to the page of a value, a tag or a topic.
+//!
+//! What is sought must not appear in a URL, because browsers and proxies keep those. A link carries it encrypted under a key of the hub.
+//! The link grants nothing: its page is read as whoever opens it.
+
+use std::sync::Arc;
+
+use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use cresset_gateway::GatewayContext;
+use cresset_hub::datasets::Dataset;
+use data_encoding::BASE64URL_NOPAD;
+
+/// Longer texts get no link of their own: proxies refuse long URLs.
+const TEXT_BYTES_MAX: usize = 4_096;
+/// Texts are padded to a multiple of this, so that the length of a link says little.
+const PADDING: usize = 24;
+
+/// What a link leads to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pivot {
+    /// A value in any spelling, defanged or not.
+    Value(String),
+    /// A tag.
+    Tag(String),
+    /// A topic, as `KIND:NAME`.
+    Topic(String),
+    /// Words in a title or text.
+    Name(String),
+}
+
+/// Makes and reads the links of one hub. It is cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Pivots(Option<Arc<LessSafeKey>>);
+
+impl Pivots {
+    /// With the hub's key, which is made on first use. If it cannot be stored, links last until the process ends.
+    pub(super) fn open(context: &GatewayContext) -> Self {
+        let values = context.storage.key_values(Dataset::ConsoleLinks).encrypted();
+        let stored = values.get("key");
+        let is_absent = matches!(stored, Ok(None));
+        let secret = stored.ok().flatten().or_else(|| {
+            let secret = cresset_crypto::random_bytes::<32>().ok()?;
+            if !is_absent || values.set("key", &secret).is_err() {
+                tracing::warn!("cannot read or store the key of the console's links; links to values end at a restart");
+            }
+            Some(secret.to_vec())
+        });
+        Self::with_secret(&secret.unwrap_or_default())
+    }
+
+    fn with_secret(secret: &[u8]) -> Self {
+        Self(UnboundKey::new(&AES_256_GCM_SIV, secret).ok().map(|key| Arc::new(LessSafeKey::new(key))))
+    }
+
+    /// The path of a page, which is always the same. For a text that is too long, that of the search.
+    pub fn url(&self, pivot: &Pivot) -> String {
+        self.seal(pivot).map_or_else(|| "/search".to_owned(), |token| format!("/about/{token}"))
+    }
+
+    /// What the last segment of such a path stands for; `None` if this hub did not make it.
+    pub fn read(&self, token: &str) -> Option<Pivot> {
+        let mut sealed = BASE64URL_NOPAD.decode(token.as_bytes()).ok()?;
+        let (kind, text) = self.0.as_ref()?.open_in_place(nonce(), Aad::empty(), &mut sealed).ok()?.split_first()?;
+        let text = str::from_utf8(text).ok()?.trim_end_matches('\0').to_owned();
+        match kind {
+            b'v' => Some(Pivot::Value(text)),
+            b't' => Some(Pivot::Tag(text)),
+            b'o' => Some(Pivot::Topic(text)),
+            b'n' => Some(Pivot::Name(text)),
+            _ => None,
+        }
+    }
+
+    fn seal(&self, pivot: &Pivot) -> Option<String> {
+        let (kind, text) = match pivot {
+            Pivot::Value(text) => (b'v', text),
+            Pivot::Tag(text) => (b't', text),
+            Pivot::Topic(text) => (b'o', text),
+            Pivot::Name(text) => (b'n', text),
+        };
+        let mut bytes = vec![kind];
+        bytes.extend_from_slice(Some(text.as_bytes()).filter(|text| text.len() <= TEXT_BYTES_MAX)?);
+        bytes.resize(bytes.len().next_multiple_of(PADDING), 0);
+        self.0.as_ref()?.seal_in_place_append_tag(nonce(), Aad::empty(), &mut bytes).ok()?;
+        Some(BASE64URL_NOPAD.encode(&bytes))
+    }
+}
+
+/// With a fixed nonce, AES-GCM-SIV (RFC 8452) discloses only whether two links are equal.
+fn nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; NONCE_LEN])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_is_stable_and_only_its_hub_reads_it() {
+        let ours = Pivots::with_secret(&[1; 32]);
+        let theirs = Pivots::with_secret(&[2; 32]);
+        for pivot in [Pivot::Value("203.0.113.7".into()), Pivot::Tag("é".into()), Pivot::Topic("actor:APT28".into())] {
+            let url = ours.url(&pivot);
+            assert_eq!(url, ours.url(&pivot));
+            let token = url.strip_prefix("/about/").unwrap();
+            assert_eq!(ours.read(token), Some(pivot));
+            assert_eq!(theirs.read(token), None);
+            assert_eq!(ours.read(&token[4..]), None);
+        }
+        assert_eq!(ours.url(&Pivot::Value("a".repeat(TEXT_BYTES_MAX + 1))), "/search");
+    }
+}

@@ -1,0 +1,36 @@
+//! The roles of console users.
+
+use cresset_gateway::accounts::Account;
+use cresset_policy::ClientKind;
+
+/// What an account may do in the console.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Sees the log, and no content.
+    Auditor,
+    /// A person of the hub's own organisation: sees every page, and the content that policy allows.
+    Analyst,
+    /// Such a person who publishes: also sends, acknowledges, releases and withdraws.
+    Operator,
+}
+
+impl Role {
+    /// `None` for systems and constituents, who cannot sign in.
+    pub fn of(account: &Account) -> Option<Self> {
+        match account.kind {
+            ClientKind::Person if account.publishes => Some(Self::Operator),
+            ClientKind::Person => Some(Self::Analyst),
+            ClientKind::Auditor => Some(Self::Auditor),
+            ClientKind::Organisation | ClientKind::Constituent | ClientKind::Anyone => None,
+        }
+    }
+
+    /// Its name for people.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Auditor => "Auditor",
+            Self::Analyst => "Analyst",
+            Self::Operator => "Operator",
+        }
+    }
+}

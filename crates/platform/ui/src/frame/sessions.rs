@@ -1,0 +1,167 @@
+//! Sessions and one-time links. The database holds their digests only, so that a backup signs nobody in.
+
+use std::sync::Arc;
+
+use cresset_gateway::accounts::{Account, Accounts};
+use cresset_gateway::storage::KeyValues;
+use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_hub::access::AccountId;
+use cresset_hub::datasets::Dataset;
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::two_person::SignInMethod;
+use data_encoding::BASE64URL_NOPAD;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+/// Sessions and links of all accounts together.
+const ENTRIES_MAX: usize = 20_000;
+/// Sessions, or links, of one account; one more ends the oldest.
+const PER_ACCOUNT_MAX: usize = 32;
+
+/// What a secret is good for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Signing in, once.
+    Link,
+    /// Being signed in.
+    Session,
+}
+
+impl Purpose {
+    /// A session lasts for a long shift.
+    pub const fn lifetime_s(self) -> u64 {
+        match self {
+            Self::Link => 10 * 60,
+            Self::Session => 12 * 3_600,
+        }
+    }
+
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::Link => "link/",
+            Self::Session => "session/",
+        }
+    }
+}
+
+/// 256 random bits.
+#[derive(Clone)]
+pub struct Secret([u8; 32]);
+
+impl Secret {
+    /// Draws a new secret.
+    pub fn generate() -> Result<Self, ServiceError> {
+        cresset_crypto::random_bytes().map(Self).map_err(ServiceError::internal)
+    }
+
+    /// Reads the output of [`Self::reveal`].
+    pub fn parse(text: &str) -> Option<Self> {
+        BASE64URL_NOPAD.decode(text.as_bytes()).ok()?.try_into().ok().map(Self)
+    }
+
+    /// The secret as text, for a cookie or a link.
+    pub fn reveal(&self) -> String {
+        BASE64URL_NOPAD.encode(&self.0)
+    }
+
+    /// A value for one use, which says nothing about the secret.
+    pub fn derive(&self, label: &str) -> String {
+        BASE64URL_NOPAD.encode(&Sha256::new().chain_update(label).chain_update(self.0).finalize())
+    }
+
+    /// Compares digests, so that the time taken says nothing about the derived value.
+    pub fn derives(&self, label: &str, value: &str) -> bool {
+        Sha256::digest(self.derive(label)) == Sha256::digest(value)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    account: String,
+    expires: u64,
+    /// Sessions of earlier releases count as begun by a link.
+    #[serde(default)]
+    method: SignInMethod,
+}
+
+/// All sessions and links of a hub. Every call blocks.
+pub struct Sessions {
+    entries: KeyValues,
+    accounts: Arc<Accounts>,
+    hub: HubInfo,
+    /// Two requests must not both redeem a link.
+    redeeming: Mutex<()>,
+}
+
+impl Sessions {
+    pub(super) fn new(context: &GatewayContext) -> Self {
+        let accounts = context.accounts.clone();
+        let hub = context.hub.clone();
+        Self { entries: context.storage.key_values(Dataset::ConsoleSessions), accounts, hub, redeeming: Mutex::new(()) }
+    }
+
+    /// A new secret for an account.
+    pub fn issue(&self, purpose: Purpose, account: &AccountId, method: SignInMethod) -> Result<Secret, ServiceError> {
+        let secret = Secret::generate()?;
+        let account = account.to_string();
+        let stored = self.entries.range(purpose.prefix(), "", ENTRIES_MAX)?;
+        let own = |(name, bytes): (String, Vec<u8>)| {
+            let entry = serde_json::from_slice::<Entry>(&bytes).ok().filter(|entry| entry.account == account)?;
+            Some((entry.expires, format!("{}{name}", purpose.prefix())))
+        };
+        let mut earlier: Vec<_> = stored.into_iter().filter_map(own).collect();
+        earlier.sort_unstable();
+        let ended = earlier.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
+        let entry = Entry { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
+        self.entries.apply(ended.chain([(name(purpose, &secret), serde_json::to_vec(&entry).ok())]))?;
+        Ok(secret)
+    }
+
+    /// The enabled account of an unexpired secret, and how it signed in.
+    pub fn account(
+        &self,
+        purpose: Purpose,
+        secret: &Secret,
+    ) -> Result<Option<(Arc<Account>, SignInMethod)>, ServiceError> {
+        let Some(stored) = self.entries.get(&name(purpose, secret))? else { return Ok(None) };
+        let account = self.valid(&stored);
+        if account.is_none() {
+            self.end(purpose, secret)?;
+        }
+        Ok(account)
+    }
+
+    /// Uses a link up.
+    pub fn redeem(&self, link: &Secret) -> Result<Option<Arc<Account>>, ServiceError> {
+        let _guard = self.redeeming.lock();
+        let Some((account, _)) = self.account(Purpose::Link, link)? else { return Ok(None) };
+        self.end(Purpose::Link, link)?;
+        Ok(Some(account))
+    }
+
+    pub(super) fn end(&self, purpose: Purpose, secret: &Secret) -> Result<(), ServiceError> {
+        Ok(self.entries.apply([(name(purpose, secret), None)])?)
+    }
+
+    /// Removes what has expired or belongs to a disabled account, so that enabling the account revives nothing.
+    pub fn sweep(&self) -> Result<(), ServiceError> {
+        let stored = self.entries.range("", "", ENTRIES_MAX)?.into_iter();
+        let ended: Vec<_> =
+            stored.filter(|(_, entry)| self.valid(entry).is_none()).map(|(name, _)| (name, None)).collect();
+        if !ended.is_empty() {
+            self.entries.apply(ended)?;
+        }
+        Ok(())
+    }
+
+    fn valid(&self, stored: &[u8]) -> Option<(Arc<Account>, SignInMethod)> {
+        let entry = serde_json::from_slice::<Entry>(stored).ok().filter(|entry| self.hub.now().0 < entry.expires)?;
+        let account = self.accounts.snapshot().get(&AccountId::parse(&entry.account)?)?.clone();
+        account.is_enabled().then_some((account, entry.method))
+    }
+}
+
+fn name(purpose: Purpose, secret: &Secret) -> String {
+    format!("{}{}", purpose.prefix(), secret.derive("stored"))
+}

@@ -1,0 +1,71 @@
+//! What all requests to one console share.
+
+use std::sync::Arc;
+
+use axum::http::{HeaderMap, header};
+use cresset_gateway::GatewayContext;
+use data_encoding::HEXLOWER;
+
+use super::layout::Layout;
+use super::pivot::Pivots;
+use super::sessions::{Secret, Sessions};
+
+/// The hub behind a console, and its sessions.
+pub struct Site {
+    /// The hub's services.
+    pub context: GatewayContext,
+    /// Sessions and sign-in links.
+    pub sessions: Sessions,
+    /// Encrypts the links to values, tags and topics.
+    pub pivots: Pivots,
+    /// The navigation and the static files.
+    pub layout: Arc<Layout>,
+    /// The origin that people open, if a proxy may change the `Host` header.
+    origin: Option<String>,
+}
+
+impl Site {
+    /// `origin` is the public URL of the console.
+    pub fn new(context: &GatewayContext, origin: Option<String>, layout: Layout) -> Self {
+        Self {
+            context: context.clone(),
+            sessions: Sessions::new(context),
+            pivots: Pivots::open(context),
+            layout: Arc::new(layout),
+            origin,
+        }
+    }
+
+    /// Browsers share cookies between the ports of a host, so the name tells hubs apart.
+    fn cookie_name(&self, what: &str) -> String {
+        format!("__Host-{what}-{}", HEXLOWER.encode(self.context.hub.id().0.get(..4).unwrap_or_default()))
+    }
+
+    /// The value of one of our cookies.
+    pub fn cookie<'h>(&self, headers: &'h HeaderMap, what: &str) -> Option<&'h str> {
+        let name = self.cookie_name(what);
+        let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
+        let mut pairs = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
+        pairs.find(|(known, _)| *known == name).map(|(_, value)| value)
+    }
+
+    /// The `Set-Cookie` header for it; an empty value removes it.
+    pub fn set_cookie(&self, what: &str, value: &str) -> (header::HeaderName, String) {
+        let removal = if value.is_empty() { "; Max-Age=0" } else { "" };
+        let name = self.cookie_name(what);
+        (header::SET_COOKIE, format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{removal}"))
+    }
+
+    /// The session that a request presents.
+    pub(super) fn session(&self, headers: &HeaderMap) -> Option<Secret> {
+        Secret::parse(self.cookie(headers, "session")?)
+    }
+
+    /// Whether a request was made by one of our own pages.
+    pub fn is_same_origin(&self, headers: &HeaderMap) -> bool {
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+        let Some(origin) = text(header::ORIGIN) else { return false };
+        let authority = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://"));
+        self.origin.as_deref() == Some(origin) || (authority.is_some() && authority == text(header::HOST))
+    }
+}

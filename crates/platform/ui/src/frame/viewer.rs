@@ -1,0 +1,126 @@
+//! The person who is signed in.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use cresset_gateway::accounts::Account;
+use cresset_gateway::{Caller, GatewayContext, NavEntry, read_as};
+use cresset_hub::access::{Output, Reader};
+use cresset_hub::log::two_person::SignInMethod;
+
+use super::error::PageError;
+use super::page::{FORM_TOKEN, Page};
+use super::pivot::Pivots;
+use super::role::Role;
+use super::sessions::{Purpose, Secret};
+use super::site::Site;
+
+/// An extractor for handlers. Auditors reach only the paths at and below `/log`.
+#[derive(Clone)]
+pub struct Viewer {
+    /// The account, as it is now.
+    pub account: Arc<Account>,
+    /// Its role.
+    pub role: Role,
+    /// How it signed in.
+    pub method: SignInMethod,
+    pub(crate) site: Arc<Site>,
+    pub(crate) session: Secret,
+}
+
+impl Viewer {
+    /// The hub's services.
+    pub fn context(&self) -> &GatewayContext {
+        &self.site.context
+    }
+
+    /// The frame of a page: `nav` is its entry in the navigation, `title` its heading.
+    pub fn page(&self, nav: NavEntry, title: impl Into<String>) -> Page {
+        self.frame(Some(nav), title.into())
+    }
+
+    pub(super) fn frame(&self, nav: Option<NavEntry>, title: String) -> Page {
+        let hub = &self.context().hub;
+        Page {
+            title,
+            now: hub.now().0,
+            token: self.session.derive(FORM_TOKEN),
+            may_act: self.may_act(),
+            handles_alerts: self.may_act() && self.account.handles_alerts(),
+            hub: hub.name(),
+            nav,
+            layout: self.site.layout.clone(),
+            person: self.account.name.clone(),
+            role: self.role,
+            pivots: self.pivots().clone(),
+        }
+    }
+
+    /// Makes links where there is no [`Page`] yet.
+    pub fn pivots(&self) -> &Pivots {
+        &self.site.pivots
+    }
+
+    /// Whether this person may change anything.
+    pub fn may_act(&self) -> bool {
+        self.role == Role::Operator
+    }
+
+    /// Call it first in every handler that changes something.
+    pub fn require_operator(&self) -> Result<(), PageError> {
+        let refusal = || {
+            PageError::forbidden("Your account may read, but not change anything.")
+                .hint("An operator can add an account that may: `cresset account add --kind person --publishes`.")
+        };
+        self.may_act().then_some(()).ok_or_else(refusal)
+    }
+
+    /// Reads as this person, on a blocking thread. Scans stop when the request is dropped.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
+    ) -> Result<T, PageError> {
+        self.read_for(Output::INTERACTIVE, work).await
+    }
+
+    /// The same for what leaves the console in another form, about which policy may decide differently.
+    pub async fn read_for<T: Send + 'static>(
+        &self,
+        output: Output,
+        work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
+    ) -> Result<T, PageError> {
+        let caller = Caller::new(self.account.clone(), None);
+        read_as(&self.context().access, caller, output, |reader| Ok(work(reader))).await?
+    }
+
+    /// The same session with its account as it is now; `None` once it has ended.
+    pub async fn refreshed(&self) -> Result<Option<Self>, PageError> {
+        Self::of(self.site.clone(), self.session.clone()).await
+    }
+
+    pub(super) async fn of(site: Arc<Site>, session: Secret) -> Result<Option<Self>, PageError> {
+        let look_up = move || {
+            let Some((account, method)) = site.sessions.account(Purpose::Session, &session)? else { return Ok(None) };
+            Ok(Role::of(&account).map(|role| Self { account, role, method, site, session }))
+        };
+        tokio::task::spawn_blocking(look_up).await?
+    }
+
+    /// Runs other blocking work, which reads no content.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, PageError> + Send + 'static,
+    ) -> Result<T, PageError> {
+        tokio::task::spawn_blocking(work).await?
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Viewer {
+    type Rejection = PageError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, PageError> {
+        // A route that was mounted outside the guard must serve nobody.
+        parts.extensions.get::<Self>().cloned().ok_or_else(|| PageError::forbidden("You are not signed in."))
+    }
+}

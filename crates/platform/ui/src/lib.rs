@@ -1,0 +1,26 @@
+//! What all pages of the web console share: sessions, the layout, forms, errors, charts and text formatting.
+//!
+//! A page is a handler that takes a [`Viewer`], and a template that extends `base.html` and has a [`Page`] in a field named `page`.
+//! Templates share the macros of `ui.html` and the classes of `assets/console.css`. A crate with pages lists this crate's `templates`
+//! directory in its `askama.toml`.
+//!
+//! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+// The shared templates are compiled both here and in other crates, and must use the same paths in both.
+extern crate self as cresset_ui;
+
+mod components;
+#[cfg(feature = "test-util")]
+#[expect(clippy::unwrap_used, reason = "only tests use it")]
+pub mod fixture;
+mod frame;
+pub mod text;
+
+pub use components::{Bars, Columns, Map, Shade, Sparkline, Tone};
+pub use frame::{
+    Fields, Form, Layout, Page, PageError, PageResult, Pivot, Pivots, Purpose, Role, Secret, Sessions, Site, Upload,
+    Viewer, render, render_with, router,
+};

@@ -1,0 +1,244 @@
+//! Values as people read them. The macros of `ui.html` call these; templates may, too.
+
+use std::fmt::Display;
+
+pub use cresset_hub::text::through;
+use cresset_hub::text::{clean, span};
+use cresset_protocol::ids::UnixSeconds;
+
+/// Outlines of icons, one a line after its name.
+const ICONS: &str = include_str!("../assets/icons.txt");
+
+/// A whole number. Templates pass values by reference or by value, as they see fit.
+pub trait Whole {
+    /// Its value.
+    fn whole(&self) -> u64;
+}
+
+impl Whole for u64 {
+    fn whole(&self) -> u64 {
+        *self
+    }
+}
+
+impl Whole for u32 {
+    fn whole(&self) -> u64 {
+        u64::from(*self)
+    }
+}
+
+impl Whole for usize {
+    fn whole(&self) -> u64 {
+        *self as u64
+    }
+}
+
+impl Whole for UnixSeconds {
+    fn whole(&self) -> u64 {
+        self.0
+    }
+}
+
+impl<T: Whole> Whole for &T {
+    fn whole(&self) -> u64 {
+        T::whole(self)
+    }
+}
+
+/// `12,345`.
+pub fn number(value: impl Whole) -> String {
+    let digits = value.whole().to_string();
+    let mut grouped = String::new();
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            grouped.push(',');
+        }
+        grouped.push(digit);
+    }
+    grouped
+}
+
+/// `1 hub`, `3 hubs`.
+pub fn counted(value: impl Whole, noun: &str) -> String {
+    format!("{} {noun}{}", number(value.whole()), if value.whole() == 1 { "" } else { "s" })
+}
+
+/// `+12%`, `−3%`; a dash if there was nothing before.
+pub fn change(now: impl Whole, before: impl Whole) -> String {
+    match (now.whole(), before.whole()) {
+        (_, 0) => "–".to_owned(),
+        (now, before) if now == before => "0%".to_owned(),
+        (now, before) => {
+            let percent = now.abs_diff(before).saturating_mul(100).saturating_add(before / 2) / before;
+            format!("{}{}%", if now < before { '−' } else { '+' }, number(percent))
+        }
+    }
+}
+
+/// POSIX seconds in a `strftime` format, in UTC.
+pub fn formatted(seconds: impl Whole, format: &str) -> String {
+    let time = i64::try_from(seconds.whole()).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+    time.map_or_else(|| "never".to_owned(), |time| time.strftime(format).to_string())
+}
+
+/// An indicator that neither a browser nor a chat program turns into a link. Search reads it back.
+pub fn defang(value: impl Display) -> String {
+    let value = clean(&value.to_string());
+    let (scheme, rest) = match value.split_once("://") {
+        Some((scheme, rest)) => (format!("{}://", scheme.replacen("http", "hxxp", 1)), rest),
+        None => (String::new(), value.as_str()),
+    };
+    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    format!("{scheme}{}{path}", host.replace("[.]", ".").replace('.', "[.]"))
+}
+
+/// Its colour: `amber`.
+pub fn tlp_colour(tlp: impl Display) -> &'static str {
+    let label = tlp.to_string().to_lowercase();
+    ["red", "amber", "green"].into_iter().find(|colour| label.contains(colour)).unwrap_or("clear")
+}
+
+/// The name of a country, or its code if that is unknown.
+pub fn country(code: impl Display) -> String {
+    let code = code.to_string();
+    cresset_cli::country::name(&code).map_or(code, str::to_owned)
+}
+
+/// With a capital first letter, and spaces for hyphens: `Digital infrastructure`.
+pub fn label(name: impl Display) -> String {
+    sentence(name.to_string().replace(['-', '_'], " "))
+}
+
+/// With a capital first letter, unless it begins with a URL.
+pub fn sentence(text: impl Display) -> String {
+    let text = text.to_string();
+    if text.starts_with("https://") {
+        return text;
+    }
+    let mut rest = text.chars();
+    rest.next().into_iter().flat_map(char::to_uppercase).chain(rest).collect()
+}
+
+/// The name of a format as people write it.
+pub fn format_title(name: &str) -> String {
+    match name {
+        "misp" | "stix" | "csaf" | "yara" => name.to_uppercase(),
+        "intelmq" => "IntelMQ".to_owned(),
+        other => label(other),
+    }
+}
+
+/// The name of a sector as people write it.
+pub fn sector_name(sector: impl Display) -> String {
+    label(sector).replace("Ict ", "ICT ")
+}
+
+/// The name of the country that shared something.
+pub fn source(code: Option<&str>) -> String {
+    code.map_or_else(|| "Not named".to_owned(), country)
+}
+
+/// Days since 1970 as `2027-03-01`.
+pub fn date(day: u64) -> String {
+    formatted(day.saturating_mul(86_400), "%Y-%m-%d")
+}
+
+/// `2026-03-01 14:05 UTC`.
+pub fn utc(seconds: impl Whole) -> String {
+    formatted(seconds, "%Y-%m-%d %H:%M UTC")
+}
+
+/// RFC 3339.
+pub fn iso(seconds: impl Whole) -> String {
+    cresset_hub::text::time(seconds.whole())
+}
+
+/// `2 h 5 min`.
+pub fn duration(seconds: impl Whole) -> String {
+    let text = span(seconds.whole());
+    text.trim_end_matches(" 0 min").trim_end_matches(" 0 h").to_owned()
+}
+
+/// `5 min ago`, `in 3 h`.
+pub fn relative(seconds: impl Whole, now: impl Whole) -> String {
+    let then = seconds.whole();
+    let now = now.whole();
+    let distance = match then.abs_diff(now) {
+        0..60 => return if then > now { "in under a minute" } else { "just now" }.to_owned(),
+        seconds @ 60..5_400 => format!("{} min", seconds / 60),
+        seconds @ 5_400..172_800 => format!("{} h", (seconds + 1_800) / 3_600),
+        seconds => format!("{} days", number(seconds / 86_400)),
+    };
+    if then > now { format!("in {distance}") } else { format!("{distance} ago") }
+}
+
+/// The label of a TLP in any spelling: `TLP:AMBER+STRICT`.
+pub fn tlp_label(tlp: impl Display) -> String {
+    format!("TLP:{}", tlp.to_string().to_uppercase().trim_start_matches("TLP:").replace(['-', '_'], "+"))
+}
+
+/// The words of a rule without the options of the command line, for which the console has fields.
+pub fn without_options(words: impl Display) -> String {
+    let plain = [
+        ("addressed with --to or --group", "that you name, alone or as a group,"),
+        ("named with --to", "that you name"),
+        ("--only: ", ""),
+    ];
+    let words = plain.into_iter().fold(words.to_string(), |words, (option, plain)| words.replace(option, plain));
+    words.trim_end_matches(',').to_owned()
+}
+
+/// A message cut at its backticks; `true` for the parts between them.
+pub fn code_spans(text: impl Display) -> Vec<(bool, String)> {
+    text.to_string().split('`').enumerate().map(|(index, part)| (index % 2 == 1, part.to_owned())).collect()
+}
+
+/// The outline of an icon, as markup.
+pub fn icon(name: impl Display) -> &'static str {
+    let prefix = format!("{name} ");
+    ICONS.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap_or_default()
+}
+
+/// The icon that says a tone without colour.
+pub fn tone_icon(tone: impl Display) -> &'static str {
+    match tone.to_string().as_str() {
+        "ok" => "circle-check",
+        "warn" => "triangle-alert",
+        "bad" => "octagon-alert",
+        "info" => "info",
+        _ => "circle-dashed",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_changes_are_written_for_people() {
+        assert_eq!([0u64, 999, 1_000, 1_234_567].map(number), ["0", "999", "1,000", "1,234,567"]);
+        let changes = [(5u64, 0u64), (5, 5), (3, 2), (2, 3)].map(|(now, before)| change(now, before));
+        assert_eq!(changes, ["–", "0%", "+50%", "−33%"]);
+    }
+
+    #[test]
+    fn times_are_written_for_people() {
+        let written = [990u64, 700, 11_800, 300_000].map(|then| relative(then, 1_000u64));
+        assert_eq!(written, ["just now", "5 min ago", "in 3 h", "in 3 days"]);
+        assert_eq!([3_600u64, 4_200, 86_400].map(duration), ["1 h", "1 h 10 min", "1 d"]);
+        assert_eq!(utc(u64::MAX), "never");
+    }
+
+    #[test]
+    fn rules_name_no_options() {
+        let plain = ["only hubs named with --to", "--only: limited to the hubs addressed with --to or --group"];
+        let expected = ["only hubs that you name", "limited to the hubs that you name, alone or as a group"];
+        assert_eq!(plain.map(without_options), expected);
+    }
+
+    #[test]
+    fn indicators_are_defanged_once() {
+        assert_eq!(defang("https://evil.example/a.php"), "hxxps://evil[.]example/a.php");
+        assert_eq!(defang("192.0.2[.]1"), "192[.]0[.]2[.]1");
+    }
+}
