@@ -114,7 +114,6 @@ impl Console {
             .merge(crate::attachments::routes())
             .merge(crate::search::routes())
             .merge(crate::pivot::routes())
-            .merge(crate::matching::routes(services.matching.clone()))
             .merge(crate::constituents::routes(&self.site.context))
             .merge(accounts::routes());
         for feature in &services.features {

@@ -92,7 +92,7 @@ impl Task {
     fn of_query(query: &ReceivedQuery, due: u64) -> Self {
         Self {
             kind: "Query",
-            path: navigation::MATCHING.path.to_owned(),
+            path: "/matching".to_owned(),
             title: format!("Private matching of up to {} values", query.size),
             summary: format!("{} · Waits for your approval", query.from.country_name()),
             tlp: Tlp::AmberStrict,

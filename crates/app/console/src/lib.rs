@@ -21,7 +21,6 @@ mod error;
 #[cfg(test)]
 mod fixture;
 mod inbox;
-mod matching;
 mod navigation;
 mod objects;
 mod operate;

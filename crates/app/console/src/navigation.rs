@@ -8,7 +8,6 @@ pub(crate) const INBOX: NavEntry = NavEntry::new(Watch, 20, "Inbox", "/inbox", "
 pub(crate) const ALERTS: NavEntry = NavEntry::new(Watch, 30, "Alerts", "/alerts", "siren");
 pub(crate) const ATTACHMENTS: NavEntry = NavEntry::new(Watch, 40, "Attachments", "/attachments", "download");
 pub(crate) const SEARCH: NavEntry = NavEntry::new(Watch, 50, "Search", "/search", "search");
-pub(crate) const MATCHING: NavEntry = NavEntry::new(Watch, 60, "Matching", "/matching", "lock");
 pub(crate) const REPORT: NavEntry = NavEntry::new(Watch, 70, "Report", "/report", "file-text");
 pub(crate) const RELEASE: NavEntry = NavEntry::new(Share, 10, "Release", "/release", "send");
 pub(crate) const WITHDRAWALS: NavEntry = NavEntry::new(Share, 20, "Withdrawals", "/withdrawals", "undo-2");
@@ -28,7 +27,6 @@ pub(crate) const ALL: &[NavEntry] = &[
     ALERTS,
     ATTACHMENTS,
     SEARCH,
-    MATCHING,
     REPORT,
     RELEASE,
     WITHDRAWALS,

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use axum::Router;
 use cresset_gateway::connector::{self, Connector, Failure, Progress, Trigger};
-use cresset_gateway::{HubFeature, TargetStatus};
+use cresset_gateway::{HubFeature, NavEntry, TargetStatus};
 use cresset_hub::access::Query;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
@@ -16,6 +17,7 @@ use futures::future::BoxFuture;
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
+use crate::pages;
 use crate::records::{Asked, DAY_S, KEPT_S, Received, Usage, removed};
 use crate::service::{Matching, is_of_kind};
 
@@ -58,6 +60,14 @@ impl HubFeature for Matching {
     fn targets(&self) -> Vec<TargetStatus> {
         let offer = self.config.is_some().then(|| self.offer_health.status());
         offer.into_iter().chain(self.takes_part(&self.hub.id()).then(|| self.message_health.status())).collect()
+    }
+
+    fn pages(self: Arc<Self>) -> Router {
+        pages::routes(self)
+    }
+
+    fn navigation(&self) -> &[NavEntry] {
+        &[pages::MATCHING]
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -17,6 +17,7 @@ mod entry;
 mod offer;
 pub mod oprf;
 mod overview;
+mod pages;
 mod records;
 mod results;
 mod reveal;

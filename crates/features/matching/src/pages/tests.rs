@@ -1,16 +1,13 @@
 //! Who may use the forms, without a browser.
 
+use std::sync::Arc;
+
 use axum::http::StatusCode;
-use cresset_gateway::accounts::AccountKind;
+use cresset_alerts::Alerts;
 use cresset_gateway::fixture::{Right, TestGateway};
-use cresset_ui::fixture::{Browser, account};
+use cresset_ui::fixture::Browser;
 
-use crate::fixture;
-
-fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
-    let console = fixture::console(&hub.context);
-    Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
-}
+use crate::service::{Matching, ROLE};
 
 mod slow {
     use super::*;
@@ -21,10 +18,11 @@ mod slow {
         let roster = hub.context.hub.membership().roster.clone();
         let mut body = roster.body().clone();
         (body.version.0, body.predecessors) = (body.version.0 + 1, vec![roster.digest()]);
-        body.hubs.iter_mut().for_each(|hub| hub.roles = [cresset_matching::ROLE.to_owned()].into());
+        body.hubs.iter_mut().for_each(|hub| hub.roles = [ROLE.to_owned()].into());
         hub.hub.adopt_roster(&hub.hub.signed_roster(&body)).unwrap();
-        let mut operator = browser(&hub, &[Right::Publishes]);
-        let analyst = browser(&hub, &[]);
+        let matching = Arc::new(Matching::new(&hub.context, Arc::new(Alerts::new(&hub.context)), None));
+        let mut operator = Browser::for_feature(&hub, matching.clone(), &[Right::Publishes]);
+        let analyst = Browser::for_feature(&hub, matching, &[]);
 
         let faulty = operator.post("/matching", &[("values", "evil.example\r\n198.51.100.0/24")]).await;
         assert_eq!(faulty.status, StatusCode::UNPROCESSABLE_ENTITY);

@@ -11,15 +11,18 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::{get, post};
 use cresset_alerts::Author;
+use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_matching::{
-    AskForm, HolderState, HolderView, Matching, Overview, QueryView, ReceivedQuery, ReceivedState, RevealForm, Verdict,
-};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with, text};
 
-use crate::navigation;
+use crate::service::Matching;
+use crate::views::{
+    AskForm, HolderState, HolderView, Overview, QueryView, ReceivedQuery, ReceivedState, RevealForm, Verdict,
+};
+
+pub(crate) const MATCHING: NavEntry = NavEntry::new(NavGroup::Watch, 60, "Matching", "/matching", "lock");
 
 /// Rows of each list.
 const ROWS_MAX: usize = 100;
@@ -29,7 +32,7 @@ const WAIT_S: u64 = 3;
 type Service = State<Arc<Matching>>;
 
 #[derive(Template)]
-#[template(path = "matching/overview.html")]
+#[template(path = "overview.html")]
 struct OverviewPage {
     page: Page,
     overview: Overview,
@@ -38,7 +41,7 @@ struct OverviewPage {
 }
 
 #[derive(Template)]
-#[template(path = "matching/query.html")]
+#[template(path = "query.html")]
 struct QueryPage {
     page: Page,
     query: QueryView,
@@ -131,7 +134,7 @@ async fn overview_page(matching: Arc<Matching>, viewer: &Viewer, form: Fields) -
         overview.queries.clear();
     }
     let hubs = overview.hubs.iter().map(|peer| (peer.hub.domain.clone(), peer.hub.country_name())).collect();
-    let page = viewer.page(navigation::MATCHING, "Private matching");
+    let page = viewer.page(MATCHING, "Private matching");
     render_with(form.status(), &OverviewPage { page, overview, form, hubs })
 }
 
@@ -145,7 +148,7 @@ async fn query_page(matching: &Arc<Matching>, viewer: &Viewer, id: ObjectUuid, f
             choices.push((format!("{} {}", hub.domain, value.value), words));
         }
     }
-    let page = viewer.page(navigation::MATCHING, format!("Query for {}", text::counted(query.values.len(), "value")));
+    let page = viewer.page(MATCHING, format!("Query for {}", text::counted(query.values.len(), "value")));
     render_with(form.status(), &QueryPage { page, query, form, choices })
 }
 
