@@ -13,7 +13,6 @@ pub(crate) const RELEASE: NavEntry = NavEntry::new(Share, 10, "Release", "/relea
 pub(crate) const WITHDRAWALS: NavEntry = NavEntry::new(Share, 20, "Withdrawals", "/withdrawals", "undo-2");
 pub(crate) const CONSORTIUM: NavEntry = NavEntry::new(Share, 30, "Consortium", "/consortium", "network");
 pub(crate) const SITES: NavEntry = NavEntry::new(Share, 40, "Declared sites", "/sites", "shield-check");
-pub(crate) const TRANSFERS: NavEntry = NavEntry::new(Share, 50, "Transfers", "/transfers", "arrow-right");
 pub(crate) const PARTICIPATION: NavEntry = NavEntry::new(Share, 60, "Participation", "/participation", "chart-column");
 pub(crate) const HEALTH: NavEntry = NavEntry::new(Operate, 10, "Health", "/health", "activity");
 pub(crate) const CONNECTIONS: NavEntry = NavEntry::new(Operate, 20, "Connections", "/connections", "plug");
@@ -32,7 +31,6 @@ pub(crate) const ALL: &[NavEntry] = &[
     WITHDRAWALS,
     CONSORTIUM,
     SITES,
-    TRANSFERS,
     PARTICIPATION,
     HEALTH,
     CONNECTIONS,

@@ -7,8 +7,10 @@
 
 mod config;
 pub mod export;
+mod feature;
 pub mod import;
 mod key;
+mod pages;
 mod service;
 
 pub use config::{ImportConfig, ImportConfigError, check_imports};

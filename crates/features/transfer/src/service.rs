@@ -3,19 +3,17 @@
 use std::sync::Arc;
 
 use cresset_federation::{Partner, Partners, ReceiverKey};
-use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
+use cresset_gateway::GatewayContext;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::startup::Services;
 use cresset_protocol::ids::HubId;
 use data_encoding::HEXLOWER;
-use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use tokio_util::sync::CancellationToken;
 
 use crate::config::ImportConfig;
 use crate::export::{ExportConfig, ExportStatus, Exports};
-use crate::import::{ImportStatus, Job, Polls};
+use crate::import::{ImportStatus, Job};
 use crate::key::TransferKey;
 
 /// The longest reason for an order, in bytes.
@@ -64,7 +62,7 @@ pub struct PartnerStatus {
 }
 
 impl Transfers {
-    /// Nothing is read or written before [`HubFeature::run`]. A section that cannot be used shows as a failing target.
+    /// Nothing is read or written before [`cresset_gateway::HubFeature::run`]. A section that cannot be used shows as a failing target.
     pub fn new(context: &GatewayContext, hub: &Services, outgoing: &[ExportConfig], incoming: &[ImportConfig]) -> Self {
         let key = Arc::new(TransferKey::new(context));
         Self {
@@ -136,21 +134,6 @@ impl Transfers {
         self.imports.iter().find(|job| job.config.partner == partner).ok_or_else(|| {
             ServiceError::not_found_text(format!("no [[transfer_in]] has the partner `{partner}`"))
                 .hint("`cresset transfer status` lists them")
-        })
-    }
-}
-
-impl HubFeature for Transfers {
-    fn targets(&self) -> Vec<TargetStatus> {
-        self.imports.iter().map(|job| job.handle.status()).chain(self.exports.targets()).collect()
-    }
-
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let polls = |job: &Arc<Job>| (job.handle.clone(), Polls { job: job.clone(), stop: stop.clone() });
-        let imports = connector::run(self.imports.iter().map(polls).collect(), stop.clone());
-        // The future keeps `self`, because status holds it only weakly.
-        Box::pin(async move {
-            tokio::join!(imports, self.exports.clone().run(stop));
         })
     }
 }

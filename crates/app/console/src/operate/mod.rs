@@ -6,7 +6,6 @@ mod health;
 mod log;
 mod policy;
 mod sites;
-mod transfers;
 
 use axum::Router;
 use axum::routing::get;
@@ -19,7 +18,6 @@ pub(crate) fn routes(operations: &Operations) -> Router {
         .route("/consortium", get(consortium::show))
         .route("/health", get(health::show))
         .route("/connections", get(connections::show))
-        .route("/transfers", get(transfers::show))
         .route("/sites", get(sites::show))
         .route("/policy", get(policy::show))
         .route("/log", get(log::show))

@@ -13,7 +13,6 @@ use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::evidence::LogStanding;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_transfer::TransferStatus;
 
 use super::documents::block_on;
 use super::health;
@@ -70,11 +69,6 @@ impl NodeMonitor {
         let mut members: Vec<Member> = members.collect();
         members.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
         Ok(members)
-    }
-
-    /// Partners and transfers.
-    pub(crate) fn transfers(&self) -> TransferStatus {
-        self.status.transfers.status()
     }
 
     /// Connectors, sources and delivery targets.

@@ -1,24 +1,32 @@
 //! Partners, and the files that cross to and from them. It counts no objects, because a person may not see all of them.
 
+use std::sync::Arc;
+
 use askama::Template;
+use axum::Router;
 use axum::extract::State;
-use cresset_gateway::TargetStatus;
-use cresset_transfer::TransferStatus;
+use axum::routing::get;
+use cresset_gateway::{NavEntry, NavGroup, TargetStatus};
 use cresset_ui::{Page, PageResult, Tone, Viewer, render};
 
-use crate::navigation;
-use crate::operations::Operations;
+use crate::service::{TransferStatus, Transfers};
+
+pub(crate) const TRANSFERS: NavEntry = NavEntry::new(NavGroup::Share, 50, "Transfers", "/transfers", "arrow-right");
 
 #[derive(Template)]
-#[template(path = "operate/transfers.html")]
+#[template(path = "transfers.html")]
 struct TransfersPage {
     page: Page,
     transfers: TransferStatus,
 }
 
-pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
-    let transfers = viewer.blocking(move || Ok(operations.monitor.transfers())).await?;
-    render(&TransfersPage { page: viewer.page(navigation::TRANSFERS, "Transfers"), transfers })
+pub(crate) fn routes(service: Arc<Transfers>) -> Router {
+    Router::new().route("/transfers", get(show)).with_state(service)
+}
+
+async fn show(State(service): State<Arc<Transfers>>, viewer: Viewer) -> PageResult {
+    let transfers = viewer.blocking(move || Ok(service.status())).await?;
+    render(&TransfersPage { page: viewer.page(TRANSFERS, "Transfers"), transfers })
 }
 
 impl TransfersPage {

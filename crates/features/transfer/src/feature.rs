@@ -1,0 +1,35 @@
+//! Connects transfers to the node.
+
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_gateway::{HubFeature, NavEntry, TargetStatus, connector};
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+
+use crate::import::{Job, Polls};
+use crate::pages;
+use crate::service::Transfers;
+
+impl HubFeature for Transfers {
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.imports.iter().map(|job| job.handle.status()).chain(self.exports.targets()).collect()
+    }
+
+    fn pages(self: Arc<Self>) -> Router {
+        pages::routes(self)
+    }
+
+    fn navigation(&self) -> &[NavEntry] {
+        &[pages::TRANSFERS]
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        let polls = |job: &Arc<Job>| (job.handle.clone(), Polls { job: job.clone(), stop: stop.clone() });
+        let imports = connector::run(self.imports.iter().map(polls).collect(), stop.clone());
+        // The future keeps `self`, because status holds it only weakly.
+        Box::pin(async move {
+            tokio::join!(imports, self.exports.clone().run(stop));
+        })
+    }
+}
