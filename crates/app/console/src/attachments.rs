@@ -1,59 +1,16 @@
-//! Attachments: their list, one with its progress, and its content as a download. Content is never shown, and TLP:RED is left out.
+//! The attachments that the alert and situation pages link to.
 
 use std::sync::Arc;
 
-use askama::Template;
-use axum::extract::Path;
-use axum::http::{HeaderMap, Method};
-use axum::response::{IntoResponse, Redirect};
-use axum::routing::{get, post};
-use axum::{Extension, Router};
-use cresset_attachments::{Attachments, ContentState, Download, Selection, Summary};
-use cresset_gateway::limits::pad_latency;
+use axum::Extension;
+use cresset_attachments::pages::{Row, rows};
+use cresset_attachments::{Attachments, Selection};
 use cresset_hub::access::Reader;
-use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::{Fields, Form, Map, Page, PageError, PageResult, Tone, Viewer, render, text};
-use tokio::time::Instant;
-
-use crate::navigation;
-
-const PER_PAGE: usize = 50;
+use cresset_ui::PageError;
 
 /// An extractor for the pages that point to attachments; `None` in a console without them.
 pub(crate) type Service = Option<Extension<Arc<Attachments>>>;
-
-#[derive(Template)]
-#[template(path = "attachments/list.html")]
-struct ListPage {
-    page: Page,
-    rows: Vec<Row>,
-    is_filtered: bool,
-    /// The next page.
-    older: Option<String>,
-}
-
-#[derive(Template)]
-#[template(path = "attachments/detail.html")]
-struct DetailPage {
-    page: Page,
-    row: Row,
-    map: Option<Map>,
-}
-
-/// An attachment on a page.
-pub(crate) struct Row {
-    pub(crate) summary: Summary,
-}
-
-/// They need the [`Service`].
-pub(crate) fn routes() -> Router {
-    Router::new()
-        .route("/attachments", get(list))
-        .route("/attachments/{id}", get(show))
-        .route("/attachments/{id}/fetch", post(fetch))
-        .route("/attachments/{id}/content", get(content))
-}
 
 /// The newest attachments about the object with this UUID, such as an alert.
 pub(crate) fn about(service: &Service, reader: &Reader<'_>, id: &str, limit: usize) -> Result<Vec<Row>, PageError> {
@@ -61,128 +18,4 @@ pub(crate) fn about(service: &Service, reader: &Reader<'_>, id: &str, limit: usi
         return Ok(Vec::new());
     };
     Ok(rows(attachments, &reader.without_red(), Selection { about: Some(id), skip: 0, limit })?)
-}
-
-fn rows(attachments: &Attachments, reader: &Reader<'_>, selection: Selection) -> Result<Vec<Row>, ServiceError> {
-    Ok(attachments.list(reader, selection)?.into_iter().map(|one| Row { summary: attachments.summary(one) }).collect())
-}
-
-async fn list(service: Service, viewer: Viewer, query: Fields) -> PageResult {
-    let about = Some(query.text("about")).filter(|about| !about.is_empty()).map(uuid).transpose()?;
-    let skip = query.text("from").parse::<usize>().unwrap_or(0);
-    let selection = Selection { about, skip, limit: PER_PAGE + 1 };
-    let mut rows = read(service, &viewer, move |attachments, reader| rows(attachments, reader, selection)).await?;
-    let filter = about.map(|about| format!("&about={}", about.hyphenated())).unwrap_or_default();
-    let older = (rows.len() > PER_PAGE).then(|| format!("/attachments?from={}{filter}", skip + PER_PAGE));
-    rows.truncate(PER_PAGE);
-    render(&ListPage {
-        page: viewer.page(navigation::ATTACHMENTS, "Attachments"),
-        rows,
-        is_filtered: about.is_some(),
-        older,
-    })
-}
-
-async fn show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    let id = uuid(&id)?;
-    let status =
-        read(service, &viewer, move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?)));
-    let row = Row { summary: status.await? };
-    render(&DetailPage { page: viewer.page(navigation::ATTACHMENTS, row.title()), map: row.map(), row })
-}
-
-/// It is part of reading, so analysts may do it too.
-async fn fetch(service: Service, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
-    let id = uuid(&id)?;
-    read(service, &viewer, move |attachments, reader| attachments.fetch(reader, &id)).await?;
-    Ok(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response())
-}
-
-async fn content(
-    service: Service,
-    viewer: Viewer,
-    Path(id): Path<String>,
-    method: Method,
-    headers: HeaderMap,
-) -> PageResult {
-    let id = uuid(&id)?;
-    let open =
-        read(service, &viewer, move |attachments, reader| Download::open(attachments, reader, &id, &method, &headers));
-    Ok(open.await?.response().await?)
-}
-
-async fn read<T: Send + 'static>(
-    service: Service,
-    viewer: &Viewer,
-    work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
-) -> Result<T, PageError> {
-    let started = Instant::now();
-    let Extension(attachments) = service.ok_or_else(PageError::not_found)?;
-    match viewer.read(move |reader| Ok(work(&attachments, &reader.without_red()))).await? {
-        Err(error) if error.kind == ErrorKind::NotFound => {
-            pad_latency(started).await;
-            Err(PageError::not_found())
-        }
-        done => Ok(done?),
-    }
-}
-
-fn uuid(text: &str) -> Result<ObjectUuid, PageError> {
-    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| PageError::not_found())
-}
-
-impl Row {
-    pub(crate) fn id(&self) -> String {
-        self.summary.manifest.id.hyphenated()
-    }
-
-    pub(crate) fn title(&self) -> &str {
-        Some(self.summary.manifest.description.title.as_str()).filter(|title| !title.is_empty()).unwrap_or("Attachment")
-    }
-
-    pub(crate) fn kind(&self) -> String {
-        text::label(self.summary.manifest.description.kind)
-    }
-
-    pub(crate) fn size(&self) -> String {
-        size(self.summary.manifest.size)
-    }
-
-    pub(crate) fn origin(&self) -> String {
-        let country = self.summary.origin.as_deref().and_then(|name| name.split(' ').next());
-        country.map_or_else(|| "Not named".to_owned(), text::country)
-    }
-
-    /// Its tone and its name.
-    pub(crate) fn state(&self) -> (&'static str, &'static str) {
-        match self.summary.state {
-            ContentState::Here => ("ok", "At this hub"),
-            ContentState::Absent => ("idle", "At its origin"),
-            ContentState::Fetching => ("info", "Being fetched"),
-            ContentState::Failed => ("bad", "Fetch failed"),
-            ContentState::Withheld => ("warn", "Withheld"),
-            ContentState::Missing => ("bad", "File missing"),
-        }
-    }
-
-    fn has_state(&self, state: &str) -> bool {
-        self.summary.state.name() == state
-    }
-
-    fn progress(&self) -> String {
-        format!("{} of {}", size(self.summary.bytes_here), self.size())
-    }
-
-    fn map(&self) -> Option<Map> {
-        let geometry = self.summary.manifest.description.geometry.as_ref()?;
-        let mut map = Map::new("Map of Europe with the place that the attachment shows");
-        map.geometry(geometry, Tone::Info, self.title()).then(|| map.zoomed())
-    }
-}
-
-fn size(bytes: u64) -> String {
-    match [(30_u32, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(shift, _)| bytes >= (1_u64 << *shift)) {
-        Some((shift, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
-        None => text::counted(bytes, "byte"),
-    }
 }

@@ -6,11 +6,12 @@ use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertDetail, AlertEntry, Alerts, Author, SensorReport};
+use cresset_attachments::pages::Row;
 use cresset_ui::{Form, Map, Page, PageError, PageResult, Viewer, render, text};
 
 use super::forms::{page_error, uuid};
 use super::present::{self, ShowAlert, ShowMessage};
-use crate::attachments::{self, Row, Service};
+use crate::attachments::{self, Service};
 use crate::navigation;
 
 /// Attachments that the page lists itself.

@@ -11,12 +11,9 @@ mod tus;
 
 use std::sync::Arc;
 
+use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
-use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::access::Access;
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
@@ -26,7 +23,7 @@ use crate::service::Attachments;
 
 /// The HTTPS routes for attachments.
 pub struct AttachmentRoutes {
-    attachments: Arc<Attachments>,
+    pub(crate) attachments: Arc<Attachments>,
     access: Arc<Access>,
     accounts: Arc<Accounts>,
 }
@@ -39,16 +36,10 @@ impl AttachmentRoutes {
 
     /// Their description, without a running hub.
     pub fn describe() -> OpenApi {
-        routes::router().merge(tus::router()).into_openapi()
-    }
-}
-
-impl HubFeature for AttachmentRoutes {
-    fn routes(self: Arc<Self>) -> OpenApiRouter {
-        routes::router().merge(tus::router()).with_state(self)
+        Self::router().into_openapi()
     }
 
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        stop.cancelled_owned().boxed()
+    pub(crate) fn router() -> OpenApiRouter<Arc<Self>> {
+        routes::router().merge(tus::router())
     }
 }

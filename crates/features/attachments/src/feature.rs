@@ -1,0 +1,31 @@
+//! Connects the routes and pages for attachments to the node.
+
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_gateway::{HubFeature, NavEntry};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::https::AttachmentRoutes;
+use crate::pages;
+
+impl HubFeature for AttachmentRoutes {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        Self::router().with_state(self)
+    }
+
+    fn pages(self: Arc<Self>) -> Router {
+        pages::routes(self.attachments.clone())
+    }
+
+    fn navigation(&self) -> &[NavEntry] {
+        &[pages::ATTACHMENTS]
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        stop.cancelled_owned().boxed()
+    }
+}

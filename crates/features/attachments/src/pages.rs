@@ -1,0 +1,184 @@
+//! Attachments: their list, one with its progress, and its content as a download. Content is never shown, and TLP:RED is left out.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, Method};
+use axum::response::{IntoResponse, Redirect};
+use axum::routing::{get, post};
+use cresset_gateway::limits::pad_latency;
+use cresset_gateway::{NavEntry, NavGroup};
+use cresset_hub::access::Reader;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_ui::{Fields, Form, Map, Page, PageError, PageResult, Tone, Viewer, render, text};
+use tokio::time::Instant;
+
+use crate::https::{ContentState, Download, Summary};
+use crate::service::Attachments;
+use crate::status::Selection;
+
+pub(crate) const ATTACHMENTS: NavEntry = NavEntry::new(NavGroup::Watch, 40, "Attachments", "/attachments", "download");
+
+const PER_PAGE: usize = 50;
+
+type Service = State<Arc<Attachments>>;
+
+#[derive(Template)]
+#[template(path = "list.html")]
+struct ListPage {
+    page: Page,
+    rows: Vec<Row>,
+    is_filtered: bool,
+    /// The next page.
+    older: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "detail.html")]
+struct DetailPage {
+    page: Page,
+    row: Row,
+    map: Option<Map>,
+}
+
+/// An attachment on a page.
+pub struct Row {
+    /// Its manifest and state.
+    pub summary: Summary,
+}
+
+pub(crate) fn routes(attachments: Arc<Attachments>) -> Router {
+    Router::new()
+        .route("/attachments", get(list))
+        .route("/attachments/{id}", get(show))
+        .route("/attachments/{id}/fetch", post(fetch))
+        .route("/attachments/{id}/content", get(content))
+        .with_state(attachments)
+}
+
+/// The selected attachments that the reader may see.
+pub fn rows(attachments: &Attachments, reader: &Reader<'_>, selection: Selection) -> Result<Vec<Row>, ServiceError> {
+    Ok(attachments.list(reader, selection)?.into_iter().map(|one| Row { summary: attachments.summary(one) }).collect())
+}
+
+async fn list(service: Service, viewer: Viewer, query: Fields) -> PageResult {
+    let about = Some(query.text("about")).filter(|about| !about.is_empty()).map(uuid).transpose()?;
+    let skip = query.text("from").parse::<usize>().unwrap_or(0);
+    let selection = Selection { about, skip, limit: PER_PAGE + 1 };
+    let mut rows = read(service, &viewer, move |attachments, reader| rows(attachments, reader, selection)).await?;
+    let filter = about.map(|about| format!("&about={}", about.hyphenated())).unwrap_or_default();
+    let older = (rows.len() > PER_PAGE).then(|| format!("/attachments?from={}{filter}", skip + PER_PAGE));
+    rows.truncate(PER_PAGE);
+    render(&ListPage { page: viewer.page(ATTACHMENTS, "Attachments"), rows, is_filtered: about.is_some(), older })
+}
+
+async fn show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    let id = uuid(&id)?;
+    let status =
+        read(service, &viewer, move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?)));
+    let row = Row { summary: status.await? };
+    render(&DetailPage { page: viewer.page(ATTACHMENTS, row.title()), map: row.map(), row })
+}
+
+/// It is part of reading, so analysts may do it too.
+async fn fetch(service: Service, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
+    let id = uuid(&id)?;
+    read(service, &viewer, move |attachments, reader| attachments.fetch(reader, &id)).await?;
+    Ok(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response())
+}
+
+async fn content(
+    service: Service,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    method: Method,
+    headers: HeaderMap,
+) -> PageResult {
+    let id = uuid(&id)?;
+    let open =
+        read(service, &viewer, move |attachments, reader| Download::open(attachments, reader, &id, &method, &headers));
+    Ok(open.await?.response().await?)
+}
+
+async fn read<T: Send + 'static>(
+    State(attachments): Service,
+    viewer: &Viewer,
+    work: impl FnOnce(&Attachments, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, PageError> {
+    let started = Instant::now();
+    match viewer.read(move |reader| Ok(work(&attachments, &reader.without_red()))).await? {
+        Err(error) if error.kind == ErrorKind::NotFound => {
+            pad_latency(started).await;
+            Err(PageError::not_found())
+        }
+        done => Ok(done?),
+    }
+}
+
+fn uuid(text: &str) -> Result<ObjectUuid, PageError> {
+    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| PageError::not_found())
+}
+
+impl Row {
+    /// Its UUID.
+    pub fn id(&self) -> String {
+        self.summary.manifest.id.hyphenated()
+    }
+
+    /// Its title, or a placeholder.
+    pub fn title(&self) -> &str {
+        Some(self.summary.manifest.description.title.as_str()).filter(|title| !title.is_empty()).unwrap_or("Attachment")
+    }
+
+    /// The name of its kind.
+    pub fn kind(&self) -> String {
+        text::label(self.summary.manifest.description.kind)
+    }
+
+    /// Its size, with a unit.
+    pub fn size(&self) -> String {
+        size(self.summary.manifest.size)
+    }
+
+    /// The country that shared it.
+    pub fn origin(&self) -> String {
+        let country = self.summary.origin.as_deref().and_then(|name| name.split(' ').next());
+        country.map_or_else(|| "Not named".to_owned(), text::country)
+    }
+
+    /// Its tone and its name.
+    fn state(&self) -> (&'static str, &'static str) {
+        match self.summary.state {
+            ContentState::Here => ("ok", "At this hub"),
+            ContentState::Absent => ("idle", "At its origin"),
+            ContentState::Fetching => ("info", "Being fetched"),
+            ContentState::Failed => ("bad", "Fetch failed"),
+            ContentState::Withheld => ("warn", "Withheld"),
+            ContentState::Missing => ("bad", "File missing"),
+        }
+    }
+
+    fn has_state(&self, state: &str) -> bool {
+        self.summary.state.name() == state
+    }
+
+    fn progress(&self) -> String {
+        format!("{} of {}", size(self.summary.bytes_here), self.size())
+    }
+
+    fn map(&self) -> Option<Map> {
+        let geometry = self.summary.manifest.description.geometry.as_ref()?;
+        let mut map = Map::new("Map of Europe with the place that the attachment shows");
+        map.geometry(geometry, Tone::Info, self.title()).then(|| map.zoomed())
+    }
+}
+
+fn size(bytes: u64) -> String {
+    match [(30_u32, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(shift, _)| bytes >= (1_u64 << *shift)) {
+        Some((shift, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
+        None => text::counted(bytes, "byte"),
+    }
+}
