@@ -8,6 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use cresset_analysis::pages::SEARCH;
 use cresset_constituents::{
     Audience, Concerns, Constituent, ITEMS_MAX, Items, ObjectHead, Readable, Reason, Selection, Status, audience_csv,
     items_csv,
@@ -18,8 +19,6 @@ use cresset_hub::access::{Marks, Output};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
-
-use crate::navigation;
 
 const ACCOUNTS_PER_PAGE: usize = 50;
 const OBJECTS_PER_PAGE: usize = 20;
@@ -91,7 +90,7 @@ async fn of_object(
         (one, cell)
     };
     let rows = audience.constituents((number - 1) * ACCOUNTS_PER_PAGE..number * ACCOUNTS_PER_PAGE).map(row).collect();
-    let page = viewer.page(navigation::SEARCH, "Constituents concerned");
+    let page = viewer.page(SEARCH, "Constituents concerned");
     render(&AudiencePage { page, object: audience.object, total, excluded, number, pages, rows })
 }
 
@@ -110,7 +109,7 @@ async fn of_account(
     let rows =
         found.items.into_iter().map(|it| (it.object, Cell::new(it.reasons, it.readable.unwrap_or(Readable::All))));
     render(&AccountPage {
-        page: viewer.page(navigation::SEARCH, format!("What concerns {}", account.organisation.name)),
+        page: viewer.page(SEARCH, format!("What concerns {}", account.organisation.name)),
         id: account.id.to_string(),
         assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
         rows: rows.collect(),

@@ -6,7 +6,6 @@ use cresset_gateway::NavGroup::{Operate, Share, Watch};
 pub(crate) const SITUATION: NavEntry = NavEntry::new(Watch, 10, "Situation", "/", "map");
 pub(crate) const INBOX: NavEntry = NavEntry::new(Watch, 20, "Inbox", "/inbox", "inbox");
 pub(crate) const ALERTS: NavEntry = NavEntry::new(Watch, 30, "Alerts", "/alerts", "siren");
-pub(crate) const SEARCH: NavEntry = NavEntry::new(Watch, 50, "Search", "/search", "search");
 pub(crate) const REPORT: NavEntry = NavEntry::new(Watch, 70, "Report", "/report", "file-text");
 pub(crate) const RELEASE: NavEntry = NavEntry::new(Share, 10, "Release", "/release", "send");
 pub(crate) const WITHDRAWALS: NavEntry = NavEntry::new(Share, 20, "Withdrawals", "/withdrawals", "undo-2");
@@ -23,7 +22,6 @@ pub(crate) const ALL: &[NavEntry] = &[
     SITUATION,
     INBOX,
     ALERTS,
-    SEARCH,
     REPORT,
     RELEASE,
     WITHDRAWALS,

@@ -10,6 +10,7 @@ pub mod exploited;
 pub mod export;
 pub mod lookup;
 mod mention;
+pub mod pages;
 pub mod profile;
 pub mod related;
 mod routes;

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::{Json, Router};
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
-use cresset_gateway::{Caller, GatewayContext, HttpError, HubFeature, RESULT_COUNT, read_as};
+use cresset_gateway::{Caller, GatewayContext, HttpError, HubFeature, NavEntry, RESULT_COUNT, read_as};
 use cresset_hub::access::Output;
 use futures::future::BoxFuture;
 use serde::Serialize;
@@ -23,6 +23,7 @@ use utoipa_axum::routes;
 
 use crate::export::{Export, output};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
+use crate::pages;
 use crate::profile::{Profile, ProfileRequest, profile};
 use crate::related::{RelatedObjects, related};
 use crate::search::{SearchPage, SearchRequest, search};
@@ -50,6 +51,18 @@ impl AnalysisGateway {
 impl HubFeature for AnalysisGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         routes().with_state(self.context.clone())
+    }
+
+    fn pages(self: Arc<Self>) -> Router {
+        pages::routes()
+    }
+
+    fn navigation(&self) -> &[NavEntry] {
+        &[pages::SEARCH]
+    }
+
+    fn styles(&self) -> &'static str {
+        concat!(include_str!("../assets/pivot.css"), include_str!("../assets/search.css"))
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -8,6 +8,8 @@ mod naming;
 mod object;
 mod outline;
 pub(crate) mod pager;
+#[cfg(test)]
+mod pivot_tests;
 mod rules;
 mod sightings;
 #[cfg(test)]

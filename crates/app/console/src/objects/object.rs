@@ -6,6 +6,7 @@ use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use cresset_analysis::exploited::Exploited;
+use cresset_analysis::pages::{Related, SEARCH};
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
@@ -26,8 +27,6 @@ use super::naming::{CLOSED, Named, object_id, origin};
 use super::outline::{Names, shortened};
 use super::sightings::{Sightings, Tally};
 use super::units::{self, UnitRow};
-use crate::navigation;
-use crate::pivot::Related;
 
 /// Versions that are listed, the newest first.
 const VERSIONS_MAX: usize = 20;
@@ -146,7 +145,7 @@ async fn page(viewer: Viewer, uuid: &str, request: Request) -> PageResult {
         if !has_closed_red && details.is_none() {
             return Ok(None);
         }
-        let page = person.page(navigation::SEARCH, details.as_ref().map_or(CLOSED, |details| &details.title));
+        let page = person.page(SEARCH, details.as_ref().map_or(CLOSED, |details| &details.title));
         render(&ObjectPage {
             page,
             uuid: id.hyphenated(),

@@ -1,11 +1,11 @@
 //! A pasted list as a table of known and unknown values.
 
 use askama::Template;
-use cresset_analysis::lookup::{LookupRequest, LookupRow, LookupTable, look_up};
 use cresset_ui::{Fields, Page, PageResult, Viewer, render_with};
 
-use super::{ask, export, file, reject};
-use crate::navigation;
+use super::form::{ask, export, file, reject};
+use crate::lookup::{LookupRequest, LookupRow, LookupTable, look_up};
+use crate::pages::navigation::SEARCH;
 
 /// Values on a page.
 const ROWS: usize = 50;
@@ -39,7 +39,7 @@ pub(super) async fn check(viewer: Viewer, mut form: Fields) -> PageResult {
     if let (Some(found), Some(export)) = (&found, export(&form)) {
         return file(found, export, LookupTable::to_csv);
     }
-    let page = viewer.page(navigation::SEARCH, "Search");
+    let page = viewer.page(SEARCH, "Search");
     let table = found.map(|found| Table::new(found, form.text("show")));
     render_with(form.status(), &ListPage { page, is_cleared: viewer.account.cleared, table, form })
 }

@@ -1,38 +1,24 @@
-//! Searching by words and checking a list of values. What is sought is posted, so that it stays out of URLs, histories and proxy logs.
+//! What both search forms share: running the query, reporting its errors and exporting its results.
 
-mod list;
-#[cfg(test)]
-mod tests;
-mod words;
-
-use axum::Router;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use cresset_analysis::export::{Export, output};
-use cresset_analysis::{AnalysisError, QueryError};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_search;
 use cresset_hub::access::Reader;
-use cresset_ui::{Fields, Form, PageError, PageResult, Viewer};
+use cresset_ui::{Fields, PageError, Viewer};
 use serde::Serialize;
 use tokio::time::Instant;
 
-pub(crate) fn routes() -> Router {
-    Router::new().route("/search", get(words::newest).post(submit))
-}
-
-async fn submit(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
-    if fields.all("values").is_empty() { words::find(viewer, fields).await } else { list::check(viewer, fields).await }
-}
+use crate::error::{AnalysisError, QueryError};
+use crate::export::{Export, output};
 
 /// The kind of file that the pressed button asks for.
-fn export(form: &Fields) -> Option<Export> {
+pub(super) fn export(form: &Fields) -> Option<Export> {
     [("csv", Export::Csv), ("json", Export::Json)].into_iter().find(|it| form.has("export", it.0)).map(|it| it.1)
 }
 
 /// Asks a question as the viewer, with TLP:RED only if the form says so. A fault of the question is the inner error.
-async fn ask<T: Send + 'static>(
+pub(super) async fn ask<T: Send + 'static>(
     viewer: &Viewer,
     form: &Fields,
     question: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, AnalysisError> + Send + 'static,
@@ -53,12 +39,12 @@ async fn ask<T: Send + 'static>(
 }
 
 /// Shows a fault of the question at a field of the form.
-fn reject(form: &mut Fields, field: &str, fault: &QueryError) {
+pub(super) fn reject(form: &mut Fields, field: &str, fault: &QueryError) {
     let position = fault.position.map(|position| format!("at character {position}: ")).unwrap_or_default();
     form.reject(field, format!("{position}{}", fault.reason));
 }
 
-fn file<T: Serialize>(answer: &T, export: Export, to_csv: fn(&T) -> String) -> Result<Response, PageError> {
+pub(super) fn file<T: Serialize>(answer: &T, export: Export, to_csv: fn(&T) -> String) -> Result<Response, PageError> {
     let (media_type, name, content) = match export {
         // The byte order mark tells spreadsheets that the text is in UTF-8.
         Export::Csv => ("text/csv; charset=utf-8", "search.csv", format!("\u{feff}{}", to_csv(answer))),

@@ -3,7 +3,6 @@
 use askama::Template;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect};
-use cresset_analysis::profile::{DayTally, OBJECTS_MAX, Profile, ProfileRequest, ProfileVerdict, profile};
 use cresset_gateway::limits::pad_search;
 use cresset_hub::error::ServiceError;
 use cresset_interop::sightings::{Sighting, SightingKind};
@@ -14,7 +13,8 @@ use cresset_ui::{Columns, Fields, Form, Page, PageError, PageResult, Pivot, View
 use tokio::time::Instant;
 
 use super::link::Link;
-use crate::navigation;
+use crate::pages::navigation::SEARCH;
+use crate::profile::{DayTally, OBJECTS_MAX, Profile, ProfileRequest, ProfileVerdict, profile};
 
 const DAY_S: u64 = 86_400;
 /// Columns of the time line, at least and at most.
@@ -41,7 +41,7 @@ pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: Field
     // The index also finds hidden objects, and ruling one out takes a moment.
     pad_search(started).await;
     let is_value = !["tag", "name"].contains(&profile.kind.as_str()) && TopicKind::named(&profile.kind).is_none();
-    let page = viewer.page(navigation::SEARCH, if is_value { defang(&profile.name) } else { profile.name.clone() });
+    let page = viewer.page(SEARCH, if is_value { defang(&profile.name) } else { profile.name.clone() });
     render(&ProfilePage {
         path: format!("/about/{token}"),
         seen_with: seen_with(&page, &profile),

@@ -1,3 +1,5 @@
+//! The links between an object's page and the pages of its values.
+
 use axum::http::StatusCode;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Right, TestGateway};

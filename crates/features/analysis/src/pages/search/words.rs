@@ -3,12 +3,9 @@
 use std::ops::ControlFlow;
 
 use askama::Template;
-use cresset_alerts::SECTORS;
-use cresset_analysis::AnalysisError;
-use cresset_analysis::lookup::{LookupRequest, LookupRow, look_up};
-use cresset_analysis::search::{HITS_MAX, SearchPage, SearchRequest, search};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, Timeline};
+use cresset_interop::alert::SECTORS;
 use cresset_interop::observable::Sought;
 use cresset_interop::short_name;
 use cresset_interop::topic::{Topic, TopicKind};
@@ -18,8 +15,11 @@ use cresset_provenance::StoreError;
 use cresset_ui::text::{country, format_title, number, sector_name};
 use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render_with};
 
-use super::{ask, export, file, reject};
-use crate::navigation;
+use super::form::{ask, export, file, reject};
+use crate::error::AnalysisError;
+use crate::lookup::{LookupRequest, LookupRow, look_up};
+use crate::pages::navigation::SEARCH;
+use crate::search::{HITS_MAX, SearchPage, SearchRequest, search};
 
 /// Hits on a page.
 const ROWS: usize = 25;
@@ -142,7 +142,7 @@ impl WordsPage {
         let formats = context.access.formats().content_types().map(short_name);
         let labels = Tlp::ALL.into_iter().filter(|tlp| is_cleared || *tlp != Tlp::Red);
         Self {
-            page: viewer.page(navigation::SEARCH, "Search"),
+            page: viewer.page(SEARCH, "Search"),
             form,
             is_cleared,
             countries: or_any(sorted(countries)),

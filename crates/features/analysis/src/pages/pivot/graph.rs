@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
-use cresset_analysis::Mention;
-use cresset_analysis::related::RelatedObjects;
 use cresset_ui::Page;
 use cresset_ui::text::formatted;
 
 use super::link::{Link, source, title};
+use crate::mention::Mention;
+use crate::related::RelatedObjects;
 
 /// Objects and shared features in the graph. The table has all.
 const OBJECTS_MAX: usize = 6;

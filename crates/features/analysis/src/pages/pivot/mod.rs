@@ -4,13 +4,11 @@ mod graph;
 mod link;
 mod profile;
 mod related;
-#[cfg(test)]
-mod tests;
 
 use axum::Router;
 use axum::routing::{get, post};
 
-pub(crate) use related::Related;
+pub use related::Related;
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/about/{token}", get(profile::show)).route("/about/{token}/sighting", post(profile::report))

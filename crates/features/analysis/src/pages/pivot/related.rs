@@ -2,13 +2,13 @@
 
 use askama::Template;
 use askama::filters::HtmlSafe;
-use cresset_analysis::related::{RelatedObject, RelatedObjects, related_to};
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_ui::{Page, PageError, Viewer};
 
 use super::graph::{Graph, TimeLine};
 use super::link::Link;
-use crate::navigation;
+use crate::pages::navigation::SEARCH;
+use crate::related::{RelatedObject, RelatedObjects, related_to};
 
 /// Reasons in a row of the table.
 const REASONS_MAX: usize = 4;
@@ -16,7 +16,7 @@ const REASONS_MAX: usize = 4;
 /// A graph, a time line, and a table with the reasons. It is written into a template as `{{ related }}`.
 #[derive(Template)]
 #[template(path = "pivot/related.html")]
-pub(crate) struct Related {
+pub struct Related {
     page: Page,
     answer: RelatedObjects,
     graph: Graph,
@@ -27,8 +27,8 @@ impl HtmlSafe for Related {}
 
 impl Related {
     /// For an object that the viewer has opened. It blocks.
-    pub(crate) fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
-        let page = viewer.page(navigation::SEARCH, "");
+    pub fn new(viewer: &Viewer, reader: &Reader<'_>, shown: &AuthorisedView) -> Result<Self, PageError> {
+        let page = viewer.page(SEARCH, "");
         let answer = related_to(viewer.context(), reader, shown)?;
         Ok(Self { graph: Graph::new(&page, &answer), time_line: TimeLine::new(&answer), page, answer })
     }

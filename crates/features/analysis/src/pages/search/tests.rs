@@ -1,13 +1,14 @@
 //! The search page, without a browser.
 
+use std::sync::Arc;
+
 use axum::http::StatusCode;
-use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestGateway;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_ui::fixture::{Browser, account};
+use cresset_ui::fixture::Browser;
 use serde_json::json;
 
-use crate::fixture;
+use crate::AnalysisGateway;
 
 /// A hub with 30 events of one campaign. Event `n` has the domain `hostN.heron-mail.org`.
 async fn start() -> (TestGateway, Browser) {
@@ -20,8 +21,7 @@ async fn start() -> (TestGateway, Browser) {
         }})
     };
     hub.publish(MISP_MEDIA_TYPE, json!(Vec::from_iter((0..30).map(event))).to_string()).await;
-    let console = fixture::console(&hub.context);
-    let browser = Browser::signed_in(console.router(), &hub.context, &account(&hub, AccountKind::Person, &[]));
+    let browser = Browser::for_feature(&hub, Arc::new(AnalysisGateway::new(&hub.context)), &[]);
     (hub, browser)
 }
 

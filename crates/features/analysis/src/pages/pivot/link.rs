@@ -1,10 +1,12 @@
 //! Values, topics and objects as the pages of this module name them.
 
-use cresset_analysis::{Mention, ObjectRow};
 use cresset_hub::text::mark_exercise;
 use cresset_interop::topic::TopicKind;
 use cresset_ui::Page;
-use cresset_ui::text::{country, defang, through};
+use cresset_ui::text::{self, defang, through};
+
+use crate::mention::Mention;
+use crate::row::ObjectRow;
 
 /// A link to the page of a value or topic.
 pub(super) struct Link {
@@ -31,10 +33,5 @@ pub(super) fn title(object: &ObjectRow) -> String {
 
 /// Where an object is from.
 pub(super) fn source(object: &ObjectRow) -> String {
-    through(object.imported_from.as_deref(), origin(object.country.as_deref()))
-}
-
-/// The name of a hub's country, which policy can withhold.
-pub(super) fn origin(code: Option<&str>) -> String {
-    code.map_or_else(|| "Not named".to_owned(), country)
+    through(object.imported_from.as_deref(), text::source(object.country.as_deref()))
 }

@@ -1,0 +1,14 @@
+//! The console pages for searching, and for following a value to related objects.
+
+mod navigation;
+mod pivot;
+mod search;
+
+use axum::Router;
+
+pub use self::navigation::SEARCH;
+pub use self::pivot::Related;
+
+pub(crate) fn routes() -> Router {
+    search::routes().merge(pivot::routes())
+}
