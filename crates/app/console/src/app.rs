@@ -111,7 +111,6 @@ impl Console {
             .merge(objects::routes(&self.site.context))
             .merge(crate::report::routes(services.reports.clone(), services.operations.clone()))
             .merge(crate::participation::routes(services.reports.activity.clone()))
-            .merge(crate::constituents::routes(&self.site.context))
             .merge(accounts::routes());
         for feature in &services.features {
             pages = pages.merge(feature.clone().pages());

@@ -16,7 +16,6 @@ mod alerts;
 mod app;
 mod attachments;
 mod config;
-mod constituents;
 mod error;
 #[cfg(test)]
 mod fixture;

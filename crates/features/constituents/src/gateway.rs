@@ -4,12 +4,12 @@ use std::borrow::Borrow;
 use std::sync::Arc;
 
 use askama::Template;
-use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, WWW_AUTHENTICATE};
 use axum::response::{Html, IntoResponse, Response};
+use axum::{Json, Router};
 use cresset_cli::period::{self, Period};
 use cresset_gateway::limits::pad_search;
 use cresset_gateway::{Caller, ErrorFormat, GatewayContext, HttpError, HubFeature, read_as};
@@ -27,6 +27,7 @@ use utoipa_axum::routes;
 
 use crate::csv::items_csv;
 use crate::feed::{Items, Selection};
+use crate::pages;
 use crate::service::Concerns;
 use crate::views::OUTPUT;
 
@@ -116,6 +117,14 @@ impl HubFeature for ConstituentsGateway {
             false => (error.status(), error.message().to_owned()).into_response(),
         };
         Some(ErrorFormat { prefix: "/feeds/mine/", render })
+    }
+
+    fn pages(self: Arc<Self>) -> Router {
+        pages::routes(self.concerns.clone())
+    }
+
+    fn styles(&self) -> &'static str {
+        include_str!("../assets/pages.css")
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

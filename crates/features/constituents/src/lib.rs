@@ -16,6 +16,7 @@ mod gateway;
 mod item;
 mod matcher;
 mod news;
+mod pages;
 mod reason;
 mod service;
 mod subjects;

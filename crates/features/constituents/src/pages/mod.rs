@@ -9,16 +9,18 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use cresset_analysis::pages::SEARCH;
-use cresset_constituents::{
-    Audience, Concerns, Constituent, ITEMS_MAX, Items, ObjectHead, Readable, Reason, Selection, Status, audience_csv,
-    items_csv,
-};
-use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{Marks, Output};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
+
+use crate::audience::{Audience, Constituent};
+use crate::csv::{audience_csv, items_csv};
+use crate::feed::{ITEMS_MAX, Items, Selection};
+use crate::item::{ObjectHead, Readable};
+use crate::reason::{Reason, Status};
+use crate::service::Concerns;
 
 const ACCOUNTS_PER_PAGE: usize = 50;
 const OBJECTS_PER_PAGE: usize = 20;
@@ -27,7 +29,7 @@ const REASONS_SHOWN: usize = 5;
 const FIXES_SHOWN: usize = 3;
 
 #[derive(Template)]
-#[template(path = "constituents/object.html")]
+#[template(path = "object.html")]
 struct AudiencePage {
     page: Page,
     object: ObjectHead,
@@ -40,7 +42,7 @@ struct AudiencePage {
 }
 
 #[derive(Template)]
-#[template(path = "constituents/account.html")]
+#[template(path = "account.html")]
 struct AccountPage {
     page: Page,
     id: String,
@@ -65,13 +67,13 @@ struct Line {
     more_fixes: usize,
 }
 
-pub(crate) fn routes(context: &GatewayContext) -> Router {
+pub(crate) fn routes(concerns: Arc<Concerns>) -> Router {
     Router::new()
         .route("/objects/{uuid}/constituents", get(of_object))
         .route("/objects/{uuid}/constituents.csv", get(of_object_as_csv))
         .route("/constituents/{id}", get(of_account))
         .route("/constituents/{id}/concerns.csv", get(of_account_as_csv))
-        .with_state(Arc::new(Concerns::new(context)))
+        .with_state(concerns)
 }
 
 async fn of_object(
@@ -190,70 +192,4 @@ impl Line {
 }
 
 #[cfg(test)]
-mod tests {
-    use axum::http::StatusCode;
-    use cresset_alerts::Alerts;
-    use cresset_gateway::accounts::AccountKind;
-    use cresset_gateway::fixture::TestGateway;
-    use cresset_hub::log::two_person::OperatorApproval;
-    use cresset_hub::policy::national;
-    use cresset_interop::csaf::CSAF_MEDIA_TYPE;
-
-    use super::*;
-    use crate::{Console, ConsoleConfig};
-    use cresset_ui::fixture::{Browser, account};
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn an_advisory_leads_to_its_constituents_and_says_who_may_not_read_it() {
-        let hub = TestGateway::start().await;
-        hub.account_of("=Water <b>", AccountKind::Constituent, &[]);
-        hub.set_assets("=Water <b>", &["Pump Controller 4.1"]);
-        let water = hub.context.accounts.snapshot().all().next().unwrap().id;
-        let advisory = include_str!("../../../../testnet/samples/advisory.json").replace("\"GREEN\"", "\"AMBER\"");
-        hub.publish(CSAF_MEDIA_TYPE, advisory.clone()).await;
-        let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context)));
-        let analyst = account(&hub, AccountKind::Person, &[]);
-        let browser = Browser::signed_in(console.unwrap().router(), &hub.context, &analyst);
-        let object = "/objects/e21db18b-332f-5164-9687-cd8ae1690fa4/constituents";
-        let own = format!("/constituents/{water}");
-        let paths = [object.to_owned(), own.clone(), format!("{object}.csv"), format!("{own}/concerns.csv")];
-        let mut before = Vec::new();
-        for path in &paths {
-            let text = browser.get(path).await.text();
-            assert!(text.contains("CVE-2026-990042") && text.contains("Update to 4.2."), "{text}");
-            assert!(path.ends_with(".csv") || (text.contains("May not read it") && !text.contains("Water <b>")));
-            before.push(text);
-        }
-        assert!(before[2].contains("\"'=Water <b>\"") && before[3].contains(",no,affected,"), "{before:?}");
-
-        let hidden = advisory.replace("\"AMBER\"", "\"RED\"").replace("\"id\": \"EX", "\"id\": \"RED-EX");
-        hub.publish(CSAF_MEDIA_TYPE, hidden).await;
-        for (path, before) in paths.iter().zip(&before).skip(2) {
-            assert_eq!(browser.get(path).await.text(), *before);
-        }
-        assert_eq!(browser.get(&format!("/constituents/{analyst}")).await.status, StatusCode::NOT_FOUND);
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_rule_against_csv_files_holds_for_these_too() {
-        let hub = TestGateway::start().await;
-        hub.account_of("Water", AccountKind::Constituent, &[]);
-        hub.set_assets("Water", &["Pump Controller 4.1"]);
-        let own = format!("/constituents/{}", hub.context.accounts.snapshot().all().next().unwrap().id);
-        hub.publish(CSAF_MEDIA_TYPE, include_str!("../../../../testnet/samples/advisory.json")).await;
-        let rule = r#"@id("no-csv") @words("nothing goes into a spreadsheet")
-            forbid (principal, action == Action::"export", resource) when { context.surface == "csv" };"#;
-        let proposal = national::Proposal { name: "law".into(), version: None, policies: rule.into() };
-        let at = hub.context.hub.now();
-        let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at };
-        tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
-        let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context)));
-        let analyst = account(&hub, AccountKind::Person, &[]);
-        let browser = Browser::signed_in(console.unwrap().router(), &hub.context, &analyst);
-        let object = "/objects/e21db18b-332f-5164-9687-cd8ae1690fa4/constituents";
-        for (page, file) in [(object, format!("{object}.csv")), (own.as_str(), format!("{own}/concerns.csv"))] {
-            assert!(browser.get(page).await.text().contains("CVE-2026-990042"), "{page}");
-            assert!(!browser.get(&file).await.text().contains("CVE-2026-990042"), "{file}");
-        }
-    }
-}
+mod tests;
