@@ -11,7 +11,7 @@ use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::error::ServiceError;
 use cresset_matching::Matching;
-use cresset_report::Reports;
+use cresset_report::{ReportPlanner, Reports};
 use cresset_ui::{Layout, Site};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -109,17 +109,17 @@ impl Console {
             .merge(inbox::routes(services.alerts.clone(), services.matching.clone(), queue))
             .merge(alerts::routes(services.alerts.clone(), self.closing.clone()))
             .merge(objects::routes(&self.site.context))
-            .merge(crate::report::routes(services.reports.clone(), services.operations.clone()))
-            .merge(crate::participation::routes(services.reports.activity.clone()))
             .merge(accounts::routes());
         for feature in &services.features {
             pages = pages.merge(feature.clone().pages());
         }
         if let Some(operations) = &services.operations {
+            let planner: Arc<dyn ReportPlanner> = Arc::new(operations.clone());
             pages = pages
                 .merge(objects::withdrawals::routes(operations))
                 .merge(release::routes(operations))
-                .merge(operate::routes(operations));
+                .merge(operate::routes(operations))
+                .layer(Extension(planner));
         }
         if let Some(attachments) = &services.attachments {
             pages = pages.layer(Extension(attachments.clone()));

@@ -6,31 +6,15 @@ use cresset_gateway::NavGroup::{Operate, Share, Watch};
 pub(crate) const SITUATION: NavEntry = NavEntry::new(Watch, 10, "Situation", "/", "map");
 pub(crate) const INBOX: NavEntry = NavEntry::new(Watch, 20, "Inbox", "/inbox", "inbox");
 pub(crate) const ALERTS: NavEntry = NavEntry::new(Watch, 30, "Alerts", "/alerts", "siren");
-pub(crate) const REPORT: NavEntry = NavEntry::new(Watch, 70, "Report", "/report", "file-text");
 pub(crate) const RELEASE: NavEntry = NavEntry::new(Share, 10, "Release", "/release", "send");
 pub(crate) const WITHDRAWALS: NavEntry = NavEntry::new(Share, 20, "Withdrawals", "/withdrawals", "undo-2");
 pub(crate) const CONSORTIUM: NavEntry = NavEntry::new(Share, 30, "Consortium", "/consortium", "network");
 pub(crate) const SITES: NavEntry = NavEntry::new(Share, 40, "Declared sites", "/sites", "shield-check");
-pub(crate) const PARTICIPATION: NavEntry = NavEntry::new(Share, 60, "Participation", "/participation", "chart-column");
 pub(crate) const HEALTH: NavEntry = NavEntry::new(Operate, 10, "Health", "/health", "activity");
 pub(crate) const CONNECTIONS: NavEntry = NavEntry::new(Operate, 20, "Connections", "/connections", "plug");
 pub(crate) const ACCOUNTS: NavEntry = NavEntry::new(Operate, 30, "Accounts", "/accounts", "users");
 pub(crate) const POLICY: NavEntry = NavEntry::new(Operate, 50, "Policy", "/policy", "scale");
 pub(crate) const LOG: NavEntry = NavEntry::new(Operate, 60, "Log", "/log", "scroll-text");
 
-pub(crate) const ALL: &[NavEntry] = &[
-    SITUATION,
-    INBOX,
-    ALERTS,
-    REPORT,
-    RELEASE,
-    WITHDRAWALS,
-    CONSORTIUM,
-    SITES,
-    PARTICIPATION,
-    HEALTH,
-    CONNECTIONS,
-    ACCOUNTS,
-    POLICY,
-    LOG,
-];
+pub(crate) const ALL: &[NavEntry] =
+    &[SITUATION, INBOX, ALERTS, RELEASE, WITHDRAWALS, CONSORTIUM, SITES, HEALTH, CONNECTIONS, ACCOUNTS, POLICY, LOG];

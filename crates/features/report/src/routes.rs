@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, RawQuery, State};
 use axum::response::{Html, IntoResponse, Response};
+use axum::{Json, Router};
 use cresset_gateway::body::read_body;
-use cresset_gateway::{Caller, HttpError, HubFeature};
+use cresset_gateway::{Caller, HttpError, HubFeature, NavEntry};
 use cresset_policy::ClientKind;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -19,6 +19,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::model::Report;
+use crate::pages;
 use crate::request::{REQUEST_BYTES_MAX, ReportRequest};
 use crate::selection::Selection;
 use crate::service::{COUNT_WAIT, Reports};
@@ -43,6 +44,18 @@ impl Reports {
 impl HubFeature for Reports {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         router().with_state(self)
+    }
+
+    fn pages(self: Arc<Self>) -> Router {
+        pages::routes(self)
+    }
+
+    fn navigation(&self) -> &[NavEntry] {
+        &[pages::REPORT, pages::PARTICIPATION]
+    }
+
+    fn styles(&self) -> &'static str {
+        concat!(include_str!("../assets/page.css"), include_str!("../assets/report.css"))
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -1,6 +1,6 @@
 //! The operator's data and actions, from the services that the control API also calls.
 //!
-//! Every method blocks. Those that concern content take the viewer's [`Reader`](cresset_hub::access::Reader) and treat whatever it hides
+//! Every method blocks. Those that concern content take the viewer's [`Reader`] and treat whatever it hides
 //! as absent. They do not check roles: the pages do. Actions are recorded under the person's [`user_number`].
 
 mod documents;
@@ -23,7 +23,10 @@ use cresset_control::Control;
 use cresset_control::sites::DeclaredSites;
 use cresset_feeds::BlockLists;
 use cresset_gateway::GatewayContext;
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
 use cresset_hub::startup::Services;
+use cresset_report::{Report, ReportPlanner};
 
 use self::documents::Documents;
 use self::log::LogReader;
@@ -106,5 +109,12 @@ impl Operations {
                 logs: control.logs.clone(),
             }),
         }
+    }
+}
+
+impl ReportPlanner for Operations {
+    fn plan(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError> {
+        let source = Source::Derived { document, inputs: report.inputs };
+        Ok(WaitingKind::Plan.path(self.releases.prepare(reader, source, Terms::default())?))
     }
 }

@@ -5,9 +5,8 @@ use std::fmt::Display;
 
 use cresset_interop::spreadsheet::quote;
 
-use cresset_report::activity::indicators::Speed;
-
-use super::Row;
+use super::row::Row;
+use crate::activity::indicators::Speed;
 
 const HEADER: &str = "country,hub,contributor,counted,tier,suggested_tier,objects,values,first_reported,active_weeks,\
     with_context,sighted,withdrawn,indicators,on_warning_lists,formats,sectors,labels,\

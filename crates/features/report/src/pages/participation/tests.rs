@@ -1,12 +1,13 @@
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_gateway::accounts::AccountKind;
+use cresset_alerts::Alerts;
 use cresset_gateway::fixture::TestGateway;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_ui::fixture::{Browser, account};
+use cresset_ui::fixture::Browser;
 use serde_json::json;
 
-use crate::fixture;
+use crate::service::Reports;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_stays_text_in_the_page_and_in_the_spreadsheet() {
@@ -18,8 +19,8 @@ async fn a_name_stays_text_in_the_page_and_in_the_spreadsheet() {
         "Attribute": [{ "type": "domain", "value": "one.evil.example", "to_ids": true }],
     }});
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
-    let console = fixture::console(&hub.context);
-    let browser = Browser::signed_in(console.router(), &hub.context, &account(&hub, AccountKind::Person, &[]));
+    let reports = Arc::new(Reports::new(&hub.context, Arc::new(Alerts::new(&hub.context))));
+    let browser = Browser::for_feature(&hub, reports, &[]);
     let began = Instant::now();
     let csv = loop {
         let reply = browser.get("/participation.csv").await;

@@ -1,6 +1,7 @@
 //! The participation page: indicators by hub and contributor, with their definitions and as CSV.
 
 mod csv;
+mod row;
 #[cfg(test)]
 mod tests;
 
@@ -13,15 +14,18 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use cresset_gateway::HubInfo;
+use cresset_gateway::{HubInfo, NavEntry, NavGroup};
 use cresset_policy::input::contribution_tier;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_report::activity::Activity;
-use cresset_report::activity::indicators::{Indicators, Participation, WEEKS};
 use cresset_ui::text::{self, format_title};
-use cresset_ui::{Bars, Page, PageError, PageResult, Sparkline, Viewer, render};
+use cresset_ui::{Bars, Page, PageError, PageResult, Viewer, render};
 
-use crate::navigation;
+use self::row::Row;
+use crate::activity::Activity;
+use crate::activity::indicators::{Indicators, Participation, WEEKS};
+
+pub(crate) const PARTICIPATION: NavEntry =
+    NavEntry::new(NavGroup::Share, 60, "Participation", "/participation", "chart-column");
 
 /// Contributors on the page; the CSV file has all.
 const CONTRIBUTORS_SHOWN_MAX: usize = 200;
@@ -44,16 +48,6 @@ struct ParticipationPage {
     types: [(&'static str, Bars); 3],
 }
 
-/// A hub, or a contributor at a hub.
-struct Row {
-    country: String,
-    domain: String,
-    contributor: Option<String>,
-    /// The hub's tier in the roster.
-    tier: u8,
-    figures: Indicators,
-}
-
 async fn show(State(activity): State<Arc<Activity>>, viewer: Viewer) -> PageResult {
     let counted = activity.counted(viewer.account.principal()).await?;
     let none = Participation::default();
@@ -67,7 +61,7 @@ async fn show(State(activity): State<Arc<Activity>>, viewer: Viewer) -> PageResu
         ("By label", bars("Label", &hubs, |figures| &figures.labels, |tlp| tlp.to_string())),
     ];
     render(&ParticipationPage {
-        page: viewer.page(navigation::PARTICIPATION, "Participation"),
+        page: viewer.page(PARTICIPATION, "Participation"),
         counted_at: counted.as_ref().map(|counted| counted.at.0),
         is_estimated: participation.is_estimated,
         hubs,
@@ -126,29 +120,4 @@ fn bars<K: Ord + Copy>(
     let mut bars = Bars::new(name, "Objects");
     sums.into_iter().for_each(|(key, objects)| bars.push(label(key), objects, None));
     bars
-}
-
-impl Row {
-    fn trend(&self) -> Sparkline {
-        Sparkline::new(&self.figures.weeks)
-    }
-
-    /// With context, sighted, listed and withdrawn: each as a percentage, and as "3 of 40".
-    fn quality(&self) -> [(String, String); 4] {
-        let Indicators { objects, with_context, sighted, listed, indicators, withdrawn, .. } = self.figures;
-        [(with_context, objects), (sighted, objects), (listed, indicators), (withdrawn, objects + withdrawn)].map(
-            |(part, all)| match (part * 100 + all / 2).checked_div(all) {
-                Some(percent) => (format!("{percent}%"), format!("{} of {}", text::number(part), text::number(all))),
-                None => ("–".to_owned(), String::new()),
-            },
-        )
-    }
-
-    /// To release and to warning: the median and the 95th percentile.
-    fn speeds(&self) -> [(String, String); 2] {
-        [self.figures.to_release, self.figures.to_warning].map(|speed| match speed {
-            Some(speed) => (text::duration(speed.median), format!("95%: {}", text::duration(speed.p95))),
-            None => ("–".to_owned(), String::new()),
-        })
-    }
 }

@@ -4,18 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
-use axum::Router;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
+use axum::{Extension, Router};
+use cresset_gateway::{NavEntry, NavGroup};
+use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
-use cresset_report::{COUNT_WAIT, Report, ReportRequest, Reports, Sections};
 use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with};
 
-use crate::navigation;
-use crate::operations::{Operations, Source, Terms, WaitingKind};
+use crate::html::Sections;
+use crate::model::Report;
+use crate::request::ReportRequest;
+use crate::service::{COUNT_WAIT, Reports};
+
+pub(crate) const REPORT: NavEntry = NavEntry::new(NavGroup::Watch, 70, "Report", "/report", "file-text");
 
 /// How long the page waits for a count before it says that the hub is counting.
 const PAGE_WAIT: Duration = Duration::from_secs(2);
@@ -32,7 +37,13 @@ const AUDIENCES: [(&str, &str); 5] = [
 const LABELS: [(&str, &str); 3] =
     [("", "Not stricter than TLP:GREEN"), ("amber", "TLP:AMBER"), ("amber+strict", "TLP:AMBER+STRICT")];
 
-type Services = State<(Arc<Reports>, Option<Operations>)>;
+/// Turns a report into a release plan. The console provides it as a request extension; without it, the page offers no sharing.
+pub trait ReportPlanner: Send + Sync {
+    /// Plans the release of `document`, which was made from `report`, and returns the path of the plan's page. It blocks.
+    fn plan(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError>;
+}
+
+type Planner = Extension<Arc<dyn ReportPlanner>>;
 
 #[derive(Template)]
 #[template(path = "report.html")]
@@ -47,20 +58,30 @@ struct ReportPage {
     report: Option<(Tlp, String, Sections)>,
 }
 
-pub(crate) fn routes(reports: Arc<Reports>, operations: Option<Operations>) -> Router {
-    Router::new().route("/report", get(show).post(act)).with_state((reports, operations))
+pub(crate) fn routes(reports: Arc<Reports>) -> Router {
+    Router::new().route("/report", get(show).post(act)).with_state(reports)
 }
 
-async fn show(State((reports, operations)): Services, viewer: Viewer, query: Fields) -> PageResult {
+async fn show(
+    State(reports): State<Arc<Reports>>,
+    planner: Option<Planner>,
+    viewer: Viewer,
+    query: Fields,
+) -> PageResult {
     // A link must not put words into the assessment.
     let form =
         ["days", "until", "audience"].into_iter().fold(Fields::default(), |form, it| form.with(it, query.text(it)));
-    draw(&reports, operations.is_some(), &viewer, form).await
+    draw(&reports, planner.is_some(), &viewer, form).await
 }
 
-async fn act(State((reports, operations)): Services, viewer: Viewer, submitted: Form) -> PageResult {
+async fn act(
+    State(reports): State<Arc<Reports>>,
+    planner: Option<Planner>,
+    viewer: Viewer,
+    submitted: Form,
+) -> PageResult {
     let mut form = submitted.fields;
-    let can_release = operations.is_some();
+    let can_release = planner.is_some();
     let mut request = request(&mut form);
     let is_shared = form.has("action", "share");
     if is_shared {
@@ -71,7 +92,7 @@ async fn act(State((reports, operations)): Services, viewer: Viewer, submitted: 
         return draw(&reports, can_release, &viewer, form).await;
     }
     let outcome = match reports.report(viewer.account.principal(), &request, COUNT_WAIT).await {
-        Ok(report) if is_shared => share(operations.ok_or_else(PageError::not_found)?, &viewer, report).await?,
+        Ok(report) if is_shared => share(planner.ok_or_else(PageError::not_found)?, &viewer, report).await?,
         Ok(report) => {
             let name = format!("attachment; filename=\"situation-report-{}.html\"", report.last_day);
             let headers =
@@ -81,7 +102,7 @@ async fn act(State((reports, operations)): Services, viewer: Viewer, submitted: 
         Err(error) => Err(error),
     };
     match outcome {
-        Ok(plan) => return Ok(Redirect::to(&WaitingKind::Plan.path(plan)).into_response()),
+        Ok(path) => return Ok(Redirect::to(&path).into_response()),
         Err(error) => form.refuse("", error)?,
     }
     draw(&reports, can_release, &viewer, form).await
@@ -89,13 +110,12 @@ async fn act(State((reports, operations)): Services, viewer: Viewer, submitted: 
 
 /// Makes the plan that a person then reads and confirms, as for any release.
 async fn share(
-    operations: Operations,
+    Extension(planner): Planner,
     viewer: &Viewer,
     report: Report,
-) -> Result<Result<u64, ServiceError>, PageError> {
+) -> Result<Result<String, ServiceError>, PageError> {
     let document = report.event(viewer.context().hub.now().0).ok_or_else(PageError::not_found)?;
-    let source = Source::Derived { document, inputs: report.inputs };
-    viewer.read(move |reader| Ok(operations.releases.prepare(reader, source, Terms::default()))).await
+    viewer.read(move |reader| Ok(planner.plan(reader, document, report))).await
 }
 
 async fn draw(reports: &Arc<Reports>, can_release: bool, viewer: &Viewer, mut form: Fields) -> PageResult {
@@ -111,7 +131,7 @@ async fn draw(reports: &Arc<Reports>, can_release: bool, viewer: &Viewer, mut fo
         }
     }
     let page = ReportPage {
-        page: viewer.page(navigation::REPORT, "Situation report"),
+        page: viewer.page(REPORT, "Situation report"),
         form,
         periods: &PERIODS,
         audiences: &AUDIENCES,

@@ -1,0 +1,40 @@
+//! A row of the participation tables.
+
+use cresset_ui::{Sparkline, text};
+
+use crate::activity::indicators::Indicators;
+
+/// A hub, or a contributor at a hub.
+pub(super) struct Row {
+    pub(super) country: String,
+    pub(super) domain: String,
+    pub(super) contributor: Option<String>,
+    /// The hub's tier in the roster.
+    pub(super) tier: u8,
+    pub(super) figures: Indicators,
+}
+
+impl Row {
+    pub(super) fn trend(&self) -> Sparkline {
+        Sparkline::new(&self.figures.weeks)
+    }
+
+    /// With context, sighted, listed and withdrawn: each as a percentage, and as "3 of 40".
+    pub(super) fn quality(&self) -> [(String, String); 4] {
+        let Indicators { objects, with_context, sighted, listed, indicators, withdrawn, .. } = self.figures;
+        [(with_context, objects), (sighted, objects), (listed, indicators), (withdrawn, objects + withdrawn)].map(
+            |(part, all)| match (part * 100 + all / 2).checked_div(all) {
+                Some(percent) => (format!("{percent}%"), format!("{} of {}", text::number(part), text::number(all))),
+                None => ("–".to_owned(), String::new()),
+            },
+        )
+    }
+
+    /// To release and to warning: the median and the 95th percentile.
+    pub(super) fn speeds(&self) -> [(String, String); 2] {
+        [self.figures.to_release, self.figures.to_warning].map(|speed| match speed {
+            Some(speed) => (text::duration(speed.median), format!("95%: {}", text::duration(speed.p95))),
+            None => ("–".to_owned(), String::new()),
+        })
+    }
+}
