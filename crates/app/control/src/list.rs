@@ -108,7 +108,7 @@ impl ObjectList {
         let mut next = None;
         // Once every object with the tag has been seen, the rest of the feed has nothing.
         while let Some(position) = before.filter(|_| tagged.as_ref().is_none_or(|tagged| !tagged.is_empty())) {
-            let page = self.catalog.changes_before(position, FEED_PAGE)?;
+            let page = self.catalog.feed(position, FEED_PAGE).backwards().next_page()?;
             before = (page.more && page.next > oldest).then_some(page.next);
             for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored) {
                 let uuid = &change.record.object.uuid;
@@ -134,7 +134,7 @@ impl ObjectList {
         let mut objects = Vec::new();
         let mut more = true;
         while more && objects.len() < filter.limit {
-            let page = self.catalog.changes(*after, FEED_PAGE.min(filter.limit - objects.len()))?;
+            let page = self.catalog.feed(*after, FEED_PAGE.min(filter.limit - objects.len())).next_page()?;
             for change in &page.items {
                 objects.extend(self.listed(filter, change)?);
             }

@@ -124,7 +124,7 @@ impl Alerts {
         let mut index = self.index.lock();
         let reader = self.reader(&Author::service()).as_author(true);
         let rules = self.publisher.release_rules();
-        let mut cursor = match index.position.clone() {
+        let cursor = match index.position.clone() {
             Some((cursor, known)) if known == rules => cursor,
             // Another policy may show what the last one hid.
             earlier => {
@@ -134,17 +134,14 @@ impl Alerts {
                 cursor
             }
         };
-        loop {
-            let page = self.access.changed_objects_in(&FORMATS, &cursor, FEED_PAGE)?;
-            for id in BTreeSet::from_iter(page.objects) {
+        for page in self.access.resume_feed(&cursor, FEED_PAGE)? {
+            let page = page?;
+            for id in page.objects_in(&FORMATS) {
                 self.load(&reader, &mut index, &id)?;
             }
-            cursor = page.cursor;
-            index.position = Some((cursor.clone(), rules.clone()));
-            if !page.more {
-                return Ok(index);
-            }
+            index.position = Some((self.access.encode_cursor(page.next)?, rules.clone()));
         }
+        Ok(index)
     }
 
     fn scan(&self, reader: &Reader<'_>, index: &mut Index) -> Result<(), ServiceError> {

@@ -116,9 +116,11 @@ impl Concerns {
         let mut position = Cursor::START;
         // Only the change feed has the order. It is read around the candidates, and skipped between them.
         while let Some((first, _)) = waiting.keys().next().copied().filter(|_| !reader.is_cancelled()) {
-            position = access.decode_cursor(&access.cursor_at(UnixSeconds(first))?)?.unwrap_or(position).max(position);
-            let changes = access.feed(position, CHANGES)?;
-            for (cursor, handle) in changes.items.into_iter().filter_map(|(cursor, stored)| Some((cursor, stored?))) {
+            position = access.cursor_at(UnixSeconds(first))?.max(position);
+            let page = access.feed(position, CHANGES).next_page()?;
+            let is_last = !page.more;
+            position = page.next;
+            for (cursor, handle) in page.into_stored() {
                 let key = (handle.stored.0, handle.object.uuid);
                 if waiting.get(&key).is_none_or(|current| current.object != handle.object) {
                     continue;
@@ -131,10 +133,9 @@ impl Concerns {
                     return Ok(filler.page);
                 }
             }
-            if !changes.more {
+            if is_last {
                 break;
             }
-            position = changes.next;
         }
         Ok(filler.page)
     }

@@ -154,16 +154,17 @@ impl Job {
             Some(counted) => counted,
             None => (access.decode_cursor(&self.position()?)?.unwrap_or(Cursor::START), 0),
         };
-        while !stop.is_cancelled() {
-            let page = access.feed(after, COUNT_PAGE)?;
-            (after, count) = (page.next, count + page.items.len() as u64);
+        for page in access.feed(after, COUNT_PAGE) {
+            if stop.is_cancelled() {
+                return Err(LakeError::Interrupted);
+            }
+            let page = page?;
+            after = page.next;
+            count += page.objects().len() as u64;
             cache.counted = Some((after, count));
             self.handle.set_backlog(count);
-            if !page.more {
-                return Ok(after);
-            }
         }
-        Err(LakeError::Interrupted)
+        Ok(after)
     }
 
     fn position(&self) -> Result<String, StoreError> {

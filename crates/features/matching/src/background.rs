@@ -151,7 +151,7 @@ impl Matching {
 
     /// Returns whether there were any.
     fn note_arrivals(&self, inbox: &mut Inbox) -> Result<bool, ServiceError> {
-        let Some(mut cursor) = inbox.cursor.clone() else {
+        let Some(cursor) = inbox.cursor.clone() else {
             let head = self.access.encode_cursor(self.access.feed_head()?)?;
             for handle in self.messages().scan(&Query::default()) {
                 inbox.waiting.insert(handle?.object.uuid);
@@ -160,16 +160,14 @@ impl Matching {
             return Ok(true);
         };
         let mut has_any = false;
-        loop {
-            let page = self.access.changed_objects_in(&[MATCH_MEDIA_TYPE], &cursor, FEED_PAGE)?;
-            has_any |= !page.objects.is_empty();
-            inbox.waiting.extend(page.objects);
-            cursor = page.cursor;
-            if !page.more {
-                inbox.cursor = Some(cursor);
-                return Ok(has_any);
-            }
+        for page in self.access.resume_feed(&cursor, FEED_PAGE)? {
+            let page = page?;
+            let objects = page.objects_in(&[MATCH_MEDIA_TYPE]);
+            has_any |= !objects.is_empty();
+            inbox.waiting.extend(objects);
+            inbox.cursor = Some(self.access.encode_cursor(page.next)?);
         }
+        Ok(has_any)
     }
 
     /// Returns whether it is dealt with.

@@ -121,10 +121,12 @@ impl Stream {
         let target = self.connect().await?;
         let stored = block_in_place(|| self.ledger.progress())?;
         let mut progress = stored.clone();
-        let changes = block_in_place(|| self.context.access.changed_objects(&progress.cursor, FEED_PAGE))?;
+        let changes = block_in_place(|| self.context.access.resume_feed(&progress.cursor, FEED_PAGE)?.next_page())?;
+        let cursor = block_in_place(|| self.context.access.encode_cursor(changes.next))?;
+        let changed = changes.objects();
         self.sweep.observe_guard(self.context.publisher.benign.guard().generation());
         let swept = block_in_place(|| self.sweep.page(&self.context.access, &self.ledger))?;
-        let mut objects: BTreeSet<ObjectUuid> = changes.objects.iter().chain(&swept).copied().collect();
+        let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
         objects.extend(self.sweep.single_objects(self.context.hub.now().0));
         let has_account = loop {
             let principal = self.principal(&mut progress);
@@ -137,12 +139,12 @@ impl Stream {
                 break has_account;
             }
         };
-        progress.cursor = changes.cursor;
+        progress.cursor = cursor;
         if progress != stored {
             block_in_place(|| self.ledger.write(&progress, []))?;
         }
         self.sweep.advance(&swept);
-        self.backlog = self.backlog.saturating_sub(changes.objects.len() as u64);
+        self.backlog = self.backlog.saturating_sub(changed.len() as u64);
         if !changes.more {
             self.counted = None;
         }
@@ -255,8 +257,9 @@ impl Stream {
     fn update_status(&mut self) -> Result<(), StoreError> {
         let progress = self.ledger.progress()?;
         let (from, counted) = self.counted.as_ref().map_or((&progress.cursor, 0), |from| (from, self.backlog));
-        let new = self.context.access.changed_objects(from, COUNT_PAGE)?;
-        (self.counted, self.backlog) = (Some(new.cursor), counted + new.objects.len() as u64);
+        let new = self.context.access.resume_feed(from, COUNT_PAGE)?.next_page()?;
+        self.counted = Some(self.context.access.encode_cursor(new.next)?);
+        self.backlog = counted + new.objects().len() as u64;
         self.status.update(|status| {
             (status.indicators, status.rejected) = (progress.indicators, progress.rejected);
             (status.backlog, status.comparing) = (self.backlog, self.sweep.is_pending());

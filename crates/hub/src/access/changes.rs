@@ -26,26 +26,6 @@ const NEWEST_PAGES_MAX: usize = 16;
 const CHANGES_SINCE_MAX: usize = 100_000;
 /// Age at which a checkpoint ends, so that damage and repairs, which write no change, show within a day.
 const CHECKPOINT_AGE_MAX_S: u64 = 86_400;
-/// Versions of an object that are searched for one that the principal could see, newest first.
-const EARLIER_VERSIONS_MAX: usize = 256;
-
-/// A change that a principal may know of.
-pub enum VisibleChange {
-    /// A new object, or a new version.
-    Stored(Listed),
-    /// An object that it could see is withdrawn, or has a new version that is hidden.
-    Removed(ObjectUuid),
-}
-
-/// A part of a principal's change feed. Hidden objects affect none of its fields.
-pub struct VisibleChanges {
-    /// Oldest first.
-    pub changes: Vec<VisibleChange>,
-    /// Where to continue.
-    pub cursor: String,
-    /// Whether there are more.
-    pub more: bool,
-}
 
 /// The state that a reader's results were derived from. Valid until the process ends; never to be served.
 #[derive(Clone)]
@@ -66,37 +46,6 @@ impl Checkpoint {
 }
 
 impl Reader<'_> {
-    /// Up to `limit` visible changes after a cursor, or from the beginning. `None` if the cursor is invalid or was made under another
-    /// policy, roster or account: the client has to start again.
-    ///
-    /// The end of an embargo is not a change. Nor is the erasure of an object's last readable version: nothing says who could see it.
-    pub fn changes(&self, cursor: Option<&str>, limit: usize) -> Result<Option<VisibleChanges>, StoreError> {
-        let catalog = &self.access.catalog;
-        let prefix = self.policy_digest();
-        let start = match cursor.map(|text| text.strip_prefix(&prefix)) {
-            None => Some(Cursor::START),
-            Some(text) => text.map_or(Ok(None), |text| catalog.decode_cursor(text))?,
-        };
-        let Some(mut last) = start else { return Ok(None) };
-        let mut changes = Vec::new();
-        let mut next = Some(last);
-        let mut more = false;
-        'feed: while let Some(after) = next.filter(|_| !self.is_cancelled()) {
-            let page = catalog.changes(after, FEED_PAGE)?;
-            next = page.more.then_some(page.next);
-            for change in page.items {
-                let Some(visible) = self.visible_change(&change)? else { continue };
-                more = changes.len() >= limit;
-                if more {
-                    break 'feed;
-                }
-                changes.push(visible);
-                last = change.cursor;
-            }
-        }
-        Ok(Some(VisibleChanges { changes, cursor: prefix + &catalog.encode_cursor(last)?, more }))
-    }
-
     /// The visible objects in the order in which their current versions were stored, each with the cursor after it. `None` if the
     /// cursor is invalid.
     ///
@@ -105,42 +54,37 @@ impl Reader<'_> {
     pub fn stored_after(&self, cursor: Option<&str>) -> Result<Option<impl Iterator<Item = Stored>>, StoreError> {
         let catalog = &self.access.catalog;
         let start = cursor.map_or(Ok(Some(Cursor::START)), |text| catalog.decode_cursor(text))?;
-        let mut next = start;
+        let Some(start) = start else { return Ok(None) };
+        let mut feed = catalog.feed(start, FEED_PAGE);
         let mut rows = Vec::<Change>::new().into_iter();
         let mut advance = move || -> Result<Option<(String, Listed)>, StoreError> {
             loop {
                 for change in rows.by_ref().filter(|change| self.covers(&change.record)) {
-                    if let Some(VisibleChange::Stored(listed)) = self.visible_addition(&change)? {
+                    if let Some(listed) = self.visible_addition(&change)? {
                         return Ok(Some((catalog.encode_cursor(change.cursor)?, listed)));
                     }
                 }
-                let Some(after) = next.take().filter(|_| !self.is_cancelled()) else { return Ok(None) };
-                let page = catalog.changes(after, FEED_PAGE)?;
-                (next, rows) = (page.more.then_some(page.next), page.items.into_iter());
+                if self.is_cancelled() {
+                    return Ok(None);
+                }
+                let Some(page) = feed.next() else { return Ok(None) };
+                rows = page?.items.into_iter();
             }
         };
-        Ok(start.map(|_| std::iter::from_fn(move || advance().transpose())))
+        Ok(Some(std::iter::from_fn(move || advance().transpose())))
     }
 
     /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are looked through.
     pub fn newest(&self, limit: usize) -> Result<Vec<Listed>, StoreError> {
         let catalog = &self.access.catalog;
         let mut found = Vec::new();
-        let mut before = catalog.head()?;
-        for _ in 0..NEWEST_PAGES_MAX {
-            let page = catalog.changes_before(before, FEED_PAGE)?;
-            for change in page.items.iter().filter(|change| self.covers(&change.record)) {
+        for page in catalog.feed(catalog.head()?, FEED_PAGE).backwards().take(NEWEST_PAGES_MAX) {
+            for change in page?.items.iter().filter(|change| self.covers(&change.record)) {
                 if found.len() >= limit {
                     return Ok(found);
                 }
-                if let Some(VisibleChange::Stored(listed)) = self.visible_change(change)? {
-                    found.push(listed);
-                }
+                found.extend(self.visible_change(change)?);
             }
-            if !page.more {
-                break;
-            }
-            before = page.next;
         }
         Ok(found)
     }
@@ -187,21 +131,19 @@ impl Reader<'_> {
             return Ok(None);
         };
         let mut changed = BTreeSet::from_iter(sighted);
-        let mut after = since.feed;
-        for _ in 0..CHANGES_SINCE_MAX / FEED_PAGE {
-            let page = self.access.catalog.changes(after, FEED_PAGE)?;
+        for page in self.access.catalog.feed(since.feed, FEED_PAGE).take(CHANGES_SINCE_MAX / FEED_PAGE) {
+            let page = page?;
             let records = page.items.iter().map(|change| &change.record);
             changed.extend(records.filter(|record| self.covers(record)).map(|record| record.object.uuid));
             if !page.more {
                 return Ok(Some(changed));
             }
-            after = page.next;
         }
         Ok(None)
     }
 
     /// A version that only drops values stands in the place of the one that added its content, and is not reported again.
-    fn visible_addition(&self, change: &Change) -> Result<Option<VisibleChange>, StoreError> {
+    fn visible_addition(&self, change: &Change) -> Result<Option<Listed>, StoreError> {
         let catalog = &self.access.catalog;
         let object = change.record.object;
         if change.kind == ChangeKind::Stored
@@ -215,33 +157,23 @@ impl Reader<'_> {
         self.visible_change(change)
     }
 
-    fn visible_change(&self, change: &Change) -> Result<Option<VisibleChange>, StoreError> {
+    fn visible_change(&self, change: &Change) -> Result<Option<Listed>, StoreError> {
         let object = change.record.object;
         let handle = ObjectHandle::from(change.record.clone());
         let versions = self.versions(&object.uuid)?;
         let is_newest = versions.last().is_some_and(|newest| newest.object == object);
         // A later row reports the object as it is now.
-        if !is_newest || handle.is_withdrawn == (change.kind == ChangeKind::Stored) {
+        if !is_newest || handle.is_withdrawn || change.kind != ChangeKind::Stored {
             return Ok(None);
         }
-        if !handle.is_withdrawn
-            && let Some(grant) = self.visibility(&handle)?.grant()
-        {
-            return Ok(Some(VisibleChange::Stored(Listed { handle, grant })));
-        }
-        for version in versions.iter().rev().take(EARLIER_VERSIONS_MAX) {
-            if self.superseded_grant(version)?.is_some() {
-                return Ok(Some(VisibleChange::Removed(object.uuid)));
-            }
-        }
-        Ok(None)
+        let grant = self.visibility(&handle)?.grant();
+        Ok(grant.map(|grant| Listed { handle, grant }))
     }
 
     /// Changes with everything that decisions depend on, other than the object and the time.
     fn policy_digest(&self) -> String {
         let roster = self.access.log.membership.snapshot().roster.digest();
         let mut inputs = codec::encode(&(self.decider.engine.bundles(), roster, &self.decider.client, self.surface()));
-        // Appended only where they apply, so that the cursors of other readers stay valid.
         inputs.extend(self.principal().assets.iter().flat_map(|assets| assets.digest()));
         inputs.extend(self.decider.output.is_assistant().then_some(1_u8));
         HEXLOWER.encode(domain::NATIVE.digest(&[&inputs]).get(..8).unwrap_or_default())

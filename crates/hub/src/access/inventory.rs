@@ -10,16 +10,41 @@ use cresset_provenance::{Prefetch, StoreError};
 
 use super::handle::ObjectHandle;
 use super::service::Access;
-use crate::catalog::{ChangeKind, Cursor, Page, Term};
+use crate::catalog::{Change, ChangeKind, Cursor, Feed, Page, Term};
 
 /// A part of the change feed, hidden objects included.
-pub struct ChangedObjects {
-    /// Objects of which a version was stored, withdrawn or erased, oldest change first.
-    pub objects: Vec<ObjectUuid>,
+pub struct ChangePage {
+    /// Private, because a record has content, such as the title.
+    changes: Vec<Change>,
     /// Where to continue.
-    pub cursor: String,
+    pub next: Cursor,
     /// Whether there are more.
     pub more: bool,
+}
+
+impl From<Page<Change>> for ChangePage {
+    fn from(page: Page<Change>) -> Self {
+        Self { changes: page.items, next: page.next, more: page.more }
+    }
+}
+
+impl ChangePage {
+    /// The object of each change: a version of it was stored, withdrawn or erased.
+    pub fn objects(&self) -> Vec<ObjectUuid> {
+        self.changes.iter().map(|change| change.record.object.uuid).collect()
+    }
+
+    /// The changed objects that have one of these media types.
+    pub fn objects_in(&self, formats: &[&str]) -> BTreeSet<ObjectUuid> {
+        let wanted = self.changes.iter().filter(|change| formats.contains(&change.record.format.as_str()));
+        wanted.map(|change| change.record.object.uuid).collect()
+    }
+
+    /// The versions that were stored, each with the position after it.
+    pub fn into_stored(self) -> impl Iterator<Item = (Cursor, ObjectHandle)> {
+        let stored = self.changes.into_iter().filter(|change| change.kind == ChangeKind::Stored);
+        stored.map(|change| (change.cursor, ObjectHandle::from(change.record)))
+    }
 }
 
 /// The current version of an object.
@@ -33,31 +58,19 @@ pub struct LiveVersion {
 }
 
 impl Access {
-    /// Up to `limit` changes after a cursor; from the beginning if it is empty, or no longer valid after a restore.
-    pub fn changed_objects(&self, cursor: &str, limit: usize) -> Result<ChangedObjects, StoreError> {
-        let page = self.catalog.changes(self.catalog.decode_cursor(cursor)?.unwrap_or(Cursor::START), limit)?;
-        let objects = page.items.iter().map(|change| change.record.object.uuid).collect();
-        Ok(ChangedObjects { objects, cursor: self.catalog.encode_cursor(page.next)?, more: page.more })
+    /// The changes after a position, in pages of at most `page_size`.
+    pub fn feed(&self, after: Cursor, page_size: usize) -> Feed<'_, ChangePage> {
+        Feed::new(&self.catalog.store, after, page_size)
     }
 
-    /// [`Self::changed_objects`] for withdrawals and erasures only. `limit` counts all changes, but the others cost little.
-    pub fn removed_objects(&self, cursor: &str, limit: usize) -> Result<ChangedObjects, StoreError> {
-        let after = self.catalog.decode_cursor(cursor)?.unwrap_or(Cursor::START);
-        let page = self.catalog.store.catalog.removals(after, limit)?;
-        let objects = page.items.iter().map(|change| change.record.object.uuid).collect();
-        Ok(ChangedObjects { objects, cursor: self.catalog.encode_cursor(page.next)?, more: page.more })
+    /// [`Self::feed`] from an encoded position; from the beginning if that is empty, or no longer valid after a restore.
+    pub fn resume_feed(&self, cursor: &str, page_size: usize) -> Result<Feed<'_, ChangePage>, StoreError> {
+        Ok(self.feed(self.decode_cursor(cursor)?.unwrap_or(Cursor::START), page_size))
     }
 
-    /// The cursor for [`Self::changed_objects`] that precedes every version stored at or after a time.
-    pub fn cursor_at(&self, time: UnixSeconds) -> Result<String, StoreError> {
-        self.catalog.encode_cursor(self.catalog.cursor_at(time)?)
-    }
-
-    /// Up to `limit` changes after a position, each with its own position and the version that it stored, if it stored one.
-    pub fn feed(&self, after: Cursor, limit: usize) -> Result<Page<(Cursor, Option<ObjectHandle>)>, StoreError> {
-        let Page { items, next, more } = self.catalog.changes(after, limit)?;
-        let items = items.into_iter().map(|it| (it.cursor, (it.kind == ChangeKind::Stored).then(|| it.record.into())));
-        Ok(Page { items: items.collect(), next, more })
+    /// The last position that precedes every version stored at or after a time.
+    pub fn cursor_at(&self, time: UnixSeconds) -> Result<Cursor, StoreError> {
+        self.catalog.cursor_at(time)
     }
 
     /// The position after the newest change.
@@ -73,20 +86,6 @@ impl Access {
     /// `None` for text that this hub did not make, or whose position a restore replaced.
     pub fn decode_cursor(&self, text: &str) -> Result<Option<Cursor>, StoreError> {
         self.catalog.decode_cursor(text)
-    }
-
-    /// [`Self::changed_objects`] for some formats only. `limit` counts the changes of all formats.
-    pub fn changed_objects_in(
-        &self,
-        formats: &[&str],
-        cursor: &str,
-        limit: usize,
-    ) -> Result<ChangedObjects, StoreError> {
-        let page = self.catalog.changes(self.catalog.decode_cursor(cursor)?.unwrap_or(Cursor::START), limit)?;
-        let records = page.items.iter().map(|change| &change.record);
-        let wanted = records.filter(|record| formats.contains(&record.format.as_str()));
-        let objects = wanted.map(|record| record.object.uuid).collect();
-        Ok(ChangedObjects { objects, cursor: self.catalog.encode_cursor(page.next)?, more: page.more })
     }
 
     /// Is notified after each commit that adds to the change feed.

@@ -151,7 +151,7 @@ impl Access {
             *after = head;
             return Ok(false);
         }
-        let page = self.catalog.store.catalog.removals(*after, EVICTION_PAGE)?;
+        let page = self.catalog.feed(*after, EVICTION_PAGE).removals().next_page()?;
         page.items.iter().for_each(|change| self.cache.remove(&change.record.object.uuid));
         *after = page.next;
         Ok(page.more)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::{Catalog, Change, ChangeKind, Cursor};
@@ -42,8 +43,23 @@ pub struct Removal {
 
 impl Follower {
     /// The follower with this name. A new one starts at the first change.
-    pub fn new(catalog: Arc<Catalog>, name: &str) -> Self {
-        Self { catalog, key: format!("follower/{name}"), skips_stored: false }
+    pub(crate) fn new(catalog: Arc<Catalog>, name: &str) -> Self {
+        Self::with_key(catalog, &format!("follower/{name}"))
+    }
+
+    /// For a position that earlier releases stored outside `follower/`.
+    pub(crate) fn with_key(catalog: Arc<Catalog>, key: &str) -> Self {
+        Self { catalog, key: key.to_owned(), skips_stored: false }
+    }
+
+    /// `None` if no valid position is stored.
+    pub(crate) fn position(&self) -> Result<Option<Cursor>, StoreError> {
+        let text = self.catalog.store.cursors.cursor(&self.key)?.and_then(|bytes| String::from_utf8(bytes).ok());
+        text.map_or(Ok(None), |text| self.catalog.decode_cursor(&text))
+    }
+
+    pub(crate) fn set_position(&self, position: Cursor) -> Result<(), StoreError> {
+        self.catalog.store.cursors.set_cursor(&self.key, self.catalog.encode_cursor(position)?.as_bytes())
     }
 
     /// The same position for a handler of withdrawals and erasures, which spares it reading every stored record.
@@ -56,15 +72,15 @@ impl Follower {
         &self,
         handle: impl FnOnce(&[Change]) -> Result<(), ServiceError>,
     ) -> Result<bool, ServiceError> {
-        let stored = self.catalog.store.cursors.cursor(&self.key)?.and_then(|text| String::from_utf8(text).ok());
-        let after = stored.map_or(Ok(None), |text| self.catalog.decode_cursor(&text))?.unwrap_or(Cursor::START);
-        let page = match self.skips_stored {
-            true => self.catalog.store.catalog.removals(after, PAGE)?,
-            false => self.catalog.changes(after, PAGE)?,
-        };
+        let after = self.position()?.unwrap_or(Cursor::START);
+        let mut feed = self.catalog.feed(after, PAGE);
+        if self.skips_stored {
+            feed = feed.removals();
+        }
+        let page = feed.next_page()?;
         if page.next != after {
             handle(&page.items)?;
-            self.catalog.store.cursors.set_cursor(&self.key, self.catalog.encode_cursor(page.next)?.as_bytes())?;
+            self.set_position(page.next)?;
         }
         Ok(page.more)
     }

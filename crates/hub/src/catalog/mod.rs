@@ -4,6 +4,7 @@
 
 mod additions;
 mod earlier_words;
+mod feed;
 mod find;
 mod follower;
 mod indexing;
@@ -42,6 +43,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::watch;
 
+pub use feed::Feed;
 pub use find::{Found, Matcher, Order};
 pub use follower::{Follower, Removal};
 pub(crate) use indexing::Indexed;
@@ -228,14 +230,9 @@ impl Catalog {
         Ok(found.into_iter().zip(&groups).map(|(found, group)| found.filter(|_| !group.is_empty())).collect())
     }
 
-    /// Up to `limit` changes after a position, oldest first.
-    pub fn changes(&self, after: Cursor, limit: usize) -> Result<Page<Change>, StoreError> {
-        self.store.catalog.changes(after, limit)
-    }
-
-    /// Up to `limit` changes before a position, newest first.
-    pub fn changes_before(&self, before: Cursor, limit: usize) -> Result<Page<Change>, StoreError> {
-        self.store.catalog.changes_before(before, limit)
+    /// The changes after a position, in pages of at most `page_size`.
+    pub fn feed(&self, after: Cursor, page_size: usize) -> Feed<'_> {
+        Feed::new(&self.store, after, page_size)
     }
 
     /// The position after the newest change.

@@ -11,7 +11,9 @@ use cresset_provenance::{NewPayload, Reception};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::access::Access;
 use crate::publish::request::PublishQuery;
+use crate::startup::Services;
 use crate::startup::fixture::{TestHub, replicate};
 
 fn uuid(n: u8) -> ObjectUuid {
@@ -251,4 +253,39 @@ async fn neither_the_data_directory_nor_a_backup_holds_a_title_or_a_value() {
     let backups = tempfile::tempdir().unwrap();
     store.back_up(backups.path(), "1", &[], UnixSeconds(1)).unwrap();
     assert!(!holds_canary(backups.path()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_feed_is_paged_in_both_directions_and_resumed_from_a_stored_position() {
+    let hub = TestHub::start(|_| ()).await;
+    let catalog = &hub.services.catalog;
+    for n in 1..=3 {
+        publish(&hub, n, 100, vec![attribute("domain", "evil.example")]).await;
+    }
+    let numbers = |changes: &[Change]| Vec::from_iter(changes.iter().map(|change| change.record.object.uuid.0[3]));
+    let pages = |feed: Feed<'_>| Vec::from_iter(feed.map(|page| numbers(&page.unwrap().items)));
+    let head = catalog.head().unwrap();
+    assert_eq!(pages(catalog.feed(Cursor::START, 2)), [vec![1, 2], vec![3]]);
+    assert_eq!(pages(catalog.feed(head, 2).backwards()), [vec![3, 2], vec![1]]);
+    assert_eq!(pages(catalog.feed(Cursor::START, 3).removals()), [Vec::<u8>::new()]);
+    assert_eq!(pages(catalog.feed(head, 2)), [Vec::<u8>::new()]);
+
+    // Every release stores a position as this text.
+    let position = catalog.encode_cursor(catalog.feed(Cursor::START, 2).next_page().unwrap().next).unwrap();
+    let Services { log, policy, .. } = &hub.services;
+    let access = Access::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), Default::default());
+    let resumed = |text: &str| access.resume_feed(text, 3).unwrap().next_page().unwrap().objects();
+    assert_eq!(resumed(&position), [uuid(3)]);
+    assert_eq!(resumed("invalid"), [1, 2, 3].map(uuid));
+    catalog.store.cursors.set_cursor("follower/test", position.as_bytes()).unwrap();
+    let follower = Follower::new(catalog.clone(), "test");
+    assert!(follower.advance(|_| Err(crate::error::ServiceError::busy())).is_err());
+    let mut seen = Vec::new();
+    let has_more = follower.advance(|changes| {
+        seen = numbers(changes);
+        Ok(())
+    });
+    assert!(!has_more.unwrap());
+    assert_eq!(seen, [3]);
+    assert_eq!(follower.position().unwrap(), Some(head));
 }

@@ -44,12 +44,14 @@ impl Subjects {
     /// Erases a value from the objects that arrived while the operator read the plan.
     pub(super) fn erase_arrivals_since_search(&self, value: &str) -> Result<(), ServiceError> {
         let key = self.search_key(value);
-        let Some(mut after) = self.searches.get(&key) else { return Ok(()) };
+        let Some(after) = self.searches.get(&key) else { return Ok(()) };
         let end = self.publisher.catalog.head()?;
-        while after < end {
-            let page = self.publisher.catalog.changes(after, CHANGES_PAGE)?;
+        for page in self.publisher.catalog.feed(after, CHANGES_PAGE) {
+            let page = page?;
             self.erase_arrivals(&page.items)?;
-            after = if page.more { page.next } else { end };
+            if page.next >= end {
+                break;
+            }
         }
         self.searches.invalidate(&key);
         Ok(())

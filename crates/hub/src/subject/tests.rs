@@ -461,7 +461,9 @@ async fn in_every_format_an_erased_value_is_gone_before_the_change_feed_has_the_
         assert!(rest.contains("kept") || !["stix", "intelmq", "list", "misp"].contains(&format), "{format}");
     }
     assert!(find(&peer, NAME).objects.is_empty());
-    assert!(peer.catalog.changes(start, 100).unwrap().items.iter().all(|change| change.kind == ChangeKind::Stored));
+    assert!(
+        peer.catalog.feed(start, 100).next_page().unwrap().items.iter().all(|change| change.kind == ChangeKind::Stored)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,7 +16,7 @@ use super::class::asks_more;
 use super::{Case, Class, Order, Withdrawals, class_name, rows};
 use crate::catalog::lineage::{self, Source};
 use crate::catalog::ownership::own_versions;
-use crate::catalog::{ChangeKind, Cursor};
+use crate::catalog::{ChangeKind, Cursor, Follower};
 use crate::error::ServiceError;
 use crate::publish::derived::{container_class, lacking};
 
@@ -24,7 +24,6 @@ use crate::publish::derived::{container_class, lacking};
 const QUEUED: &str = "withdrawal/cascade/";
 /// The position in the change feed up to which new versions were examined.
 const FEED: &str = "withdrawal/cascade-feed";
-const FEED_PAGE: usize = 1_024;
 /// Lets changes gather, so that a bulk import is examined in pages.
 const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(10);
@@ -94,28 +93,29 @@ impl Withdrawals {
     /// A new version may restrict an input, or be a derived object that was waiting to be signed when its input was withdrawn.
     fn examine_stored(&self) -> Result<bool, ServiceError> {
         let catalog = &self.publisher.catalog;
-        let after = self.feed_position(FEED)?.unwrap_or(Cursor::START);
+        let follower = Follower::with_key(catalog.clone(), FEED);
+        let after = follower.position()?.unwrap_or(Cursor::START);
         let head = catalog.head()?;
         if after == head {
             return Ok(false);
         }
         if lineage::is_empty(&self.store)? {
-            self.set_feed_position(FEED, head)?;
+            follower.set_position(head)?;
             return Ok(false);
         }
-        let page = catalog.changes(after, FEED_PAGE)?;
-        let stored = page.items.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
-        let _prefetch = lineage::prefetch(&self.store, stored.clone().map(|record| record.object.uuid));
-        for record in stored {
-            self.examine_dependents(&record.object.uuid)?;
-            if record.origin == self.log.me
-                && let Some(sources) = lineage::sources(&self.store, &record.object.uuid, record.object.version)?
-            {
-                self.follow_sources(record, sources)?;
+        follower.advance(|changes| {
+            let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+            let _prefetch = lineage::prefetch(&self.store, stored.clone().map(|record| record.object.uuid));
+            for record in stored {
+                self.examine_dependents(&record.object.uuid)?;
+                if record.origin == self.log.me
+                    && let Some(sources) = lineage::sources(&self.store, &record.object.uuid, record.object.version)?
+                {
+                    self.follow_sources(record, sources)?;
+                }
             }
-        }
-        self.set_feed_position(FEED, page.next)?;
-        Ok(page.more)
+            Ok(())
+        })
     }
 
     fn examine_dependents(&self, input: &ObjectUuid) -> Result<(), ServiceError> {

@@ -10,7 +10,7 @@ use cresset_provenance::withdrawal::Update;
 use cresset_provenance::{Store, StoreError};
 
 use super::{Class, Withdrawals, rows};
-use crate::catalog::{ChangeKind, Cursor};
+use crate::catalog::{ChangeKind, Cursor, Follower};
 
 /// For each X that would withdraw a direct view: that view, and the class.
 const BINDING: &str = "withdrawal/binding/";
@@ -37,8 +37,9 @@ impl Withdrawals {
         let catalog = &self.publisher.catalog;
         let mut update = Update::default();
         let mut views: Vec<(LogId, LeafIndex)> = rows::all(&self.store, EXPECTED)?;
-        let after = self.feed_position(FEED)?.unwrap_or(Cursor::START);
-        let page = catalog.changes(after, FEED_PAGE)?;
+        let follower = Follower::with_key(catalog.clone(), FEED);
+        let after = follower.position()?.unwrap_or(Cursor::START);
+        let page = catalog.feed(after, FEED_PAGE).next_page()?;
         for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored && is_red(&change.record)) {
             let record = &change.record;
             match record.origin == self.log.me {
@@ -63,18 +64,9 @@ impl Withdrawals {
             self.store.update(update)?;
         }
         if page.next != after {
-            self.set_feed_position(FEED, page.next)?;
+            follower.set_position(page.next)?;
         }
         Ok(page.more)
-    }
-
-    pub(super) fn feed_position(&self, name: &str) -> Result<Option<Cursor>, StoreError> {
-        let text = self.store.cursors.cursor(name)?.and_then(|bytes| String::from_utf8(bytes).ok());
-        text.map_or(Ok(None), |text| self.store.catalog.decode_cursor(&text))
-    }
-
-    pub(super) fn set_feed_position(&self, name: &str, position: Cursor) -> Result<(), StoreError> {
-        self.store.cursors.set_cursor(name, self.store.catalog.encode_cursor(position)?.as_bytes())
     }
 }
 

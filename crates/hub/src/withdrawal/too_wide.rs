@@ -8,17 +8,16 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::withdrawal::Update;
 
 use super::{Class, Order, Withdrawals, cascade};
-use crate::catalog::ChangeKind;
 use crate::catalog::lineage::Source;
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::catalog::views::in_planned_order;
+use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
 use crate::publish::narrowing;
 use crate::publish::unconfirmed::Unconfirmed;
 
 /// The position in the change feed up to which new versions were examined.
 const FEED: &str = "withdrawal/stricter-feed";
-const FEED_PAGE: usize = 1_024;
 /// Lets changes gather, so that a bulk import is examined in pages.
 const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(10);
@@ -46,20 +45,18 @@ impl Withdrawals {
     /// Returns whether there are more.
     pub(crate) fn examine_new_versions(&self) -> Result<bool, ServiceError> {
         let catalog = &self.publisher.catalog;
+        let follower = Follower::with_key(catalog.clone(), FEED);
         // What was published before the upgrade is not withdrawn behind the operator's back.
-        let Some(after) = self.feed_position(FEED)? else {
-            self.set_feed_position(FEED, catalog.head()?)?;
+        if follower.position()?.is_none() {
+            follower.set_position(catalog.head()?)?;
             return Ok(false);
-        };
-        let page = catalog.changes(after, FEED_PAGE)?;
-        let stored = page.items.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
-        let mut own = stored.filter(|record| record.standing == ObjectStatus::Own);
-        let _prefetch = catalog.store.prefetch_records(own.clone().map(|record| record.object.uuid));
-        own.try_for_each(|record| self.examine(record, false))?;
-        if page.next != after {
-            self.set_feed_position(FEED, page.next)?;
         }
-        Ok(page.more)
+        follower.advance(|changes| {
+            let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+            let mut own = stored.filter(|record| record.standing == ObjectStatus::Own);
+            let _prefetch = catalog.store.prefetch_records(own.clone().map(|record| record.object.uuid));
+            own.try_for_each(|record| self.examine(record, false))
+        })
     }
 
     /// Carries out the withdrawals that wait for a confirmation, and returns their objects.

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::sightings::VisibleSighting;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::Cursor;
@@ -65,12 +65,13 @@ impl Scanner<'_> {
         let mut scanned = Scanned { members: Vec::new(), until: after, weight: 0 };
         let mut seen = BTreeSet::new();
         'feed: while scanned.until < until {
-            let page = self.context.access.feed(scanned.until, FEED_PAGE)?;
-            let mut rows: Vec<_> = page.items.into_iter().take_while(|(cursor, _)| *cursor <= until).collect();
+            let page = self.context.access.feed(scanned.until, FEED_PAGE).next_page()?;
+            let page_end = if page.more { page.next.min(until) } else { until };
+            let mut rows: Vec<_> = page.into_stored().take_while(|(cursor, _)| *cursor <= until).collect();
             let is_cut = cut(&mut rows, weight_max.saturating_sub(scanned.weight));
-            let uuids: Vec<_> = rows.iter().filter_map(|(_, stored)| Some(stored.as_ref()?.object.uuid)).collect();
+            let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
             let _prefetch = self.context.access.prefetch(&uuids);
-            let examined = threads::map(&rows, |(_, stored)| stored.as_ref().map_or(Ok(None), |it| self.examine(it)));
+            let examined = threads::map(&rows, |(_, stored)| self.examine(stored));
             for ((cursor, _), examined) in rows.iter().zip(examined) {
                 scanned.until = *cursor;
                 let Some(Examined { weight, member, .. }) = examined?.filter(|it| seen.insert(it.uuid)) else {
@@ -83,7 +84,7 @@ impl Scanner<'_> {
                 }
             }
             if !is_cut {
-                scanned.until = if page.more { page.next.min(until) } else { until };
+                scanned.until = page_end;
             }
         }
         self.drop_repaired(&mut scanned)?;
@@ -151,12 +152,8 @@ impl Scanner<'_> {
 
     /// A version that is stored again after damage has two rows in the feed. It belongs to the range of the later one.
     fn drop_repaired(&self, scanned: &mut Scanned) -> Result<(), StoreError> {
-        let access = &self.context.access;
-        let is_later = |stored: UnixSeconds| {
-            Ok::<_, StoreError>(access.decode_cursor(&access.cursor_at(stored)?)?.is_some_and(|it| it >= scanned.until))
-        };
         while let Some(latest) = scanned.members.iter().map(|member| member.current.handle.stored).max()
-            && is_later(latest)?
+            && self.context.access.cursor_at(latest)? >= scanned.until
         {
             scanned.members.retain(|member| member.current.handle.stored != latest);
         }
@@ -165,9 +162,9 @@ impl Scanner<'_> {
 }
 
 /// Drops the rows after the one that can fill the part, which the next part would examine again. Returns whether there were any.
-fn cut(rows: &mut Vec<(Cursor, Option<ObjectHandle>)>, mut room: u64) -> bool {
-    let fills = |(_, stored): &(Cursor, Option<ObjectHandle>)| {
-        room = room.saturating_sub(stored.as_ref().map_or(0, |handle| handle.units + OBJECT_WEIGHT));
+fn cut(rows: &mut Vec<(Cursor, ObjectHandle)>, mut room: u64) -> bool {
+    let fills = |(_, stored): &(Cursor, ObjectHandle)| {
+        room = room.saturating_sub(stored.units + OBJECT_WEIGHT);
         room == 0
     };
     let kept = rows.iter().position(fills).map_or(rows.len(), |last| last + 1);

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_hub::access::ObjectHandle;
-use cresset_hub::catalog::Cursor;
+use cresset_hub::access::{ChangePage, Feed, ObjectHandle};
 use cresset_hub::error::ServiceError;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -28,7 +27,7 @@ pub(super) struct FeedPage<'a> {
     name: &'static str,
     /// The position after it, if that is not the stored one.
     next: Option<String>,
-    end: Cursor,
+    feed: Feed<'a, ChangePage>,
     pub(super) more: bool,
     /// The versions that were stored, hidden ones included.
     pub(super) stored: Vec<ObjectHandle>,
@@ -39,21 +38,18 @@ impl<'a> FeedPage<'a> {
     pub(super) fn read(channel: &'a Channel, name: &'static str) -> Result<Self, ServiceError> {
         let access = &channel.sources.access;
         let position = channel.outbox.state::<String>(name)?.map_or(Ok(None), |text| access.decode_cursor(&text))?;
-        let page = access.feed(position.unwrap_or(channel.opened_at), PAGE)?;
+        let mut feed = access.feed(position.unwrap_or(channel.opened_at), PAGE);
+        let page = feed.next_page()?;
         let next = (position != Some(page.next)).then(|| access.encode_cursor(page.next)).transpose()?;
-        let stored = page.items.into_iter().filter_map(|(_, handle)| handle).collect();
-        Ok(Self { channel, name, next, end: page.next, more: page.more, stored })
+        Ok(Self { channel, name, next, feed, more: page.more, stored: page.into_stored().map(|(_, it)| it).collect() })
     }
 
     /// Goes on to the next page, if there is one. [`Self::commit`] then moves past both.
     pub(super) fn turn(&mut self) -> Result<bool, ServiceError> {
-        if !self.more {
-            return Ok(false);
-        }
-        let access = &self.channel.sources.access;
-        let page = access.feed(self.end, PAGE)?;
-        self.stored = page.items.into_iter().filter_map(|(_, handle)| handle).collect();
-        (self.next, self.end, self.more) = (Some(access.encode_cursor(page.next)?), page.next, page.more);
+        let Some(page) = self.feed.next().transpose()? else { return Ok(false) };
+        self.next = Some(self.channel.sources.access.encode_cursor(page.next)?);
+        self.more = page.more;
+        self.stored = page.into_stored().map(|(_, handle)| handle).collect();
         Ok(true)
     }
 

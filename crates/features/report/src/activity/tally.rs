@@ -208,13 +208,8 @@ fn visible(reader: &Reader<'_>, uuid: &ObjectUuid) -> Result<Option<(ObjectHandl
 
 fn changed_since(access: &Access, time: UnixSeconds) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let mut objects = BTreeSet::new();
-    let mut cursor = access.cursor_at(time)?;
-    loop {
-        let page = access.changed_objects(&cursor, FEED_PAGE)?;
-        objects.extend(page.objects);
-        if !page.more {
-            return Ok(objects);
-        }
-        cursor = page.cursor;
+    for page in access.feed(access.cursor_at(time)?, FEED_PAGE) {
+        objects.extend(page?.objects());
     }
+    Ok(objects)
 }

@@ -118,22 +118,24 @@ impl Timeline {
     pub(crate) fn advance(&self) -> Result<bool, StoreError> {
         let _writing = self.writing.lock();
         let mut position: Position = self.row(POSITION)?.unwrap_or_default();
-        let changed = self.access.changed_objects(&position.cursor, CHANGES_PAGE)?;
+        let page = self.access.resume_feed(&position.cursor, CHANGES_PAGE)?.next_page()?;
+        let cursor = self.access.encode_cursor(page.next)?;
+        let changed = page.objects();
         let mut changes = Changes::new();
         let released = self.ended_embargoes(&mut changes)?;
-        if changed.cursor == position.cursor && changes.is_empty() {
+        if cursor == position.cursor && changes.is_empty() {
             return Ok(false);
         }
-        let slots = self.rows.prefetch(changed.objects.iter().map(by_document));
+        let slots = self.rows.prefetch(changed.iter().map(by_document));
         let mut seen = BTreeSet::new();
-        let _prefetch = slots.and(self.access.prefetch(&changed.objects));
-        for document in released.iter().chain(&changed.objects).filter(|document| seen.insert(**document)) {
+        let _prefetch = slots.and(self.access.prefetch(&changed));
+        for document in released.iter().chain(&changed).filter(|document| seen.insert(**document)) {
             self.place(document, released.contains(document), &mut position.end, &mut changes)?;
         }
-        position.cursor = changed.cursor;
+        position.cursor = cursor;
         changes.push((POSITION.to_owned(), Some(codec::encode(&position))));
         self.rows.apply(changes)?;
-        Ok(changed.more || !released.is_empty())
+        Ok(page.more || !released.is_empty())
     }
 
     /// Documents of which more can be read now. They are added again, or clients that poll would never get the rest.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cresset_federation::{Draft, DraftError, Numbers, Withdrawal};
-use cresset_hub::access::{Access, ChangedObjects, Offer, Opened, TransferReader, VerifiableView};
+use cresset_hub::access::{Access, ChangePage, Feed, Offer, Opened, TransferReader, VerifiableView};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::proofs::Checkpoints;
 use cresset_hub::membership::Snapshot;
@@ -73,13 +73,13 @@ impl Batch<'_, '_> {
     pub(super) fn gather(mut self, sweeps: bool) -> Result<Gathered, ServiceError> {
         let mut at = self.positions(sweeps)?;
         let access = self.access;
-        let changes = |cursor: &str| access.changed_objects(cursor, PAGE);
-        let mut is_complete = self.follow(&mut at.removals, |cursor| access.removed_objects(cursor, REMOVALS_PAGE))?
-            && self.follow(&mut at.changes, changes)?
+        let removals = access.resume_feed(&at.removals, REMOVALS_PAGE)?.removals();
+        let mut is_complete = self.follow(removals, &mut at.removals)?
+            && self.follow(access.resume_feed(&at.changes, PAGE)?, &mut at.changes)?
             && self.resend()?
             && self.examine_due()?;
         if let Some(cursor) = at.sweep.as_mut().filter(|_| is_complete) {
-            is_complete = self.follow(cursor, changes)?;
+            is_complete = self.follow(access.resume_feed(cursor, PAGE)?, cursor)?;
             if is_complete {
                 (at.sweep, at.swept) = (None, self.now);
             }
@@ -107,21 +107,18 @@ impl Batch<'_, '_> {
     }
 
     /// Advances a position in the feed, page by page. Returns whether it reached the end.
-    fn follow(
-        &mut self,
-        cursor: &mut String,
-        read: impl Fn(&str) -> Result<ChangedObjects, StoreError>,
-    ) -> Result<bool, ServiceError> {
-        loop {
-            let page = read(cursor)?;
-            if !self.examine_all(&page.objects)? {
+    fn follow(&mut self, feed: Feed<'_, ChangePage>, cursor: &mut String) -> Result<bool, ServiceError> {
+        for page in feed {
+            let page = page?;
+            if !self.examine_all(&page.objects())? {
                 return Ok(false);
             }
-            *cursor = page.cursor;
-            if !page.more || self.started.elapsed() >= GATHER_MAX {
-                return Ok(!page.more);
+            *cursor = self.access.encode_cursor(page.next)?;
+            if page.more && self.started.elapsed() >= GATHER_MAX {
+                return Ok(false);
             }
         }
+        Ok(true)
     }
 
     /// Works on the newest resend: it may replace a file that just failed. An examined object leaves the index of these files, so no

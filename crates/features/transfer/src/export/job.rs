@@ -152,7 +152,7 @@ impl Job {
         if outcome != Ok(Progress::Idle) {
             state = open()?.state;
             let cursor = state.positions.as_ref().map_or("", |at| at.changes.as_str());
-            backlog = self.context.access.changed_objects(cursor, BACKLOG_MAX)?.objects.len();
+            backlog = self.context.access.resume_feed(cursor, BACKLOG_MAX)?.next_page()?.objects().len();
         }
         self.handle.set_backlog(backlog as u64);
         self.show(&state);

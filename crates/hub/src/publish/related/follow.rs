@@ -80,7 +80,7 @@ pub(crate) async fn run(service: Arc<Publisher>) {
 pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, answer: &mut PublishAnswer) {
     // Documents that were planned at the same time have not seen each other.
     let own: BTreeSet<String> = answer.objects.iter().map(|object| object.uuid.clone()).collect();
-    let page = service.catalog.changes(before, CONCURRENT_MAX + own.len()).ok().filter(|page| !page.more);
+    let page = service.catalog.feed(before, CONCURRENT_MAX + own.len()).next_page().ok().filter(|page| !page.more);
     let stored: Option<Vec<ObjectRef>> = page.map(|page| {
         page.items.iter().filter(|change| is_own_stix(&change.record)).map(|change| change.record.object).collect()
     });

@@ -1,6 +1,6 @@
 //! Reads are answered from the catalog: what they cost, and that hidden and withdrawn events leave no trace.
 
-use cresset_hub::access::{Marks, Output, Query, Term, VisibleChange};
+use cresset_hub::access::{Marks, Output, Query, Term};
 use cresset_hub::catalog::Counters;
 use cresset_hub::startup::fixture::settled_counters;
 use cresset_interop::observable::Sought;
@@ -130,12 +130,15 @@ async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     // The event is visible, and the index has these for its hidden attribute.
     assert!(titles(Term::Exact(value(3))).is_empty() && titles(Term::Tag("tlp:red".into())).is_empty());
 
-    let cursor = reader.changes(None, 10).unwrap().unwrap().cursor;
+    let (cursor, _) = reader.stored_after(None).unwrap().unwrap().last().unwrap().unwrap();
+    let checkpoint = reader.checkpoint().unwrap();
     bench.publish(numbered(0, "tlp:red", CREATED + 1)).await;
-    let page = reader.changes(Some(&cursor), 10).unwrap().unwrap();
-    assert!(matches!(page.changes.as_slice(), [VisibleChange::Removed(uuid)] if uuid.hyphenated() == event_uuid(0)));
+    assert_eq!(reader.stored_after(Some(&cursor)).unwrap().unwrap().count(), 0);
+    let changed = reader.changed_since(Some(&checkpoint)).unwrap().1.unwrap();
+    assert_eq!(Vec::from_iter(changed.iter().map(|uuid| uuid.hyphenated())), [event_uuid(0)]);
     let other = access.reader(principal, Output::outside(Surface::Feed, Marks::Exercise), Arc::downgrade(&request));
-    assert!(other.changes(Some(&cursor), 10).unwrap().is_none() && reader.changes(Some("x"), 10).unwrap().is_none());
+    assert!(other.changed_since(Some(&checkpoint)).unwrap().1.is_none());
+    assert!(reader.stored_after(Some("x")).unwrap().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -322,20 +325,11 @@ mod slow {
         let principal = bench.accounts.snapshot().all().next().unwrap().principal();
         let feed = || {
             let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
-            let mut pages = Vec::<(usize, bool, String)>::new();
-            let mut cursor = None::<String>;
-            while pages.last().is_none_or(|(count, ..)| *count > 0) {
-                let page = reader.changes(cursor.as_deref(), 2).unwrap().unwrap();
-                pages.push((page.changes.len(), page.more, page.cursor.clone()));
-                cursor = Some(page.cursor);
-            }
-            pages
+            let stored = reader.stored_after(None).unwrap().unwrap();
+            Vec::from_iter(stored.map(|item| item.unwrap().0))
         };
         let before = (bench.listings(&key).await, feed());
-        assert_eq!(
-            before.1.iter().map(|(count, more, _)| (*count, *more)).collect::<Vec<_>>(),
-            [(2, true), (2, true), (1, false), (0, false)]
-        );
+        assert_eq!(before.1.len(), 5);
 
         for number in [1, 3, 5, 99] {
             let mut event = numbered(number, "tlp:red", CREATED + 7);

@@ -1,0 +1,62 @@
+//! The paging iterator over the change feed.
+
+use std::marker::PhantomData;
+
+use cresset_provenance::catalog::{Change, Cursor, Page};
+use cresset_provenance::{Store, StoreError};
+
+/// Reads the change feed in pages of type `P`, oldest change first.
+///
+/// As an iterator it yields at least one page, which may be empty, and ends after the last page or the first error.
+#[must_use]
+pub struct Feed<'a, P = Page<Change>> {
+    store: &'a Store,
+    position: Cursor,
+    page_size: usize,
+    mode: Mode,
+    is_finished: bool,
+    page_type: PhantomData<P>,
+}
+
+enum Mode {
+    Forwards,
+    Backwards,
+    Removals,
+}
+
+impl<'a, P: From<Page<Change>>> Feed<'a, P> {
+    pub(crate) fn new(store: &'a Store, position: Cursor, page_size: usize) -> Self {
+        Self { store, position, page_size, mode: Mode::Forwards, is_finished: false, page_type: PhantomData }
+    }
+
+    /// Reads all changes before the position instead, newest first.
+    pub fn backwards(self) -> Self {
+        Self { mode: Mode::Backwards, ..self }
+    }
+
+    /// Reads only the withdrawals and erasures after the position. Other changes count towards the page size, but cost little.
+    pub fn removals(self) -> Self {
+        Self { mode: Mode::Removals, ..self }
+    }
+
+    /// Reads one page, which is empty at the end of the feed.
+    pub fn next_page(&mut self) -> Result<P, StoreError> {
+        let page = match self.mode {
+            Mode::Forwards => self.store.catalog.changes(self.position, self.page_size),
+            Mode::Backwards => self.store.catalog.changes_before(self.position, self.page_size),
+            Mode::Removals => self.store.catalog.removals(self.position, self.page_size),
+        };
+        self.is_finished = !page.as_ref().is_ok_and(|page| page.more);
+        let page = page?;
+        self.position = page.next;
+        Ok(P::from(page))
+    }
+}
+
+impl<P: From<Page<Change>>> Iterator for Feed<'_, P> {
+    type Item = Result<P, StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        (!self.is_finished).then(|| self.next_page())
+    }
+}
