@@ -1,11 +1,14 @@
 //! The views and lists in memory. A list is served only for the digest of a view that the same request has refreshed.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
+use std::hash::Hash;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use cresset_policy::{Client, Surface};
 use cresset_protocol::ids::ObjectUuid;
+use moka::ops::compute::Op;
+use moka::policy::EvictionPolicy;
 use parking_lot::Mutex;
 
 use super::list::{Filter, List};
@@ -21,88 +24,124 @@ const LIST_BYTES_MAX: usize = 64 << 20;
 const IDLE_S_MAX: u64 = 26 * 3_600;
 
 /// Everything about a request that policy and sightings depend on.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Audience {
     pub(super) client: Client,
     pub(super) organisation: ObjectUuid,
     pub(super) surface: Surface,
 }
 
-pub(super) struct SharedView {
-    audience: Audience,
-    pub(super) view: Mutex<View>,
-    /// Readable while the view is being refreshed.
-    pub(super) objects: AtomicUsize,
-}
+type SharedView = Arc<Mutex<View>>;
 
 /// Lists are not shared between clients with different rights: a quick answer would tell one that the other sees no more.
-#[derive(PartialEq, Eq)]
+#[derive(PartialEq, Eq, Hash)]
 pub(super) struct ListKey {
     pub(super) client: Client,
     pub(super) view_digest: u64,
     pub(super) filter: Filter,
 }
 
-/// Each with the time of its last use, the oldest first.
-#[derive(Default)]
 pub(super) struct Cache {
-    views: Mutex<VecDeque<(u64, Arc<SharedView>)>>,
-    lists: Mutex<VecDeque<(u64, ListKey, Arc<List>)>>,
+    /// Each with its number of objects.
+    views: moka::sync::Cache<Audience, (SharedView, usize)>,
+    lists: moka::sync::Cache<ListKey, Arc<List>>,
+}
+
+impl Default for Cache {
+    fn default() -> Self {
+        Self {
+            views: lru(VIEWS_MAX, VIEW_OBJECTS_MAX, |view: &(SharedView, usize)| view.1),
+            lists: lru(LISTS_MAX, LIST_BYTES_MAX, |list: &Arc<List>| list.bytes()),
+        }
+    }
+}
+
+/// A minimum weight limits the number of entries. A maximum weight admits an oversized one, which is the most costly to build again.
+fn lru<K, V>(entries_max: usize, size_max: usize, size: fn(&V) -> usize) -> moka::sync::Cache<K, V>
+where
+    K: Eq + Hash + Send + Sync + 'static,
+    V: Clone + Send + Sync + 'static,
+{
+    moka::sync::Cache::<K, V>::builder()
+        .eviction_policy(EvictionPolicy::lru())
+        .max_capacity(size_max as u64)
+        .weigher(move |_, value| size(value).clamp(size_max / entries_max, size_max) as u32)
+        .time_to_idle(Duration::from_secs(IDLE_S_MAX))
+        .build()
 }
 
 impl Cache {
     /// A new view is empty.
-    pub(super) fn view(&self, audience: Audience, now: u64) -> Arc<SharedView> {
-        let mut views = self.views.lock();
-        let found = views.iter().position(|(_, it)| it.audience == audience).and_then(|at| views.remove(at));
-        let new = || Arc::new(SharedView { audience, view: Mutex::default(), objects: AtomicUsize::new(0) });
-        let view = found.map_or_else(new, |(_, view)| view);
-        let mut objects: usize = views.iter().map(|(_, it)| it.objects.load(Ordering::Relaxed)).sum();
-        while (views.len() >= VIEWS_MAX || objects > VIEW_OBJECTS_MAX)
-            && let Some((_, oldest)) = views.pop_front()
-        {
-            objects = objects.saturating_sub(oldest.objects.load(Ordering::Relaxed));
-        }
-        views.push_back((now, view.clone()));
-        view
+    pub(super) fn view(&self, audience: &Audience) -> SharedView {
+        self.views.get_with_by_ref(audience, Default::default).0
+    }
+
+    /// Weighs a view again. One that was evicted meanwhile stays out, because it may have missed a call of [`Self::forget`].
+    pub(super) fn set_view_size(&self, audience: Audience, objects: usize) {
+        let entry = self.views.entry(audience);
+        entry.and_compute_with(|cached| cached.map_or(Op::Nop, |cached| Op::Put((cached.into_value().0, objects))));
+        self.views.run_pending_tasks();
     }
 
     /// The cached list if the clock has not changed it, otherwise what `make` gives.
     pub(super) fn list(&self, key: ListKey, now: u64, make: impl FnOnce() -> List) -> Arc<List> {
-        let found = {
-            let mut lists = self.lists.lock();
-            let at = lists.iter().position(|(_, known, _)| *known == key);
-            at.and_then(|at| lists.remove(at)).map(|(.., list)| list)
-        };
-        let list = found.filter(|list| list.valid.contains(&now)).unwrap_or_else(|| Arc::new(make()));
-        let mut lists = self.lists.lock();
-        let mut bytes = list.bytes() + lists.iter().map(|(.., it)| it.bytes()).sum::<usize>();
-        while (lists.len() >= LISTS_MAX || bytes > LIST_BYTES_MAX)
-            && let Some((.., oldest)) = lists.pop_front()
-        {
-            bytes -= oldest.bytes();
-        }
-        lists.push_back((now, key, list.clone()));
-        list
+        self.lists.get(&key).filter(|list| list.valid.contains(&now)).unwrap_or_else(|| {
+            let list = Arc::new(make());
+            self.lists.insert(key, list.clone());
+            self.lists.run_pending_tasks();
+            list
+        })
     }
 
     /// Frees the lists of a view that has changed.
     pub(super) fn drop_lists(&self, client: &Client, view_digest: u64) {
-        self.lists.lock().retain(|(_, key, _)| key.view_digest != view_digest || key.client != *client);
+        let outdated = self.lists.iter().filter(|(key, _)| key.view_digest == view_digest && key.client == *client);
+        outdated.for_each(|(key, _)| self.lists.invalidate(&*key));
     }
 
-    pub(super) fn drop_idle(&self, now: u64) {
-        self.views.lock().retain(|(used, _)| used + IDLE_S_MAX > now);
-        self.lists.lock().retain(|(used, ..)| used + IDLE_S_MAX > now);
+    /// Frees idle and invalidated entries, which `moka` otherwise does only while it is used.
+    pub(super) fn free_evicted(&self) {
+        self.views.run_pending_tasks();
+        self.lists.run_pending_tasks();
     }
 
     /// Drops the values of these objects, also where nobody asks for a list again.
     pub(super) fn forget(&self, objects: &BTreeSet<ObjectUuid>) {
-        let views: Vec<Arc<SharedView>> = self.views.lock().iter().map(|(_, view)| view.clone()).collect();
-        for shared in views {
-            let mut view = shared.view.lock();
+        for (_, (shared, _)) in &self.views {
+            let mut view = shared.lock();
             objects.iter().for_each(|object| view.forget(object));
         }
-        self.lists.lock().retain(|(.., list)| !list.objects().any(|object| objects.contains(object)));
+        let affected = self.lists.iter().filter(|(_, list)| list.objects().any(|object| objects.contains(object)));
+        affected.for_each(|(key, _)| self.lists.invalidate(&*key));
+        self.free_evicted();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_policy::ClientKind;
+
+    use super::*;
+
+    #[test]
+    fn a_growing_view_evicts_the_least_recently_used_and_an_oversized_one_is_kept() {
+        let cache = Cache::default();
+        let audience = |number: u8| Audience {
+            client: Client::new(ClientKind::Organisation),
+            organisation: ObjectUuid([number; 16]),
+            surface: Surface::BlockList,
+        };
+        let request = |number: u8, objects: usize| {
+            let view = cache.view(&audience(number));
+            cache.set_view_size(audience(number), objects);
+            view
+        };
+        let cached = || [0, 1, 2].map(|number| cache.views.contains_key(&audience(number)));
+        let views = [0, 1, 0, 2].map(|number| request(number, VIEW_OBJECTS_MAX / 2));
+        assert!(Arc::ptr_eq(&views[0], &views[2]));
+        cache.set_view_size(audience(1), 1);
+        assert_eq!(cached(), [true, false, true]);
+        request(2, VIEW_OBJECTS_MAX + 1);
+        assert_eq!(cached(), [false, false, true]);
     }
 }

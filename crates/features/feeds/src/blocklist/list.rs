@@ -19,7 +19,7 @@ const DIGEST_BLOCK_BYTES: usize = 64 << 10;
 const PREFETCH_ROWS: usize = 128;
 
 /// Which values a list has, and how they are written.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Filter {
     pub(super) syntax: Syntax,
     /// Empty for all.

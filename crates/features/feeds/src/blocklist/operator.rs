@@ -168,7 +168,7 @@ impl BlockLists {
     pub(super) fn check(&self, request: Weak<()>) -> Result<(), ServiceError> {
         let now = self.now();
         let decisions = self.decisions.read()?;
-        self.cache.drop_idle(now);
+        self.cache.free_evicted();
         let settled = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
         let is_due = |hub: &HubId, parts: &[&Part]| {
             let accepted_until = decisions.of(hub).accepted_until;

@@ -1,7 +1,6 @@
 //! Makes the block list for a request, from the caches as far as they are current.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
 use cresset_gateway::{GatewayContext, HttpError};
@@ -49,12 +48,12 @@ impl BlockLists {
         let client = &reader.principal().client;
         let organisation = reader.principal().organisation;
         let audience = Audience { client: client.clone(), organisation, surface: reader.surface() };
-        let shared = self.cache.view(audience, self.now());
-        let mut view = shared.view.lock();
+        let shared = self.cache.view(&audience);
+        let mut view = shared.lock();
         let earlier = view.digest;
         // The request may have waited for the view, and must not take it back to an older policy.
         let refreshed = self.refresh(&mut view, &reader.refreshed());
-        shared.objects.store(view.parts.len(), Ordering::Relaxed);
+        self.cache.set_view_size(audience, view.parts.len());
         refreshed?;
         if view.digest != earlier {
             self.cache.drop_lists(client, earlier);
