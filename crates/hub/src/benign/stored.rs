@@ -7,13 +7,15 @@ use cresset_interop::warninglist::WarningList;
 use cresset_protocol::domain::NATIVE;
 use cresset_provenance::{Store, StoreError};
 
-use super::entry::Entry;
+use super::entry::{Entry, EntryKind};
 use crate::datasets::Dataset;
 use crate::error::ServiceError;
 
 /// The entries as JSON.
 const ENTRIES: &str = Dataset::BenignEntries.declaration().key;
-/// Their digest: a gateway process reads it after every commit of the writer.
+/// Refusals of declared sites. Release 0.3.0 does not know their kind, and would lose every entry in the same row.
+const REFUSALS: &str = "benign/entries-refused";
+/// The digest of both rows: a gateway process reads it after every commit of the writer.
 const REVISION: &str = "benign/revision";
 /// Prefix of the files of lists, by their SHA-256.
 const LIST: &str = Dataset::BenignLists.declaration().key;
@@ -37,13 +39,15 @@ impl Stored {
     pub(super) fn read(store: &Store, known: &Self) -> Result<Self, StoreError> {
         // First, so that a change in between leaves an outdated revision and is read the next time.
         let revision = store.cursors.cursor(REVISION)?;
-        let entries: Vec<Entry> = match store.cursors.cursor(ENTRIES)? {
-            Some(row) => serde_json::from_slice(&row).unwrap_or_else(|error| {
-                tracing::error!(%error, "cannot read the entries of `cresset benign`; add them again");
-                Vec::new()
-            }),
-            None => Vec::new(),
-        };
+        let mut entries = Vec::new();
+        for name in [ENTRIES, REFUSALS] {
+            let Some(row) = store.cursors.cursor(name)? else { continue };
+            match serde_json::from_slice::<Vec<Entry>>(&row) {
+                Ok(read) => entries.extend(read),
+                Err(error) => tracing::error!(%error, "cannot read the entries of `cresset benign`; add them again"),
+            }
+        }
+        entries.sort_by_cached_key(Entry::key);
         let mut lists = BTreeMap::new();
         for entry in &entries {
             let Some(sha256) = &entry.sha256 else { continue };
@@ -95,8 +99,14 @@ impl Stored {
             return Err(ServiceError::usage(format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20))
                 .hint("remove one with `cresset benign remove NAME`"));
         }
-        let json = serde_json::to_vec(&self.entries).map_err(ServiceError::internal)?;
-        self.revision = Some(NATIVE.digest(&[json.as_slice()]).to_vec());
+        let (refusals, others): (Vec<&Entry>, Vec<&Entry>) =
+            self.entries.iter().partition(|entry| entry.kind == EntryKind::Refused);
+        let json = serde_json::to_vec(&others).map_err(ServiceError::internal)?;
+        let refusals_json = serde_json::to_vec(&refusals).map_err(ServiceError::internal)?;
+        self.revision = Some(NATIVE.digest(&[json.as_slice(), refusals_json.as_slice()]).to_vec());
+        if !refusals.is_empty() || store.cursors.cursor(REFUSALS)?.is_some() {
+            rows.push((REFUSALS.to_owned(), Some(refusals_json)));
+        }
         rows.extend(file.map(|(sha256, json)| (format!("{LIST}{sha256}"), Some(json))));
         rows.extend([(ENTRIES.to_owned(), Some(json)), (REVISION.to_owned(), self.revision.clone())]);
         Ok(store.cursors.change_cursors(rows)?)

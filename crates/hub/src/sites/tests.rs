@@ -155,3 +155,19 @@ async fn an_uploaded_document_declares_nothing() {
     publisher.benign.reload().unwrap();
     assert!(publisher.benign.declared_sites().is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_leaves_the_row_that_earlier_releases_read_unchanged() {
+    let hub = TestHub::start(|_| ()).await;
+    let at = &hub.services;
+    let row = |name: &str| at.log.store.cursors.cursor(name).unwrap().unwrap();
+    let terms = Terms { by: "a test".into(), reason: "checked".into(), lifetime_s: None };
+    at.publisher.benign.add(&values("bank.example"), false, &terms).unwrap();
+    let entries = row("benign/entries");
+    let revision = row("benign/revision");
+    at.publisher.benign.refuse_sites(&at.log.me, &[], &terms).unwrap();
+    assert_eq!(row("benign/entries"), entries);
+    assert_ne!(row("benign/revision"), revision, "gateway processes must notice the refusal");
+    at.publisher.benign.accept_sites(&at.log.me, &[]).unwrap();
+    assert_eq!(row("benign/entries-refused"), b"[]");
+}
