@@ -10,6 +10,7 @@ use std::time::Duration;
 use cresset_interop::Parsed;
 use cresset_interop::benign::SiteChecker;
 use cresset_interop::observable::Observable;
+use cresset_protocol::ids::HubId;
 use parking_lot::Mutex;
 use tokio::task::block_in_place;
 
@@ -19,6 +20,7 @@ use crate::log::is_kept;
 use crate::order::PublishOrder;
 use crate::publish::history::Published;
 use crate::publish::{self, Outcome, PublishError, Publisher};
+use crate::suppression::Needle;
 
 /// One number stays free for the notice to hubs that do not get the later version.
 const VERSION_STEP: u64 = 2;
@@ -42,7 +44,7 @@ impl Sites {
     /// Adds sites; none if one of them is invalid. Returns the number of other hubs that get the declaration.
     pub fn declare(&self, values: &[String]) -> Result<usize, ServiceError> {
         let added = canonical(values)?;
-        self.change(|sites| Ok(sites | &added))
+        self.change(|sites| Ok(sites | &added)).map(|recipients| recipients.len())
     }
 
     /// Removes sites; none if one of them is not declared. Returns the number of other hubs that get the declaration.
@@ -53,12 +55,20 @@ impl Sites {
             Some(site) => Err(ServiceError::not_found_text(format!("this hub has not declared `{site}`"))
                 .hint("for a site of another hub, use `cresset sites refuse`")),
         })
+        .map(|recipients| recipients.len())
+    }
+
+    /// Retracts the sites that contain a data subject's value. Returns the countries of the hubs that get the new version.
+    pub(crate) fn erase(&self, needle: &Needle) -> Result<BTreeSet<String>, ServiceError> {
+        let recipients = self.change(|sites| Ok(sites.iter().filter(|site| !needle.is_in(site)).cloned().collect()))?;
+        let membership = self.publisher.membership.snapshot();
+        Ok(recipients.iter().filter_map(|id| membership.roster.hub(id)).map(|hub| hub.country.to_string()).collect())
     }
 
     fn change(
         &self,
         change: impl FnOnce(&BTreeSet<String>) -> Result<BTreeSet<String>, ServiceError>,
-    ) -> Result<usize, ServiceError> {
+    ) -> Result<Vec<HubId>, ServiceError> {
         let _changing = self.changing.lock();
         let publisher = &self.publisher;
         self.check_ready()?;
@@ -102,11 +112,12 @@ impl Sites {
         log.leaving.check()
     }
 
-    fn release(&self, parsed: Parsed) -> Result<usize, ServiceError> {
+    fn release(&self, parsed: Parsed) -> Result<Vec<HubId>, ServiceError> {
         let order = PublishOrder::default();
         let mut plans = publish::plan_as_marked(&self.publisher, parsed, &order)?;
         plans.iter_mut().for_each(|planned| planned.keep_at_home = true);
-        let recipients = plans.iter().flat_map(|planned| &planned.plan.views).map(|view| view.hubs.len()).sum();
+        let views = plans.iter().flat_map(|planned| &planned.plan.views);
+        let recipients = views.flat_map(|view| &view.hubs).copied().collect();
         match publish::execute(&self.publisher, plans, &order).pop() {
             Some(Outcome::Published(published)) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
             Some(Outcome::Refused(_, error)) => return Err(error.into()),

@@ -329,7 +329,8 @@ impl Services {
         });
         let ledger = Arc::new(Ledger::open(backend.fence(config), backend.lease().is_some())?);
         let recalls = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
-        let subjects = Arc::new(Subjects::new(publisher.clone(), recalls.clone(), ledger));
+        let sites = Arc::new(Sites::new(publisher.clone()));
+        let subjects = Arc::new(Subjects::new(publisher.clone(), recalls.clone(), sites.clone(), ledger));
         let imports = Arc::new(Imports::new(publisher.clone(), recalls.clone()));
         let sightings = Arc::new(Sightings::new(log.clone(), catalog.clone(), publisher.clone()));
         let ingest = Arc::new(Ingest {
@@ -380,7 +381,7 @@ impl Services {
             policy,
             catalog,
             review,
-            sites: Arc::new(Sites::new(publisher.clone())),
+            sites,
             publisher,
             withdrawals: recalls,
             imports,

@@ -95,9 +95,10 @@ impl Subjects {
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me);
         if let Some(newest) = own.iter().map(|record| record.object.version).max() {
             // First, so that the rest is never lost, and no MISP server deletes the event for good in between.
-            let revised = if is_served { self.revise(uuid, needle, &request.rest) } else { Ok(None) };
-            match revised.and_then(|revised| revised.map(|rest| rest.publish(publisher, Some(by))).transpose()) {
-                Ok(published) => published.into_iter().for_each(|published| erased.note_rest(published)),
+            let republished =
+                if is_served { self.republish(uuid, needle, &request.rest, by, &mut erased) } else { Ok(()) };
+            match republished {
+                Ok(()) => {}
                 Err(error) if error.kind == ErrorKind::Invalid => erased.obstacle = Some(error.message),
                 Err(error) => return Err(error),
             }
@@ -125,6 +126,31 @@ impl Subjects {
             }
         }
         Ok(erased)
+    }
+
+    /// Whether the rest of an object is published as this hub's site declaration, which cannot be made from a document.
+    pub(super) fn redeclares_sites(&self, uuid: &ObjectUuid, rest: &Rest) -> bool {
+        matches!(rest, Rest::Republish)
+            && self.publisher.benign.own_declaration().is_some_and(|own| own.record.object.uuid == *uuid)
+    }
+
+    /// Publishes the next version of an own object, if one is asked for, and records it in `erased`.
+    fn republish(
+        &self,
+        uuid: &ObjectUuid,
+        needle: &Needle,
+        rest: &Rest,
+        by: u32,
+        erased: &mut ErasedObject,
+    ) -> Result<(), ServiceError> {
+        if self.redeclares_sites(uuid, rest) {
+            erased.shared_with = self.sites.erase(needle)?;
+            let declaration = self.publisher.benign.own_declaration();
+            erased.republished = declaration.map(|own| (uuid.hyphenated(), own.record.object.version.0));
+        } else if let Some(revised) = self.revise(uuid, needle, rest)? {
+            erased.note_rest(revised.publish(&self.publisher, Some(by))?);
+        }
+        Ok(())
     }
 
     /// The next version of an own object; `None` if none is asked for.

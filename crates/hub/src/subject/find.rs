@@ -158,7 +158,7 @@ impl Subjects {
         for gateway in &self.gateways {
             found.accounts.extend(gateway.recipients(&uuid)?);
         }
-        if found.own && found.served {
+        if found.own && found.served && !self.redeclares_sites(&uuid, rest) {
             found.obstacle = self.revise(&uuid, needle, rest).err().map(|error| error.message);
         }
         if !found.own && !matches!(rest, Rest::Replace(_)) {

@@ -30,6 +30,7 @@ use crate::counted_lock::CountedLock;
 use crate::datasets::Dataset;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
+use crate::sites::Sites;
 pub use crate::suppression::Needle;
 use crate::withdrawal::Withdrawals;
 
@@ -60,6 +61,7 @@ pub trait GatewayData: Send + Sync {
 pub struct Subjects {
     publisher: Arc<Publisher>,
     withdrawals: Arc<Withdrawals>,
+    sites: Arc<Sites>,
     ledger: Arc<Ledger>,
     gateways: Vec<Arc<dyn GatewayData>>,
     /// The ingest lock: no object that was screened without a value is stored after that value is listed.
@@ -70,9 +72,14 @@ pub struct Subjects {
 
 impl Subjects {
     /// Builds the service from its dependencies.
-    pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>, ledger: Arc<Ledger>) -> Self {
+    pub(crate) fn new(
+        publisher: Arc<Publisher>,
+        withdrawals: Arc<Withdrawals>,
+        sites: Arc<Sites>,
+        ledger: Arc<Ledger>,
+    ) -> Self {
         let searches = Cache::builder().max_capacity(SEARCHES_MAX).eviction_policy(EvictionPolicy::lru()).build();
-        Self { publisher, withdrawals, ledger, gateways: Vec::new(), intake: Arc::default(), searches }
+        Self { publisher, withdrawals, sites, ledger, gateways: Vec::new(), intake: Arc::default(), searches }
     }
 
     /// The same service, which also looks at what these gateways keep.

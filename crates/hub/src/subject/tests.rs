@@ -545,3 +545,24 @@ async fn datasets_are_erased_reported_or_named_as_they_declare() {
     let is_unseen = |name: &str| found.unseen.iter().any(|line| line.starts_with(name));
     assert!(is_unseen("imported warning lists") && is_unseen("MISP drafts") && !is_unseen("benign values"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasing_a_declared_site_keeps_the_other_sites() {
+    const SITE: &str = "jane-doe.example";
+    let hub = TestHub::start(|_| ()).await;
+    let owner = hub.start_peer("EE", cresset_interop::Formats::default()).await;
+    let guarded_at_peer = || {
+        // Twice, because a view waits for the withdrawals before it.
+        (0..2).for_each(|_| replicate(&owner, &hub.services));
+        hub.services.publisher.benign.reload().unwrap();
+        hub.services.publisher.benign.declared_sites().remove(0).guarded
+    };
+    owner.sites.declare(&["bank.example".into(), SITE.into()]).unwrap();
+    assert_eq!(guarded_at_peer(), ["bank.example", SITE]);
+    assert_eq!(find(&owner, SITE).objects[0].obstacle, None);
+
+    let erased = erase(&owner, SITE).objects.remove(0);
+    assert!(erased.withdrawn && erased.republished.is_some() && erased.shared_with.contains("AT"));
+    assert!(find(&owner, SITE).objects.is_empty());
+    assert_eq!(guarded_at_peer(), ["bank.example"]);
+}
