@@ -52,7 +52,7 @@ pub mod lifecycle;
 pub mod log;
 pub mod membership;
 pub mod order;
-mod parallel;
+pub mod parallel;
 pub mod policy;
 pub mod publish;
 pub mod retention;

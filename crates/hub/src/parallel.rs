@@ -50,8 +50,8 @@ fn threads(name: &'static str) -> Option<ThreadPool> {
     builder.start_handler(|_| lower_priority()).build().ok()
 }
 
-/// Only Linux has a nice value for each thread.
-pub(crate) fn lower_priority() {
+/// Lowers the priority of the calling thread. Only Linux has a nice value for each thread.
+pub fn lower_priority() {
     if cfg!(target_os = "linux")
         && let Err(error) = rustix::process::nice(NICE)
     {

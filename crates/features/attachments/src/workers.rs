@@ -3,12 +3,11 @@
 use std::io;
 use std::sync::LazyLock;
 
+use cresset_hub::parallel::lower_priority;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 use tokio::sync::oneshot;
 
 const THREADS: usize = 4;
-/// Added to their nice value. They still get a tenth of a busy core.
-const NICE: i32 = 10;
 
 /// Where the system gives no threads, the caller does the work.
 static POOL: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
@@ -34,14 +33,5 @@ impl<T: Send + 'static> Job<T> {
 
     pub(crate) async fn result(self) -> io::Result<T> {
         self.0.await.map_err(io::Error::other)
-    }
-}
-
-/// Only Linux has a nice value for each thread.
-fn lower_priority() {
-    if cfg!(target_os = "linux")
-        && let Err(error) = rustix::process::nice(NICE)
-    {
-        tracing::debug!(%error, "attachments are handled at normal priority");
     }
 }

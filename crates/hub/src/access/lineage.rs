@@ -7,8 +7,7 @@ use super::decision::Grant;
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
 use crate::catalog::Transferred;
-use crate::error::ServiceError;
-use crate::inputs::{Input, Inputs};
+use crate::inputs::Input;
 
 impl ObjectHandle {
     /// This version as an input of a derived object. Name only what the author's [`Reader`] has shown.
@@ -43,18 +42,6 @@ impl Reader<'_> {
     pub fn imported_from(&self, handle: &ObjectHandle, grant: &Grant) -> Result<Option<String>, StoreError> {
         let Some(record) = handle.record.as_deref().filter(|_| !grant.is_anonymous()) else { return Ok(None) };
         self.access.catalog.imported_from(&self.access.log.membership.snapshot(), record)
-    }
-
-    /// The current versions of objects that the principal names as inputs. A hidden one is refused in the same words as an absent one.
-    pub fn named_inputs(&self, uuids: impl IntoIterator<Item = ObjectUuid>) -> Result<Inputs, ServiceError> {
-        let input = |uuid: ObjectUuid| -> Result<Input, ServiceError> {
-            let handle = self.visible_version(&uuid)?.ok_or_else(|| {
-                let message = format!("input `{}` is not an object that your account sees", uuid.hyphenated());
-                ServiceError::not_found_text(message).hint("check the UUID, and leave out what was withdrawn")
-            })?;
-            Ok(handle.as_input())
-        };
-        uuids.into_iter().map(input).collect()
     }
 
     fn visible_version(&self, uuid: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {

@@ -76,7 +76,7 @@ impl Folder {
     }
 
     /// Like [`Self::read`], with `None` for a missing file.
-    pub(crate) fn read_optional(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
+    pub fn read_optional(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
         match self.read(name, bytes_max) {
             Err(DataDirError::Missing { .. }) => Ok(None),
             bytes => bytes.map(Some),

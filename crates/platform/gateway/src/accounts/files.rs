@@ -64,8 +64,8 @@ impl AccountFiles {
     /// Missing files mean no accounts. The file of all accounts is decoded only if it is another than before.
     pub(super) fn read(&mut self) -> Result<Arc<AccountIndex>, DataDirError> {
         // In this order for the same reason as in a backup.
-        let changes = self.bytes(CHANGES)?;
-        let all = self.bytes(ALL)?;
+        let changes = self.folder.read_optional(CHANGES, FILE_BYTES_MAX)?;
+        let all = self.folder.read_optional(ALL, FILE_BYTES_MAX)?;
         self.changed = Changed::default();
         let Some(all) = all else {
             self.base = None;
@@ -122,13 +122,6 @@ impl AccountFiles {
         self.base = Some(Base { digest: digest_of(&bytes), bytes: bytes.len(), index: index.clone() });
         self.changed = Changed::default();
         Ok(())
-    }
-
-    fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>, DataDirError> {
-        match self.folder.read(name, FILE_BYTES_MAX) {
-            Err(DataDirError::Missing { .. }) => Ok(None),
-            bytes => bytes.map(Some),
-        }
     }
 
     fn decode(&self, name: &str, bytes: &[u8]) -> Result<Records, DataDirError> {
