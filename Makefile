@@ -79,7 +79,7 @@ test: $(if $(P),setup,build) ## the quick tests and the demo; P=hub runs all tes
 	@./.ci/setup $(TEST_PACKAGES)
 	@$(if $(P),./.ci/test-crate "$(P)" $(T),./.ci/test)
 
-test-system: build softtoken ## the slow tests, the second verifier, the simulator, torture, scenarios and the console in a browser
+test-system: build softtoken ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
 	@./.ci/setup $(TEST_PACKAGES) postgresql chromium e2fsprogs $$(command -v npm >/dev/null || echo npm) \
 	  $$(command -v qemu-storage-daemon >/dev/null || echo qemu-system-common)
 	@./.ci/suricata
@@ -101,8 +101,9 @@ guides: build softtoken ## found a consortium and enrol hubs from the text of th
 reference: programs ## regenerate the reference pages of the manual from the programs
 	./.ci/reference
 
-oracle: softtoken ## tests against OpenSSL 3.6 (links OpenSSL, built apart)
-	$(CARGO_QUICK) test -p cresset-oracle
+oracle: programs ## OpenSSL 3.5 or newer checks a hub's TLS handshakes, signatures and certificates
+	@./.ci/prebuilt install openssl
+	@./.ci/oracle
 
 lint: setup ## formatting, clippy, shellcheck, ruff and mypy
 	cargo fmt --all --check

@@ -37,6 +37,9 @@ pub(crate) struct Options {
     /// Begin a month ago, and fill that month with invented traffic in all formats. Needs a C compiler.
     #[arg(long)]
     month: bool,
+    /// Keep all keys in files, even if a PKCS#11 token is available.
+    #[arg(long)]
+    keys_in_files: bool,
     /// Add this account at every hub, as in "soc@bank.example --kind constituent". Can be repeated.
     #[arg(long = "account", value_name = "NAME OPTIONS")]
     accounts: Vec<Account>,
@@ -47,7 +50,8 @@ pub(crate) struct Options {
 
 /// Founds the network, starts it and says how to use it.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let mut programs = Programs::with_any_token()?;
+    let mut programs =
+        if options.keys_in_files { Programs::with_keys_in_files()? } else { Programs::with_any_token()? };
     let root = absolute(&options.dir)?;
     let countries = Vec::from_iter(options.countries.iter().map(String::as_str));
     let mut topology = if countries.is_empty() {

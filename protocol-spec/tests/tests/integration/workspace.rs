@@ -205,7 +205,6 @@ const DIRECTION: [(&str, &[&str]); 40] = [
     ("testnet/sim", &["protocol"]),
     ("testnet/softtoken", &[]),
     ("testnet/support", &[]),
-    ("testnet/oracle", &["protocol", "crypto"]),
 ];
 
 /// Crates that only one member may name.

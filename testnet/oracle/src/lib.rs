@@ -1,1 +1,0 @@
-//! Placeholder while the dependency set is fixed.
