@@ -134,7 +134,7 @@ bench-postgres: optimised ## a hub on PostgreSQL beside an embedded one; LOAD="-
 	@$(WITH_OPTIMISED) ./.ci/bench-postgres $(LOAD)
 
 bench-micro: setup ## single components, with criterion
-	$(CARGO_OPTIMISED) bench --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
+	$(WITH_OPTIMISED) $(CARGO_OPTIMISED) bench --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
 
 bench-large: setup ## growth of the store up to ten million leaves, and the audit of one million (minutes, and 8 GiB of disk)
 	CRESSET_BENCH_LARGE=1 $(CARGO_OPTIMISED) bench --bench growth --bench scale

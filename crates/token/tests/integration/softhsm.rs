@@ -35,12 +35,6 @@ fn signs_concurrently() {
 }
 
 #[test]
-fn rates_are_printed() {
-    let Some(module) = softhsm() else { return };
-    crate::support::print_rates(&module.open(&with_software_keys(&module)));
-}
-
-#[test]
 fn without_a_directory_there_is_no_ml_dsa() {
     let Some(module) = softhsm() else { return };
     let store = module.open(&module.token("hub"));

@@ -49,12 +49,6 @@ fn signs_concurrently() {
 }
 
 #[test]
-fn rates_are_printed() {
-    let Some(module) = softtoken() else { return };
-    crate::support::print_rates(&module.open(&module.token("hub")));
-}
-
-#[test]
 fn several_tokens_of_one_module_work_side_by_side() {
     let Some(module) = softtoken() else { return };
     let one = module.open(&module.token("one"));

@@ -139,23 +139,6 @@ pub(crate) fn signs_concurrently(store: &dyn KeyStore) {
     });
 }
 
-/// Signatures per second, printed for whoever runs the test with `--nocapture`.
-pub(crate) fn print_rates(store: &dyn KeyStore) {
-    const ROUNDS: u32 = 200;
-    let p384 = name("rate-p384");
-    let ml_dsa = name("rate-ml-dsa");
-    store.generate_p384(&p384).unwrap();
-    store.generate_ml_dsa_65(&ml_dsa).unwrap();
-    let rate = |sign: &dyn Fn()| {
-        let start = std::time::Instant::now();
-        (0..ROUNDS).for_each(|_| sign());
-        f64::from(ROUNDS) / start.elapsed().as_secs_f64()
-    };
-    let p384_rate = rate(&|| drop(store.sign_p384(&p384, b"checkpoint").unwrap()));
-    let ml_dsa_rate = rate(&|| drop(store.sign_ml_dsa_65(&ml_dsa, b"checkpoint").unwrap()));
-    println!("P-384 {p384_rate:.0}/s, ML-DSA-65 {ml_dsa_rate:.0}/s, each signature verified");
-}
-
 /// A module under test with its configuration in a directory of its own.
 pub(crate) struct TestModule {
     pub(crate) path: PathBuf,
