@@ -125,7 +125,7 @@ fn hostile_attributes_make_no_document() {
 proptest! {
     #[test]
     fn any_bytes_are_judged_without_panic(bytes: Vec<u8>) {
-        let _ = parse(&bytes);
+        prop_assert!(parse(&bytes).is_err() || std::str::from_utf8(&bytes).is_ok(), "accepted invalid UTF-8");
     }
 
     #[test]

@@ -327,6 +327,16 @@ async fn withdrawing_a_restricted_object_releases_nothing_that_it_restricted() {
 mod slow {
     use super::*;
 
+    /// Waits until the followers have handled every change, so that none of their work counts towards the next request.
+    async fn counters_after_followers(hubs: &mut Hubs) -> crate::catalog::Counters {
+        let catalog = hubs.origin.services.catalog.clone();
+        let head = catalog.encode_cursor(catalog.head().unwrap()).unwrap().into_bytes();
+        let is_at_head =
+            |name: &str| catalog.store.cursors.cursor(&format!("follower/{name}")).unwrap().as_ref() == Some(&head);
+        hubs.until(|_| ["cleanup", "erased-values", "related", "retention"].into_iter().all(is_at_head)).await;
+        settled_counters(&catalog).await
+    }
+
     #[tokio::test(flavor = "multi_thread")]
     async fn a_request_reads_no_more_in_a_larger_store() {
         let mut hubs = Hubs::start().await;
@@ -342,19 +352,18 @@ mod slow {
             let last = numbers.end;
             let file: Vec<String> = numbers.map(|number| hubs.bundle(&request(number)).to_string()).collect();
             hubs.send(file.join("\n"), PublishQuery::default()).await;
-            let catalog = hubs.origin.services.catalog.clone();
-            let mut attempts = Vec::new();
-            let mut before = settled_counters(&catalog).await;
-            // A background task that is late with the file adds to one attempt. A cost of the request is in all of them.
+            let mut before = counters_after_followers(&mut hubs).await;
             for number in last..last + 3 {
                 hubs.publish(&request(number), None).await;
-                let after = settled_counters(&catalog).await;
-                attempts.push((after.rows_read - before.rows_read, after.objects_opened - before.objects_opened));
+                let after = counters_after_followers(&mut hubs).await;
+                costs.push((after.rows_read - before.rows_read, after.objects_opened - before.objects_opened));
                 before = after;
             }
-            costs.extend(attempts.into_iter().min());
         }
-        assert!(costs[1].0 <= costs[0].0 + 10 && costs[1].1 <= costs[0].1, "{costs:?}");
+        let (small, large) = costs.split_at(3);
+        for (small, large) in small.iter().zip(large) {
+            assert!(large.0.abs_diff(small.0) <= 10 && large.1 <= small.1, "(rows, objects) per request: {costs:?}");
+        }
     }
 
     #[tokio::test(flavor = "multi_thread")]
