@@ -525,7 +525,7 @@ fn the_specification_example_holds() {
         ("K_obj", object_key.reveal()),
         ("K_env", keys.key.as_slice()),
         ("commitment", keys.commitment.as_bytes()),
-        ("first octets", &body[..32]),
+        ("first bytes", &body[..32]),
         ("tag", &body[body.len() - 16..]),
         ("segment root", header.segment_root().as_bytes()),
         ("wire form", &header.to_wire()),

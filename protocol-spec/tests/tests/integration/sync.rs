@@ -62,9 +62,9 @@ fn every_value_of_the_example_is_in_the_chapter() {
     assert_eq!(note.len(), 4_696);
     let lines = [
         format!("{:<11} {}", "before", hex(&bytes[..at])),
-        format!("{:<11} 4,696 octets: the text of 2.1, an empty line, two signature lines", "note"),
+        format!("{:<11} 4,696 bytes: the text of 2.1, an empty line, two signature lines", "note"),
         format!("{:<11} {}", "after", hex(&bytes[at + note.len()..])),
-        format!("{:<11} {} octets", "together", bytes.len()),
+        format!("{:<11} {} bytes", "together", bytes.len()),
         format!("{:<11} {}", "message id", message_id),
     ];
     let chapter = text(CHAPTER);
