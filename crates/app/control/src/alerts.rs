@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_alerts::{
     AlertDetail, AlertEntry, AlertError, Alerts, Author, ClearForm, EarlyWarningDraft, FORM_BYTES_MAX, Filter, Sent,
     form_from_json,
@@ -29,7 +30,21 @@ pub enum Failure {
     Other(Refusal),
 }
 
-pub async fn list(State(alerts): Service, query: Asked<Filter>) -> Reply<AlertList> {
+pub fn routes(alerts: Arc<Alerts>) -> Router {
+    Router::new()
+        .route("/v1/alerts", get(list).post(send))
+        .route("/v1/alerts/{id}", get(show))
+        .route("/v1/alerts/{id}/update", post(update))
+        .route("/v1/alerts/{id}/clear", post(clear))
+        .route("/v1/alerts/{id}/acknowledge", post(acknowledge))
+        .route("/v1/alerts/{id}/early-warning", post(early_warning))
+        .route("/v1/alerts/{id}/early-warning/draft", post(draft))
+        .route("/v1/messages", get(messages).post(send_message))
+        .route("/v1/messages/{id}", get(thread))
+        .with_state(alerts)
+}
+
+async fn list(State(alerts): Service, query: Asked<Filter>) -> Reply<AlertList> {
     let filter = asked(query)?;
     reading(alerts, move |alerts, reader| {
         Ok(AlertList { alerts: alerts.list(reader, &filter)?, escalations: alerts.escalations(reader)? })
@@ -37,57 +52,57 @@ pub async fn list(State(alerts): Service, query: Asked<Filter>) -> Reply<AlertLi
     .await
 }
 
-pub async fn show(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDetail> {
+async fn show(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDetail> {
     let id = uuid(&id)?;
     let absent = || ServiceError::not_found_text("there is no such alert").hint(LISTS);
     reading(alerts, move |alerts, reader| alerts.show(reader, &id)?.ok_or_else(absent)).await
 }
 
-pub async fn send(State(alerts): Service, body: Body) -> Reply<Sent> {
+async fn send(State(alerts): Service, body: Body) -> Reply<Sent> {
     let form = form(body).await?;
     Ok(Json(alerts.send(&Author::operator(), form).await?))
 }
 
-pub async fn update(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
+async fn update(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
     let id = uuid(&id)?;
     let form = form(body).await;
     Ok(Json(alerts.update(&Author::operator(), id, form?).await?))
 }
 
-pub async fn clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
+async fn clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
     let id = uuid(&id)?;
     let form = form::<ClearForm>(body).await;
     Ok(Json(alerts.clear(&Author::operator(), id, form?.note).await?))
 }
 
-pub async fn acknowledge(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertEntry> {
+async fn acknowledge(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertEntry> {
     let id = uuid(&id)?;
     Ok(Json(alerts.acknowledge(&Author::operator(), id).await?))
 }
 
-pub async fn early_warning(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
+async fn early_warning(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<Sent> {
     let id = uuid(&id)?;
     let form = form(body).await;
     Ok(Json(alerts.send_early_warning(&Author::operator(), id, form?).await?))
 }
 
-pub async fn draft(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<EarlyWarningDraft> {
+async fn draft(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<EarlyWarningDraft> {
     let id = uuid(&id)?;
     let form = form(body).await;
     Ok(Json(alerts.prepare_early_warning(&Author::operator(), id, form?).await?))
 }
 
-pub async fn messages(State(alerts): Service, query: Asked<Filter>) -> Reply<MessageList> {
+async fn messages(State(alerts): Service, query: Asked<Filter>) -> Reply<MessageList> {
     let filter = asked(query)?;
     reading(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.messages(reader, &filter)? })).await
 }
 
-pub async fn thread(State(alerts): Service, Path(id): Path<String>) -> Reply<MessageList> {
+async fn thread(State(alerts): Service, Path(id): Path<String>) -> Reply<MessageList> {
     let id = uuid(&id)?;
     reading(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.thread(reader, &id)? })).await
 }
 
-pub async fn send_message(State(alerts): Service, body: Body) -> Reply<Sent> {
+async fn send_message(State(alerts): Service, body: Body) -> Reply<Sent> {
     let form = form(body).await?;
     Ok(Json(alerts.send_message(&Author::operator(), form).await?))
 }

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, Method};
 use axum::middleware::from_fn;
 use axum::response::Response;
 use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use cresset_alerts::Author;
 use cresset_api::attachments::{AppendQuery, ApprovalQuery, AttachmentList, AttachmentQuery, Dropped, UploadAnswer};
 use cresset_api::plans::{PlanAnswer, PlanQuery};
@@ -35,10 +35,9 @@ const LISTS: &str = "`cresset attachment list` shows the attachments";
 struct Service {
     attachments: Arc<Attachments>,
     access: Arc<Access>,
-    plans: Plans,
 }
 
-pub fn routes(attachments: Arc<Attachments>, access: Arc<Access>, plans: Plans) -> Router {
+pub fn routes(attachments: Arc<Attachments>, access: Arc<Access>) -> Router {
     Router::new()
         .route("/v1/attachments", get(list))
         .route("/v1/attachments/{id}", get(show))
@@ -52,7 +51,7 @@ pub fn routes(attachments: Arc<Attachments>, access: Arc<Access>, plans: Plans) 
         .route("/v1/attachment-uploads/{id}/plan", post(plan))
         .route("/v1/attachment-uploads/{id}/finish", post(finish))
         .route("/v1/attachment-uploads/{id}/cancel", post(cancel))
-        .with_state(Service { attachments, access, plans })
+        .with_state(Service { attachments, access })
 }
 
 async fn list(State(service): State<Service>, query: Asked<AttachmentQuery>) -> Answer<AttachmentList> {
@@ -130,16 +129,17 @@ async fn plan(State(service): State<Service>, caller: Caller, Path(id): Path<Str
 /// The body is the plan.
 async fn approve(
     State(service): State<Service>,
+    Extension(plans): Extension<Plans>,
     caller: Caller,
     query: Asked<ApprovalQuery>,
     body: Body,
 ) -> Answer<PlanAnswer> {
     let ApprovalQuery { sha256, reason } = asked(query)?;
     let file = read(body, PLAN_FILE_BYTES_MAX).await?;
-    let planned = block_in_place(|| service.plans.plan(&PlanQuery::default(), &file))?;
+    let planned = block_in_place(|| plans.plan(&PlanQuery::default(), &file))?;
     let id = uuid(planned.objects.first().map_or("", |object| object.uuid.as_str()))?;
     let manifest = service.attachments.uploads().document_to_approve(&id, &sha256).await?;
-    Ok(Json(block_in_place(|| service.plans.approve_manifest(caller, reason, &file, &manifest))?))
+    Ok(Json(block_in_place(|| plans.approve_manifest(caller, reason, &file, &manifest))?))
 }
 
 /// The body is an approved plan, or empty.

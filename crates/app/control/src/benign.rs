@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::benign::{BenignAnswer, BenignOrder, Change};
 use cresset_hub::benign::{Benign, Entry, Terms};
 use cresset_hub::error::ServiceError;
@@ -38,17 +39,21 @@ pub struct BenignValues {
     pub(super) orders: Orders,
 }
 
-pub async fn list(State(control): State<BenignValues>) -> Json<BenignAnswer> {
+pub(crate) fn routes(benign: BenignValues) -> Router {
+    Router::new().route("/v1/benign", get(list).post(change)).route("/v1/benign/lists", post(import)).with_state(benign)
+}
+
+async fn list(State(control): State<BenignValues>) -> Json<BenignAnswer> {
     let configured_lists = control.benign.configured_lists().iter().map(|list| list.name.clone()).collect();
     Json(BenignAnswer { entries: control.benign.entries(), configured_lists, warnings: Vec::new() })
 }
 
-pub async fn change(State(control): State<BenignValues>, caller: Caller, body: Body) -> Answer<BenignAnswer> {
+async fn change(State(control): State<BenignValues>, caller: Caller, body: Body) -> Answer<BenignAnswer> {
     let order: BenignOrder = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.change(caller, order))?))
 }
 
-pub async fn import(
+async fn import(
     State(control): State<BenignValues>,
     caller: Caller,
     query: Asked<ImportQuery>,

@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, Weak};
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use cresset_api::blocklist::{GROWTH_REMEDY, GrowthAnswer, GrowthRequest, growth_finding};
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use cresset_api::blocklist::{GROWTH_REMEDY, GrowthAnswer, GrowthRequest, ROUTE, growth_finding};
 use cresset_feeds::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus};
 use parking_lot::Mutex;
 use tokio::task::block_in_place;
@@ -32,12 +33,17 @@ impl GrowthWatch {
     }
 }
 
-pub async fn status(State((lists, _)): State<(Arc<BlockLists>, Orders)>) -> Answer<BlockListStatus> {
+pub fn routes(lists: Arc<BlockLists>) -> Router {
+    Router::new().route(ROUTE, get(status).post(order)).with_state(lists)
+}
+
+async fn status(State(lists): State<Arc<BlockLists>>) -> Answer<BlockListStatus> {
     Ok(Json(block_in_place(|| lists.status())?))
 }
 
-pub async fn order(
-    State((lists, orders)): State<(Arc<BlockLists>, Orders)>,
+async fn order(
+    State(lists): State<Arc<BlockLists>>,
+    Extension(orders): Extension<Orders>,
     caller: Caller,
     body: Body,
 ) -> Answer<GrowthAnswer> {

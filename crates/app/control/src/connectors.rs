@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_misp::MispGateway;
 use cresset_misp::connector::{ConnectionTest, ConnectorList, ConnectorStatus, Direction, SyncReport};
@@ -12,26 +13,37 @@ use crate::http::Answer;
 
 type Misp = State<Arc<MispGateway>>;
 
-pub async fn list(State(misp): Misp) -> Answer<ConnectorList> {
+pub fn routes(misp: Arc<MispGateway>) -> Router {
+    Router::new()
+        .route("/v1/misp", get(list))
+        .route("/v1/misp/{name}", get(status))
+        .route("/v1/misp/{name}/test", post(test))
+        .route("/v1/misp/{name}/pull", post(pull))
+        .route("/v1/misp/{name}/push", post(push))
+        .route("/v1/misp/{name}/withdraw/{event}", post(withdraw))
+        .with_state(misp)
+}
+
+async fn list(State(misp): Misp) -> Answer<ConnectorList> {
     Ok(Json(ConnectorList { servers: misp.connectors().list() }))
 }
 
-pub async fn status(State(misp): Misp, Path(name): Path<String>) -> Answer<ConnectorStatus> {
+async fn status(State(misp): Misp, Path(name): Path<String>) -> Answer<ConnectorStatus> {
     Ok(Json(misp.connectors().find(&name)?.status()?))
 }
 
-pub async fn test(State(misp): Misp, Path(name): Path<String>) -> Answer<ConnectionTest> {
+async fn test(State(misp): Misp, Path(name): Path<String>) -> Answer<ConnectionTest> {
     Ok(Json(misp.connectors().find(&name)?.test().await))
 }
 
-pub async fn pull(State(misp): Misp, Path(name): Path<String>) -> Answer<SyncReport> {
+async fn pull(State(misp): Misp, Path(name): Path<String>) -> Answer<SyncReport> {
     Ok(Json(misp.connectors().find(&name)?.sync(Direction::Pull).await))
 }
 
-pub async fn withdraw(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> Answer<PublishAnswer> {
+async fn withdraw(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> Answer<PublishAnswer> {
     Ok(Json(misp.connectors().find(&name)?.withdraw(&event).await?))
 }
 
-pub async fn push(State(misp): Misp, Path(name): Path<String>) -> Answer<SyncReport> {
+async fn push(State(misp): Misp, Path(name): Path<String>) -> Answer<SyncReport> {
     Ok(Json(misp.connectors().find(&name)?.sync(Direction::Push).await))
 }

@@ -1,8 +1,9 @@
 //! Consenting to a roster version that no quorum is left to sign.
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_api::consent::{ConsentAnswer, ConsentQuery, LoggedConsent};
 use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_crypto::Verifier;
@@ -27,8 +28,12 @@ use crate::http::{Answer, Asked, asked, blocking, read};
 use crate::log::Logs;
 use crate::socket::Caller;
 
+pub(crate) fn routes(logs: Logs) -> Router {
+    Router::new().route("/v1/roster/consent", post(consent)).with_state(logs)
+}
+
 /// Logs that this hub lets a version follow, once two operators have said so, and gives the proof for the officers. May be repeated.
-pub async fn consent(
+async fn consent(
     State(logs): State<Logs>,
     caller: Caller,
     query: Asked<ConsentQuery>,

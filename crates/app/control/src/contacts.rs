@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, CopyQuery, HubContacts};
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
@@ -29,12 +30,19 @@ pub struct Contacts {
     pub(super) sync: Arc<Replicator>,
 }
 
-pub async fn list(State(control): State<Contacts>) -> Answer<ContactsAnswer> {
+pub(crate) fn routes(contacts: Contacts) -> Router {
+    Router::new()
+        .route("/v1/contacts", get(list).post(order))
+        .route("/v1/contacts/copy", get(copy))
+        .with_state(contacts)
+}
+
+async fn list(State(control): State<Contacts>) -> Answer<ContactsAnswer> {
     Ok(Json(control.contacts()?))
 }
 
 /// States this hub's contacts, confirms or destroys them.
-pub async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAnswer> {
+async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAnswer> {
     let body = read(body, CONTACTS_BYTES_MAX).await?;
     // The parser's words may repeat what was sent.
     let order: ContactsOrder =
@@ -59,7 +67,7 @@ pub async fn order(State(control): State<Contacts>, body: Body) -> Answer<Contac
 }
 
 /// All contacts for a member without a log, if its role may read them.
-pub async fn copy(State(control): State<Contacts>, query: Asked<CopyQuery>) -> Answer<CopyAnswer> {
+async fn copy(State(control): State<Contacts>, query: Asked<CopyQuery>) -> Answer<CopyAnswer> {
     let CopyQuery { to } = asked(query)?;
     let snapshot = control.log.membership.snapshot();
     let associate = snapshot.associates.iter().find(|associate| associate.name == to);

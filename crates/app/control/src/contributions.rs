@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::contributions::{ContributedUnit, ContributionAnswer, ReplacedObject};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::submissions::{Submission, SubmissionQueue};
@@ -41,19 +42,28 @@ pub struct Submissions {
 
 type Service = State<(Submissions, Arc<Accounts>)>;
 
-pub async fn list(State((control, accounts)): Service) -> Answer<ContributionList> {
+pub(crate) fn routes(submissions: Submissions, accounts: Arc<Accounts>) -> Router {
+    Router::new()
+        .route("/v1/contributions", get(list))
+        .route("/v1/contributions/{id}", get(show))
+        .route("/v1/contributions/publish", post(publish))
+        .route("/v1/contributions/refuse", post(refuse))
+        .with_state((submissions, accounts))
+}
+
+async fn list(State((control, accounts)): Service) -> Answer<ContributionList> {
     Ok(Json(control.contributions(&accounts)?))
 }
 
-pub async fn show(State((control, accounts)): Service, Path(id): Path<u64>) -> Answer<ContributionAnswer> {
+async fn show(State((control, accounts)): Service, Path(id): Path<u64>) -> Answer<ContributionAnswer> {
     Ok(Json(tokio::task::block_in_place(|| control.contribution(&accounts, id))?))
 }
 
-pub async fn publish(State((control, _)): Service, caller: Caller, body: Body) -> Answer<PublishAnswer> {
+async fn publish(State((control, _)): Service, caller: Caller, body: Body) -> Answer<PublishAnswer> {
     Ok(Json(control.publish_contribution(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-pub async fn refuse(State((control, accounts)): Service, caller: Caller, body: Body) -> Answer<ContributionSummary> {
+async fn refuse(State((control, accounts)): Service, caller: Caller, body: Body) -> Answer<ContributionSummary> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(tokio::task::block_in_place(|| control.refuse_contribution(&accounts, caller, request))?))
 }

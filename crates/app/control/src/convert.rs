@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Path, State};
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::convert::Conversion;
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::ServiceError;
@@ -18,7 +19,11 @@ use serde_json::{Value, json};
 
 use crate::http::Answer;
 
-pub async fn object(
+pub(crate) fn routes(catalog: Arc<Catalog>) -> Router {
+    Router::new().route("/v1/objects/{uuid}/as/{format}", get(object)).with_state(catalog)
+}
+
+async fn object(
     State(catalog): State<Arc<Catalog>>,
     Path((uuid, format)): Path<(String, String)>,
 ) -> Answer<Conversion> {

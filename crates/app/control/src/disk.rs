@@ -6,9 +6,10 @@ pub mod inspection;
 use std::path::Path;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::disk::{BackupAnswer, BackupRequest, FsckState};
 use cresset_api::status::DiskState;
 use cresset_attachments::Attachments;
@@ -31,13 +32,17 @@ pub struct Disk {
     pub(super) inspection: Arc<Mutex<FsckState>>,
 }
 
+pub(crate) fn routes(disk: Disk) -> Router {
+    Router::new().route("/v1/fsck", get(state).post(begin)).route("/v1/backup", post(backup)).with_state(disk)
+}
+
 /// How far the look through the store is, and what the last one found.
-pub async fn state(State(control): State<Disk>) -> Json<FsckState> {
+async fn state(State(control): State<Disk>) -> Json<FsckState> {
     Json(control.inspection.lock().clone())
 }
 
 /// Begins to look through the store, unless that is under way.
-pub async fn begin(State(control): State<Disk>) -> Json<FsckState> {
+async fn begin(State(control): State<Disk>) -> Json<FsckState> {
     let mut state = control.inspection.lock();
     if !state.running {
         *state = FsckState { running: true, ..FsckState::default() };
@@ -74,7 +79,7 @@ pub async fn begin(State(control): State<Disk>) -> Json<FsckState> {
 }
 
 /// Writes a backup into a directory on this machine.
-pub async fn backup(State(Disk { store, log, attachments, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
+async fn backup(State(Disk { store, log, attachments, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
     let made =

@@ -4,9 +4,10 @@ pub(crate) mod reasons;
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::explain::{ExplainAnswer, ExplainQuery};
 use cresset_hub::log::LocalLog;
 use cresset_hub::policy::Policy;
@@ -26,11 +27,18 @@ pub struct Explainer {
     pub(super) uploads: Uploads,
 }
 
-pub async fn explain(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
+pub(crate) fn routes(explainer: Explainer) -> Router {
+    Router::new()
+        .route("/v1/explain", get(explain).post(explain_document))
+        .route("/v1/why-not", get(why_not).post(why_not_document))
+        .with_state(explainer)
+}
+
+async fn explain(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
     Ok(Json(control.explain(asked(query)?, None).await?))
 }
 
-pub async fn explain_document(
+async fn explain_document(
     State(control): State<Explainer>,
     query: Asked<ExplainQuery>,
     body: Body,
@@ -40,11 +48,11 @@ pub async fn explain_document(
     Ok(Json(control.explain(query, Some(document(body).await?)).await?))
 }
 
-pub async fn why_not(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
+async fn why_not(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
     Ok(Json(control.why_not(asked(query)?, None).await?))
 }
 
-pub async fn why_not_document(
+async fn why_not_document(
     State(control): State<Explainer>,
     query: Asked<ExplainQuery>,
     body: Body,

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::holds::{HoldsAnswer, UndoRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::report::hold_answer;
@@ -23,11 +24,15 @@ pub struct Holds {
     pub(super) orders: Orders,
 }
 
-pub async fn holds(State(control): State<Holds>) -> Answer<HoldsAnswer> {
+pub(crate) fn routes(service: Holds) -> Router {
+    Router::new().route("/v1/holds", get(holds)).route("/v1/holds/undo", post(undo)).with_state(service)
+}
+
+async fn holds(State(control): State<Holds>) -> Answer<HoldsAnswer> {
     Ok(Json(control.holds()?))
 }
 
-pub async fn undo(State(control): State<Holds>, caller: Caller, body: Body) -> Answer<HoldAnswer> {
+async fn undo(State(control): State<Holds>, caller: Caller, body: Body) -> Answer<HoldAnswer> {
     Ok(Json(control.undo(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 

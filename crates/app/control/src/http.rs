@@ -28,11 +28,13 @@ pub type Asked<T> = Result<Query<T>, QueryRejection>;
 #[derive(Clone)]
 pub(super) struct Uploads(Arc<Semaphore>);
 
-impl Uploads {
-    pub(super) fn new() -> Self {
+impl Default for Uploads {
+    fn default() -> Self {
         Self(Arc::new(Semaphore::new(UPLOADS_CONCURRENT_MAX)))
     }
+}
 
+impl Uploads {
     /// A permit to read one document, or a request to try again.
     pub(super) fn permit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
         self.0.try_acquire().map_err(|_| ServiceError::busy())

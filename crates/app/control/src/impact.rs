@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::impact::{ImpactAnswer, ImpactClass, ImpactQuery, ImpactRelease};
 use cresset_hub::error::ServiceError;
 use cresset_policy::release::ReleaseAudit;
@@ -18,8 +19,12 @@ use crate::http::{Answer, Asked, asked, blocking};
 use crate::log::Logs;
 use crate::status::COUNTED_MAX;
 
+pub(crate) fn routes(logs: Logs) -> Router {
+    Router::new().route("/v1/impact", get(impact)).with_state(logs)
+}
+
 /// Everything that a hub was given since a moment.
-pub async fn impact(State(Logs { log: local, store }): State<Logs>, query: Asked<ImpactQuery>) -> Answer<ImpactAnswer> {
+async fn impact(State(Logs { log: local, store }): State<Logs>, query: Asked<ImpactQuery>) -> Answer<ImpactAnswer> {
     let query = asked(query)?;
     let snapshot = local.membership.snapshot();
     let hub =

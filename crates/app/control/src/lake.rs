@@ -2,19 +2,24 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::lake::LakeList;
 use cresset_lake::{ExportRequest, Lakes, Summary};
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
 
-pub async fn list(State(lakes): State<Arc<Lakes>>) -> Json<LakeList> {
+pub fn routes(lakes: Arc<Lakes>) -> Router {
+    Router::new().route("/v1/lake", get(list)).route("/v1/lake/export", post(export)).with_state(lakes)
+}
+
+async fn list(State(lakes): State<Arc<Lakes>>) -> Json<LakeList> {
     Json(LakeList { lakes: lakes.status() })
 }
 
-pub async fn export(State(lakes): State<Arc<Lakes>>, body: Body) -> Answer<Summary> {
+async fn export(State(lakes): State<Arc<Lakes>>, body: Body) -> Answer<Summary> {
     let request: ExportRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || lakes.export(&request)).await?))
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::leaving::{ClosedLog, HeldOf, Hold, LeavingAnswer, LeavingRequest};
 use cresset_api::orders::OrderRecord;
 use cresset_hub::error::ServiceError;
@@ -39,12 +40,16 @@ pub struct Leave {
     pub(super) logs: Logs,
 }
 
-pub async fn how_far(State(control): State<Leave>) -> Answer<LeavingAnswer> {
+pub(crate) fn routes(service: Leave) -> Router {
+    Router::new().route("/v1/leaving", get(how_far).post(leave)).with_state(service)
+}
+
+async fn how_far(State(control): State<Leave>) -> Answer<LeavingAnswer> {
     Ok(Json(control.leaving().await?))
 }
 
 /// Orders this hub to leave. Repeating it changes nothing.
-pub async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answer<LeavingAnswer> {
+async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answer<LeavingAnswer> {
     let request: LeavingRequest = read_json(body, ORDER_BYTES_MAX).await?;
     let uid = caller.uid.ok_or_else(|| ServiceError::usage("the system does not say who asks"))?;
     if control.log.leaving.is_ordered() {

@@ -1,8 +1,9 @@
 //! Legal holds.
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::legal_holds::{LegalHoldAnswer, LegalHoldOrder, LegalHoldsAnswer};
 use cresset_hub::error::ServiceError;
 use tokio::task::block_in_place;
@@ -12,11 +13,15 @@ use crate::orders::reason_of;
 use crate::socket::Caller;
 use crate::withdrawals::{Recalls, parse_uuid};
 
-pub async fn list(State(control): State<Recalls>) -> Answer<LegalHoldsAnswer> {
+pub(crate) fn routes(recalls: Recalls) -> Router {
+    Router::new().route("/v1/legal-holds", get(list).post(order)).with_state(recalls)
+}
+
+async fn list(State(control): State<Recalls>) -> Answer<LegalHoldsAnswer> {
     Ok(Json(block_in_place(|| in_force(&control))?))
 }
 
-pub async fn order(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<LegalHoldsAnswer> {
+async fn order(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<LegalHoldsAnswer> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| carry_out(&control, caller, order))?))
 }

@@ -37,7 +37,6 @@ pub mod notify;
 pub mod object_search;
 pub mod objects;
 pub mod orders;
-pub mod pivot;
 pub mod plans;
 pub mod policy;
 pub mod publish;
@@ -47,6 +46,7 @@ pub mod renewal;
 pub mod report;
 pub mod review;
 pub mod roster;
+mod routes;
 pub mod search;
 pub mod siem;
 pub mod sites;
@@ -130,8 +130,8 @@ impl Control {
         let policy = || services.policy.clone();
         let withdrawals = || services.withdrawals.clone();
         let store = || services.store.clone();
-        let uploads = Uploads::new();
-        let orders = Orders { store: store(), log: log() };
+        let uploads = Uploads::default();
+        let orders = Orders::new(services);
         let logs = Logs { store: store(), log: log() };
         let objects = Objects { store: store(), log: log(), catalog: catalog(), logs: logs.clone() };
         let policies =
@@ -206,14 +206,7 @@ impl Control {
                 orders: orders.clone(),
                 logs: logs.clone(),
             },
-            plans: Plans {
-                store: store(),
-                log: log(),
-                policy: policy(),
-                publisher: publisher(),
-                uploads: uploads.clone(),
-                orders: orders.clone(),
-            },
+            plans: Plans::new(services),
             search: Search { catalog: catalog(), logs: logs.clone(), objects: objects.clone(), disk: disk.clone() },
             sites: DeclaredSites {
                 log: log(),

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
 use cresset_hub::error::ServiceError;
@@ -68,7 +69,11 @@ enum Origins {
     Others,
 }
 
-pub async fn objects(State(list): State<ObjectList>, query: Asked<ListQuery>) -> Answer<ListResponse> {
+pub(crate) fn routes(service: ObjectList) -> Router {
+    Router::new().route("/v1/objects", get(objects)).with_state(service)
+}
+
+async fn objects(State(list): State<ObjectList>, query: Asked<ListQuery>) -> Answer<ListResponse> {
     Ok(Json(list.page(asked(query)?).await?))
 }
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_api::listing::{Explanation, ListingAnswer, ListingOrder, ReportVerdict};
 use cresset_api::search::SearchOrder;
 use cresset_feeds::{BlockLists, Standing};
@@ -37,7 +38,11 @@ pub struct Listing {
     pub block_lists: Arc<BlockLists>,
 }
 
-pub async fn explain(State(control): State<Listing>, body: Body) -> Answer<ListingAnswer> {
+pub(crate) fn routes(listing: Listing) -> Router {
+    Router::new().route("/v1/search/explain", post(explain)).with_state(listing)
+}
+
+async fn explain(State(control): State<Listing>, body: Body) -> Answer<ListingAnswer> {
     let order: ListingOrder = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(tokio::task::block_in_place(|| control.explain(order))?))
 }

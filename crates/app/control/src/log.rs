@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::log::{
     Anchoring, EvidenceAnswer, EvidenceItem, LeafAnswer, LogAnswer, LogQuery, ProofAnswer, ProofQuery, TilesAnswer,
     TilesRequest,
@@ -39,13 +40,22 @@ pub struct Logs {
     pub(super) log: Arc<LocalLog>,
 }
 
-pub async fn log(State(control): State<Logs>, query: Asked<LogQuery>) -> Answer<LogAnswer> {
+pub(crate) fn routes(logs: Logs) -> Router {
+    Router::new()
+        .route("/v1/log", get(log))
+        .route("/v1/evidence", get(evidence))
+        .route("/v1/tiles", post(tiles))
+        .route("/v1/proof", get(proof))
+        .with_state(logs)
+}
+
+async fn log(State(control): State<Logs>, query: Asked<LogQuery>) -> Answer<LogAnswer> {
     let LogQuery { origin, from, limit } = asked(query)?;
     Ok(Json(control.stretch(&control.log_or_own(origin.as_deref())?, from, limit.unwrap_or(LOG_LEAVES))?))
 }
 
 /// Logs that signed two histories, with the proof.
-pub async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
+async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
     let directory = control.log.membership.snapshot().directory.clone();
     let mut evidence = Vec::new();
     for (log, _, bytes) in control.store.logs.all_evidence()? {
@@ -63,7 +73,7 @@ pub async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
 }
 
 /// Writes a log in the layout of C2SP tlog-tiles.
-pub async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswer> {
+async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswer> {
     let request: TilesRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
     let log = control.log_or_own(request.origin.as_deref())?;
@@ -78,7 +88,7 @@ pub async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswe
     }))
 }
 
-pub async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Answer<ProofAnswer> {
+async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Answer<ProofAnswer> {
     Ok(Json(control.proof(asked(query)?)?))
 }
 

@@ -10,9 +10,8 @@ use cresset_notify::{ChannelStatus, Notifier};
 
 use crate::http::Answer;
 
-pub fn routes(state: Option<Arc<Notifier>>) -> Router {
-    let routes = Router::new().route("/v1/notify", get(list)).route("/v1/notify/{name}/test", post(test));
-    state.map_or_else(Router::new, |state| routes.with_state(state))
+pub fn routes(notifier: Arc<Notifier>) -> Router {
+    Router::new().route("/v1/notify", get(list)).route("/v1/notify/{name}/test", post(test)).with_state(notifier)
 }
 
 async fn list(State(notifier): State<Arc<Notifier>>) -> Answer<ChannelList> {

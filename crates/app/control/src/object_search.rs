@@ -1,18 +1,34 @@
 //! Searching by words and filters, and looking up lists, as an account does over HTTPS.
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_analysis::export::output;
 use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
+use cresset_analysis::profile::{Profile, ProfileRequest};
+use cresset_analysis::related::RelatedObjects;
 use cresset_analysis::search::{SearchPage, SearchRequest, search};
+use cresset_api::pivot::{PROFILE_ROUTE, RELATED_ROUTE, RelatedRequest};
 use cresset_api::reading::AsAccount;
+use cresset_api::search::{OBJECTS_ROUTE, VALUES_ROUTE};
 use cresset_gateway::GatewayContext;
+use cresset_hub::access::Output;
+use cresset_hub::error::ServiceError;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::reading::read_as_account;
 
-pub async fn objects(State(context): State<GatewayContext>, body: Body) -> Answer<SearchPage> {
+pub fn routes(context: GatewayContext) -> Router {
+    Router::new()
+        .route(OBJECTS_ROUTE, post(objects))
+        .route(VALUES_ROUTE, post(values))
+        .route(RELATED_ROUTE, post(related))
+        .route(PROFILE_ROUTE, post(profile))
+        .with_state(context)
+}
+
+async fn objects(State(context): State<GatewayContext>, body: Body) -> Answer<SearchPage> {
     let AsAccount { account, request } = read_json::<AsAccount<SearchRequest>>(body, REQUEST_BYTES_MAX).await?;
     let page = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
         Ok(search(context, reader, &request)?)
@@ -20,13 +36,30 @@ pub async fn objects(State(context): State<GatewayContext>, body: Body) -> Answe
     Ok(Json(page.await?))
 }
 
-pub async fn values(State(context): State<GatewayContext>, body: Body) -> Answer<LookupTable> {
+async fn values(State(context): State<GatewayContext>, body: Body) -> Answer<LookupTable> {
     // JSON writes a line break or a backslash in two bytes.
     let AsAccount { account, request } = read_json::<AsAccount<LookupRequest>>(body, 2 * LIST_BYTES_MAX).await?;
     let table = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
         Ok(look_up(context, reader, &request)?)
     });
     Ok(Json(table.await?))
+}
+
+async fn related(State(context): State<GatewayContext>, body: Body) -> Answer<RelatedObjects> {
+    let AsAccount { account, request } = read_json::<AsAccount<RelatedRequest>>(body, REQUEST_BYTES_MAX).await?;
+    let found = read_as_account(&context, account.as_deref(), Output::INTERACTIVE, move |context, reader| {
+        Ok(cresset_analysis::related::related(context, reader, &request.uuid)?)
+    });
+    let hint = "`cresset list` shows the objects; TLP:RED opens only in the console";
+    Ok(Json(found.await?.ok_or_else(|| ServiceError::not_found("that object").hint(hint))?))
+}
+
+async fn profile(State(context): State<GatewayContext>, body: Body) -> Answer<Profile> {
+    let AsAccount { account, request } = read_json::<AsAccount<ProfileRequest>>(body, REQUEST_BYTES_MAX).await?;
+    let found = read_as_account(&context, account.as_deref(), Output::INTERACTIVE, move |context, reader| {
+        Ok(cresset_analysis::profile::profile(context, reader, &request)?)
+    });
+    Ok(Json(found.await?))
 }
 
 #[cfg(test)]
@@ -36,14 +69,14 @@ mod tests {
     use cresset_gateway::accounts::Accounts;
     use cresset_hub::access::DefaultPap;
     use cresset_hub::publish::request::PublishQuery;
+    use cresset_hub::startup::fixture::TestHub;
     use serde_json::json;
 
     use super::*;
-    use crate::fixture::TestNode;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_operator_sees_what_the_own_organisation_does_but_no_red() {
-        let hub = TestNode::start(|_| ()).await;
+        let hub = TestHub::start(|_| ()).await;
         let accounts = Arc::new(Accounts::open(&hub.config.data_dir.join("national")).unwrap());
         let context = GatewayContext::new(&hub.services, accounts, DefaultPap::default());
         for (number, label) in [(1, "tlp:amber"), (2, "tlp:red")] {

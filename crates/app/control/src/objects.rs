@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::{Path, State};
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::objects::{ObjectAnswer, ObjectInput, ObjectQuery, ObjectSummary};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
@@ -32,7 +33,11 @@ pub struct Objects {
     pub(super) logs: Logs,
 }
 
-pub async fn object(
+pub(crate) fn routes(objects: Objects) -> Router {
+    Router::new().route("/v1/objects/{uuid}", get(object)).with_state(objects)
+}
+
+async fn object(
     State(control): State<Objects>,
     Path(uuid): Path<String>,
     query: Asked<ObjectQuery>,

@@ -3,14 +3,16 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::orders::{BlockedHub, BrakeAnswer, BrakeOrder, GateAnswer, GateWord, OrderRecord, OrdersAnswer};
 use cresset_api::status::PeerStatus;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{Block, Snapshot};
+use cresset_hub::startup::Services;
 use cresset_hub::state::orders::{Order, Restrictions};
 use cresset_hub::subject::Needle;
 use cresset_hub::text::time;
@@ -22,18 +24,22 @@ use cresset_provenance::Store;
 use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::socket::Caller;
 
-/// The service behind these routes.
+/// Records operators' actions. Every control route can extract it as an `Extension`.
 #[derive(Clone)]
 pub struct Orders {
-    pub(super) store: Arc<Store>,
-    pub(super) log: Arc<LocalLog>,
+    store: Arc<Store>,
+    log: Arc<LocalLog>,
 }
 
-pub async fn brake(State(control): State<Orders>, caller: Caller, body: Body) -> Answer<BrakeAnswer> {
+pub(crate) fn routes(service: Orders) -> Router {
+    Router::new().route("/v1/brake", post(brake)).route("/v1/orders", get(orders)).with_state(service)
+}
+
+async fn brake(State(control): State<Orders>, caller: Caller, body: Body) -> Answer<BrakeAnswer> {
     Ok(Json(control.brake(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
-pub async fn orders(State(control): State<Orders>) -> Answer<OrdersAnswer> {
+async fn orders(State(control): State<Orders>) -> Answer<OrdersAnswer> {
     Ok(Json(control.orders()?))
 }
 
@@ -41,6 +47,11 @@ pub async fn orders(State(control): State<Orders>) -> Answer<OrdersAnswer> {
 const ORDERS_MAX: usize = 10_000;
 
 impl Orders {
+    /// For a running hub.
+    pub fn new(hub: &Services) -> Self {
+        Self { store: hub.store.clone(), log: hub.log.clone() }
+    }
+
     /// Blocks a hub or stops releases, or takes that back.
     pub fn brake(&self, caller: Caller, order: BrakeOrder) -> Result<BrakeAnswer, ServiceError> {
         let uid = caller.person()?;

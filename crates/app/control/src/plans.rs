@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_api::plans::{PlanAnswer, PlanQuery};
 use cresset_hub::error::ServiceError;
@@ -16,6 +17,7 @@ use cresset_hub::publish::intake::{self, Options};
 use cresset_hub::publish::report::drawn_answer;
 use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::{self, ApprovedPlan, PublishError, Publisher};
+use cresset_hub::startup::Services;
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::{PLAN_FILE_BYTES_MAX, PlanFile};
 use cresset_protocol::codec;
@@ -27,32 +29,39 @@ use crate::http::{Answer, Asked, Uploads, asked, read};
 use crate::orders::{Orders, reason_of};
 use crate::socket::Caller;
 
-/// The service behind these routes.
+/// Shows and approves plans. Every control route can extract it as an `Extension`.
 #[derive(Clone)]
 pub struct Plans {
-    pub(super) store: Arc<Store>,
-    pub(super) log: Arc<LocalLog>,
-    pub(super) policy: Arc<Policy>,
-    pub(super) publisher: Arc<Publisher>,
-    pub(super) uploads: Uploads,
-    pub(super) orders: Orders,
+    store: Arc<Store>,
+    log: Arc<LocalLog>,
+    policy: Arc<Policy>,
+    publisher: Arc<Publisher>,
+    orders: Orders,
 }
 
-pub async fn look(State(plans): State<Plans>, query: Asked<PlanQuery>, body: Body) -> Answer<PlanAnswer> {
+pub(crate) fn routes(plans: Plans, uploads: Uploads) -> Router {
+    Router::new().route("/v1/plans", post(look)).route("/v1/plans/approve", post(approve)).with_state((plans, uploads))
+}
+
+async fn look(
+    State((plans, uploads)): State<(Plans, Uploads)>,
+    query: Asked<PlanQuery>,
+    body: Body,
+) -> Answer<PlanAnswer> {
     let query = asked(query)?;
-    let _permit = plans.uploads.permit()?;
+    let _permit = uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
     Ok(Json(tokio::task::block_in_place(|| plans.plan(&query, &body))?))
 }
 
-pub async fn approve(
-    State(plans): State<Plans>,
+async fn approve(
+    State((plans, uploads)): State<(Plans, Uploads)>,
     caller: Caller,
     query: Asked<PlanQuery>,
     body: Body,
 ) -> Answer<PlanAnswer> {
     let query = asked(query)?;
-    let _permit = plans.uploads.permit()?;
+    let _permit = uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
     Ok(Json(tokio::task::block_in_place(|| plans.approve_plan(caller, query, &body))?))
 }
@@ -66,6 +75,17 @@ fn bytes_max(query: &PlanQuery) -> usize {
 const DRAWN_MAX: u64 = 1 << 20;
 
 impl Plans {
+    /// For a running hub.
+    pub fn new(hub: &Services) -> Self {
+        Self {
+            store: hub.store.clone(),
+            log: hub.log.clone(),
+            policy: hub.policy.clone(),
+            publisher: hub.publisher.clone(),
+            orders: Orders::new(hub),
+        }
+    }
+
     /// What a plan would release, and how it stands: for the document, if that is given with it.
     pub fn plan(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanAnswer, ServiceError> {
         let (file, native) = parts_of(query, body)?;

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_api::policy::{
     AdoptRequest, BundleName, BundleText, BundleTitle, HistoryAnswer, ImportedPolicy, PolicyAnswer, PolicyChange,
@@ -40,12 +41,20 @@ pub struct Policies {
     pub(super) history: Arc<Mutex<Option<History>>>,
 }
 
-pub async fn in_force(State(control): State<Policies>) -> Answer<PolicyAnswer> {
+pub(crate) fn routes(policies: Policies) -> Router {
+    Router::new()
+        .route("/v1/policy", get(in_force).post(adopt))
+        .route("/v1/policy/history", get(history))
+        .route("/v1/policy/rollback", post(roll_back))
+        .with_state(policies)
+}
+
+async fn in_force(State(control): State<Policies>) -> Answer<PolicyAnswer> {
     Ok(Json(control.policy()?))
 }
 
 /// What was in force when, and by whose order.
-pub async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
+async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
     let orders = control.orders.orders()?.orders;
     let mut changes = blocking(move || control.changes()).await?;
     for change in &mut changes {
@@ -55,13 +64,13 @@ pub async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
     Ok(Json(HistoryAnswer { changes }))
 }
 
-pub async fn adopt(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
+async fn adopt(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
     // JSON writes some characters longer than they are.
     let request = read_json(body, 2 * BUNDLE_BYTES_MAX).await?;
     Ok(Json(control.adopt_policy(caller, request).await?))
 }
 
-pub async fn roll_back(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
+async fn roll_back(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
     Ok(Json(control.roll_back_policy(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 

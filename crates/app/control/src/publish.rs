@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_api::publish::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
@@ -32,7 +33,15 @@ pub struct Publishing {
     pub(super) orders: Orders,
 }
 
-pub async fn publish(
+pub(crate) fn routes(publishing: Publishing) -> Router {
+    Router::new()
+        .route("/v1/publish", post(publish))
+        .route("/v1/publish/confirm", post(confirm))
+        .route("/v1/publish/reassess", post(reassess))
+        .with_state(publishing)
+}
+
+async fn publish(
     State(control): State<Publishing>,
     caller: Caller,
     query: Asked<PublishQuery>,
@@ -50,11 +59,7 @@ pub async fn publish(
 }
 
 /// Carries out the withdrawals that wait because one publish caused many.
-pub async fn confirm(
-    State(control): State<Publishing>,
-    caller: Caller,
-    body: Body,
-) -> Answer<ConfirmWithdrawalsResponse> {
+async fn confirm(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<ConfirmWithdrawalsResponse> {
     let ConfirmWithdrawalsRequest { dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let withdrawals = &control.withdrawals;
@@ -67,7 +72,7 @@ pub async fn confirm(
 }
 
 /// Lifts restrictions of stored STIX documents that no stored object explains.
-pub async fn reassess(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<Reassessment> {
+async fn reassess(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<Reassessment> {
     let ReassessRequest { objects, all, dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     if all != objects.is_empty() {

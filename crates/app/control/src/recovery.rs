@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_api::orders::{GateAnswer, GateWord};
 use cresset_api::recovery::{GateRequest, GenerationAnswer, GenerationReason, GenerationRequest};
 use cresset_hub::error::ServiceError;
@@ -19,8 +20,16 @@ use crate::log::Logs;
 use crate::orders::reason_of;
 use crate::socket::Caller;
 
+pub(crate) fn routes(logs: Logs, lifecycle: Arc<Lifecycle>) -> Router {
+    Router::new()
+        .route("/v1/gate", post(gate))
+        .with_state(logs)
+        .route("/v1/generation", post(generation))
+        .with_state(lifecycle)
+}
+
 /// One operator's word that the log may be signed although its gate cannot open by itself.
-pub async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Body) -> Answer<GateAnswer> {
+async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Body) -> Answer<GateAnswer> {
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let can_open = matches!(log.state.standing(), LogStatus::Writer | LogStatus::Unaccounted { .. });
@@ -50,7 +59,7 @@ pub async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body:
 }
 
 /// Makes the request for the next generation of the own log.
-pub async fn generation(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<GenerationAnswer> {
+async fn generation(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<GenerationAnswer> {
     let request: GenerationRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let reason = match request.reason {
         GenerationReason::Lost => EndReason::Lost,

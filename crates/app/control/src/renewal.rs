@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_api::renewal::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
@@ -16,8 +17,16 @@ use data_encoding::HEXLOWER;
 
 use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
 
+pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<Lifecycle>) -> Router {
+    Router::new()
+        .route("/v1/crl", post(revocation_list))
+        .with_state(log)
+        .route("/v1/renewal", post(renewal))
+        .with_state(lifecycle)
+}
+
 /// Takes in a revocation list of the issuing CA.
-pub async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> Answer<RevocationAnswer> {
+async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> Answer<RevocationAnswer> {
     let list = read(body, REVOCATION_LIST_BYTES_MAX).await?;
     let work = move || revocation::take_in(&log.membership, &list, log.now()).map_err(ServiceError::integrity);
     let taken = blocking(work).await?;
@@ -30,7 +39,7 @@ pub async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> An
 }
 
 /// Makes the keys and the request that the officers list.
-pub async fn renewal(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<RenewalAnswer> {
+async fn renewal(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<RenewalAnswer> {
     let order: RenewalOrder = read_json(body, REQUEST_BYTES_MAX).await?;
     let wants = |kind: KeyKind| order.keys.contains(&kind);
     let order = Order {

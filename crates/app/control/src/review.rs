@@ -5,9 +5,10 @@ pub mod cases;
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::ingest::Ingest;
@@ -32,23 +33,32 @@ pub struct Reviews {
     pub(super) orders: Orders,
 }
 
-pub async fn list(State(control): State<Reviews>) -> Answer<ReviewAnswer> {
+pub(crate) fn routes(reviews: Reviews) -> Router {
+    Router::new()
+        .route("/v1/review", get(list).post(order))
+        .route("/v1/review/{id}", get(show))
+        .route("/v1/review/answer", post(answer))
+        .route("/v1/held", get(held))
+        .with_state(reviews)
+}
+
+async fn list(State(control): State<Reviews>) -> Answer<ReviewAnswer> {
     Ok(Json(control.review()?))
 }
 
-pub async fn show(State(control): State<Reviews>, Path(id): Path<u64>) -> Answer<CaseAnswer> {
+async fn show(State(control): State<Reviews>, Path(id): Path<u64>) -> Answer<CaseAnswer> {
     Ok(Json(control.case(id)?))
 }
 
-pub async fn order(State(control): State<Reviews>, caller: Caller, body: Body) -> Answer<CaseSummary> {
+async fn order(State(control): State<Reviews>, caller: Caller, body: Body) -> Answer<CaseSummary> {
     let order = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(tokio::task::block_in_place(|| control.decide_case(caller, order))?))
 }
 
-pub async fn answer(State(control): State<Reviews>, caller: Caller, body: Body) -> Answer<AnsweredCase> {
+async fn answer(State(control): State<Reviews>, caller: Caller, body: Body) -> Answer<AnsweredCase> {
     Ok(Json(control.answer_case(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-pub async fn held(State(control): State<Reviews>) -> Answer<HeldAnswer> {
+async fn held(State(control): State<Reviews>) -> Answer<HeldAnswer> {
     Ok(Json(control.held()?))
 }

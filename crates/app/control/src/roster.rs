@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_api::roster::{RosterAnswer, SuspendedHub};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -25,7 +26,11 @@ pub struct Rosters {
     pub(super) policies: Policies,
 }
 
-pub async fn roster(State(control): State<Rosters>, body: Body) -> Answer<RosterAnswer> {
+pub(crate) fn routes(rosters: Rosters) -> Router {
+    Router::new().route("/v1/roster", post(roster)).with_state(rosters)
+}
+
+async fn roster(State(control): State<Rosters>, body: Body) -> Answer<RosterAnswer> {
     let _permit = control.uploads.permit()?;
     let bytes = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
     Ok(Json(control.adopt_roster(bytes).await?))

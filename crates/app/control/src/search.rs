@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::search::{
     FoundObject, FoundUnit, SearchAnswer, SearchOrder, SearchQuery, SearchResponse, SoughtValue, VALUES_MAX,
 };
@@ -32,12 +33,16 @@ pub struct Search {
     pub(super) disk: Disk,
 }
 
-pub async fn one(State(control): State<Search>, query: Asked<SearchQuery>) -> Answer<SearchResponse> {
+pub(crate) fn routes(service: Search) -> Router {
+    Router::new().route("/v1/search", get(one).post(many)).with_state(service)
+}
+
+async fn one(State(control): State<Search>, query: Asked<SearchQuery>) -> Answer<SearchResponse> {
     let SearchQuery { q, limit } = asked(query)?;
     search(&control, SearchOrder { values: vec![q], limit })
 }
 
-pub async fn many(State(control): State<Search>, body: Body) -> Answer<SearchResponse> {
+async fn many(State(control): State<Search>, body: Body) -> Answer<SearchResponse> {
     let order = read_json(body, ORDER_BYTES_MAX).await?;
     search(&control, order)
 }

@@ -2,10 +2,15 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_siem::{SiemGateway, StreamList};
 
-pub async fn list(State(siem): State<Arc<SiemGateway>>) -> Json<StreamList> {
+pub fn routes(siem: Arc<SiemGateway>) -> Router {
+    Router::new().route("/v1/siem", get(list)).with_state(siem)
+}
+
+async fn list(State(siem): State<Arc<SiemGateway>>) -> Json<StreamList> {
     Json(siem.status())
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::sites::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
 use cresset_hub::benign::{Benign, HubSites};
 use cresset_hub::error::ServiceError;
@@ -27,14 +28,18 @@ pub struct DeclaredSites {
     pub(super) orders: Orders,
 }
 
+pub(crate) fn routes(sites: DeclaredSites) -> Router {
+    Router::new().route("/v1/sites", get(list).post(change)).with_state(sites)
+}
+
 /// `GET /v1/sites`.
-pub async fn list(State(control): State<DeclaredSites>, query: Asked<SitesQuery>) -> Answer<SitesResponse> {
+async fn list(State(control): State<DeclaredSites>, query: Asked<SitesQuery>) -> Answer<SitesResponse> {
     let hub = asked(query)?.hub.map(|hub| control.find(&hub)).transpose()?;
     Ok(Json(SitesResponse { hubs: block_in_place(|| control.list(hub.as_ref())), recipients: None }))
 }
 
 /// `POST /v1/sites`.
-pub async fn change(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> Answer<SitesResponse> {
+async fn change(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> Answer<SitesResponse> {
     let request: SitesRequest = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.change(caller, request))?))
 }

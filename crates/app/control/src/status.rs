@@ -8,8 +8,9 @@ pub(crate) mod upgrade;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use axum::Json;
 use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
 use cresset_api::status::{Count, PeerAnswer, PeersAnswer, Session, StatusAnswer};
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
@@ -73,11 +74,15 @@ pub struct Status {
     pub(super) recalls: Recalls,
 }
 
-pub async fn status(State(control): State<Status>) -> Answer<StatusAnswer> {
+pub(crate) fn routes(service: Status) -> Router {
+    Router::new().route("/v1/status", get(status)).route("/v1/peers", get(peers)).with_state(service)
+}
+
+async fn status(State(control): State<Status>) -> Answer<StatusAnswer> {
     Ok(Json(control.status().await?))
 }
 
-pub async fn peers(State(control): State<Status>) -> Answer<PeersAnswer> {
+async fn peers(State(control): State<Status>) -> Answer<PeersAnswer> {
     Ok(Json(control.peers().await?))
 }
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_api::orders::OrderRecord;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
@@ -29,17 +30,25 @@ pub struct SubjectRequests {
     orders: Orders,
 }
 
-pub async fn find(State(control): State<SubjectRequests>, body: Body) -> Answer<Findings> {
+pub(crate) fn routes(requests: SubjectRequests) -> Router {
+    Router::new()
+        .route("/v1/subject/find", post(find))
+        .route("/v1/subject/erase", post(erase))
+        .route("/v1/subject/allow", post(allow))
+        .with_state(requests)
+}
+
+async fn find(State(control): State<SubjectRequests>, body: Body) -> Answer<Findings> {
     let request: FindRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || control.find(&request)).await?))
 }
 
-pub async fn erase(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> Answer<Erasure> {
+async fn erase(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> Answer<Erasure> {
     let request: EraseRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || control.erase(caller, request)).await?))
 }
 
-pub async fn allow(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> Answer<OrderRecord> {
+async fn allow(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> Answer<OrderRecord> {
     let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || control.allow(caller, &request)).await?))
 }

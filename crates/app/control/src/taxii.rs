@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_hub::error::ServiceError;
 use cresset_taxii::TaxiiGateway;
 use cresset_taxii::client::{SourceList, SourceStatus};
@@ -18,12 +19,16 @@ pub struct PollQuery {
     from_start: bool,
 }
 
-pub async fn list(State(taxii): State<Arc<TaxiiGateway>>) -> Answer<SourceList> {
+pub fn routes(taxii: Arc<TaxiiGateway>) -> Router {
+    Router::new().route("/v1/taxii", get(list)).route("/v1/taxii/{name}/poll", post(poll)).with_state(taxii)
+}
+
+async fn list(State(taxii): State<Arc<TaxiiGateway>>) -> Answer<SourceList> {
     let sources = taxii.pollers().iter().map(|poller| poller.status()).collect::<Result<_, _>>()?;
     Ok(Json(SourceList { sources }))
 }
 
-pub async fn poll(
+async fn poll(
     State(taxii): State<Arc<TaxiiGateway>>,
     Path(name): Path<String>,
     query: Asked<PollQuery>,

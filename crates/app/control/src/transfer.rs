@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, Weak};
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::transfer::{KeyAnswer, ResendRequest, ResumeRequest};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_transfer::export::ExportStatus;
@@ -32,27 +33,37 @@ impl TransferWatch {
     }
 }
 
-pub async fn status(State(transfers): State<Arc<Transfers>>) -> Json<TransferStatus> {
+pub fn routes(transfers: Arc<Transfers>) -> Router {
+    Router::new()
+        .route("/v1/transfers", get(status))
+        .route("/v1/transfers/key", post(key))
+        .route("/v1/transfers/resend", post(resend))
+        .route("/v1/transfers/resume", post(resume))
+        .route("/v1/transfers/{partner}/roster", post(import_roster))
+        .with_state(transfers)
+}
+
+async fn status(State(transfers): State<Arc<Transfers>>) -> Json<TransferStatus> {
     Json(transfers.status())
 }
 
-pub async fn key(State(transfers): State<Arc<Transfers>>) -> Answer<KeyAnswer> {
+async fn key(State(transfers): State<Arc<Transfers>>) -> Answer<KeyAnswer> {
     let key = blocking(move || transfers.key()).await?;
     Ok(Json(KeyAnswer { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
 }
 
-pub async fn resend(State(transfers): State<Arc<Transfers>>, body: Body) -> Answer<ExportStatus> {
+async fn resend(State(transfers): State<Arc<Transfers>>, body: Body) -> Answer<ExportStatus> {
     let request: ResendRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(blocking(move || transfers.resend(&request.name, request.from)).await?))
 }
 
-pub async fn resume(State(transfers): State<Arc<Transfers>>, caller: Caller, body: Body) -> Answer<ImportStatus> {
+async fn resume(State(transfers): State<Arc<Transfers>>, caller: Caller, body: Body) -> Answer<ImportStatus> {
     let request: ResumeRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let user = caller.person()?;
     Ok(Json(blocking(move || transfers.resume(&request.partner, user, &request.reason)).await?))
 }
 
-pub async fn import_roster(
+async fn import_roster(
     State(transfers): State<Arc<Transfers>>,
     Path(partner): Path<String>,
     body: Body,

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use cresset_api::orders::OrderRecord;
 use cresset_api::withdrawals::{
     AllowRequest, ConfirmRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer,
@@ -55,12 +56,22 @@ pub struct Recalls {
     pub(super) orders: Orders,
 }
 
-pub async fn withdraw(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawAnswer> {
+pub(crate) fn routes(recalls: Recalls, misp: Arc<MispGateway>) -> Router {
+    Router::new()
+        .route("/v1/withdrawals", get(list))
+        .with_state((recalls.clone(), misp))
+        .route("/v1/withdraw", post(withdraw))
+        .route("/v1/withdrawals/confirm", post(confirm))
+        .route("/v1/withdrawals/allow", post(allow))
+        .with_state(recalls)
+}
+
+async fn withdraw(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawAnswer> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.withdraw(caller, request))?))
 }
 
-pub async fn list(
+async fn list(
     State((control, misp)): State<(Recalls, Arc<MispGateway>)>,
     query: Asked<ListQuery>,
 ) -> Answer<WithdrawalsAnswer> {
@@ -73,13 +84,13 @@ pub async fn list(
     Ok(Json(answer))
 }
 
-pub async fn confirm(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawalsAnswer> {
+async fn confirm(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawalsAnswer> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.confirm(caller, request))?))
 }
 
 /// Takes a withdrawn object off the suppression list, and records who did.
-pub async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<OrderRecord> {
+async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<OrderRecord> {
     let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
     let uuid = parse_uuid(&request.object)?;

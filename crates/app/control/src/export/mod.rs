@@ -14,9 +14,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
 use cresset_api::export::{ExportAnswer, ExportRequest, Titles, WAIT_S_MAX};
 use cresset_hub::access::{Access, DefaultPap};
 use cresset_hub::catalog::Catalog;
@@ -58,7 +59,11 @@ struct Resolved {
     own: LogId,
 }
 
-pub async fn export(State(control): State<Export>, body: Body) -> Answer<ExportAnswer> {
+pub(crate) fn routes(service: Export) -> Router {
+    Router::new().route("/v1/export", post(export)).with_state(service)
+}
+
+async fn export(State(control): State<Export>, body: Body) -> Answer<ExportAnswer> {
     Ok(Json(control.export(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 

@@ -1,0 +1,66 @@
+//! Joins the routes of all topics.
+
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_feeds::BlockLists;
+use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::AccountAdmin;
+use cresset_hub::startup::Services;
+use cresset_hub::subject::GatewayData;
+use cresset_misp::MispGateway;
+
+use crate::listing::Listing;
+use crate::subject::SubjectRequests;
+use crate::{
+    Control, accounts, benign, consent, contacts, contributions, convert, disk, explain, export, holds, impact,
+    leaving, legal_holds, list, listing, log, objects, orders, plans, policy, publish, recovery, renewal, review,
+    roster, search, sites, status, subject, withdrawals,
+};
+
+impl Control {
+    /// The control routes that belong to no feature. Requests of data subjects also search `data`.
+    pub fn routes(
+        &self,
+        services: &Services,
+        context: &GatewayContext,
+        misp: &Arc<MispGateway>,
+        block_lists: Arc<BlockLists>,
+        data: Vec<Arc<dyn GatewayData>>,
+    ) -> Router {
+        let listing = Listing { search: self.search.clone(), context: context.clone(), block_lists };
+        let subjects = SubjectRequests::new(context, data, self.orders.clone());
+        let admin = Arc::new(AccountAdmin::new(context.accounts.clone(), context.hub.clone()));
+        Router::new()
+            .merge(accounts::routes(admin))
+            .merge(benign::routes(self.benign.clone()))
+            .merge(consent::routes(self.logs.clone()))
+            .merge(contacts::routes(self.contacts.clone()))
+            .merge(contributions::routes(self.submissions.clone(), context.accounts.clone()))
+            .merge(convert::routes(services.catalog.clone()))
+            .merge(disk::routes(self.disk.clone()))
+            .merge(explain::routes(self.explainer.clone()))
+            .merge(export::routes(self.export.clone()))
+            .merge(holds::routes(self.holds.clone()))
+            .merge(impact::routes(self.logs.clone()))
+            .merge(leaving::routes(self.leave.clone()))
+            .merge(legal_holds::routes(self.recalls.clone()))
+            .merge(list::routes(self.list.clone()))
+            .merge(listing::routes(listing))
+            .merge(log::routes(self.logs.clone()))
+            .merge(objects::routes(self.objects.clone()))
+            .merge(orders::routes(self.orders.clone()))
+            .merge(plans::routes(self.plans.clone(), self.publishing.uploads.clone()))
+            .merge(policy::routes(self.policies.clone()))
+            .merge(publish::routes(self.publishing.clone()))
+            .merge(recovery::routes(self.logs.clone(), services.lifecycle.clone()))
+            .merge(renewal::routes(services.log.clone(), services.lifecycle.clone()))
+            .merge(review::routes(self.reviews.clone()))
+            .merge(roster::routes(self.rosters.clone()))
+            .merge(search::routes(self.search.clone()))
+            .merge(sites::routes(self.sites.clone()))
+            .merge(status::routes(self.status.clone()))
+            .merge(subject::routes(subjects))
+            .merge(withdrawals::routes(self.recalls.clone(), misp.clone()))
+    }
+}
