@@ -6,11 +6,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Extension, Json, Router};
+use cresset_api::caller::Caller;
 use cresset_api::console::Link;
 use cresset_api::error::ErrorCode;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, Refusal, read_json, refuse};
 use cresset_console::Console;
-use cresset_control::http::{Answer, REQUEST_BYTES_MAX, Refusal, read_json, refuse};
-use cresset_control::socket::Caller;
 use cresset_hub::error::ServiceError;
 
 use crate::gateways::Gateways;

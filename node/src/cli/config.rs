@@ -3,9 +3,8 @@
 use std::path::Path;
 
 use clap::Subcommand;
-use cresset_commands::exit_code::ExitCode;
-use cresset_commands::output::table::Table;
-use cresset_commands::output::{Output, bytes};
+use cresset_api::output::bytes;
+use cresset_api::{ExitCode, Output, Table};
 use cresset_gateway::outbound::{Egress, Remote, read_secret};
 use cresset_hub::config::BackendKind;
 use cresset_policy::detectors::Detectors;

@@ -13,9 +13,7 @@ use std::path::Path;
 
 use cresset_api::client::Client;
 use cresset_api::status::StatusAnswer;
-use cresset_commands::exit_code::ExitCode;
-use cresset_commands::output::Output;
-use cresset_commands::output::table::Table;
+use cresset_api::{ExitCode, Output, Table};
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_token::{Check as Finding, Verdict};

@@ -4,10 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use cresset_api::{Output, Table, files};
 use cresset_cli::FileKind;
-use cresset_commands::files;
-use cresset_commands::output::Output;
-use cresset_commands::output::table::Table;
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::enrol::request::{self as requests, Order, country, designation};
 use cresset_hub::lifecycle::enrol::{EnrolError, finish as welcome, recovery};

@@ -5,8 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use cresset_api::client::ClientError;
-use cresset_commands::CommandError;
-use cresset_commands::exit_code::ExitCode;
+use cresset_api::{CommandError, ExitCode};
 use cresset_control::socket::SocketError;
 use cresset_gateway::accounts::AccountError;
 use cresset_gateway::listener::ListenerError;

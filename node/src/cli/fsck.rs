@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use cresset_api::client::{Client, ClientError};
 use cresset_api::disk::{FsckAnswer, FsckState};
-use cresset_commands::exit_code::ExitCode;
-use cresset_commands::output::{Output, disk};
+use cresset_api::{ExitCode, Output};
+use cresset_commands::output::disk;
 use cresset_commands::query::FsckArguments;
 use cresset_control::disk::inspection::{Scope, answer, repair_answer};
 use cresset_crypto::Verifier;

@@ -8,9 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use clap::Args;
-use cresset_commands::exit_code::ExitCode;
-use cresset_commands::output::Output;
-use cresset_commands::{CommandError, files};
+use cresset_api::{CommandError, ExitCode, Output, files};
 use cresset_hub::state::data_dir::DataDir;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::spoken::read_consortium_id;

@@ -4,7 +4,8 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
-use cresset_commands::output::{Output, bytes};
+use cresset_api::Output;
+use cresset_api::output::bytes;
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::Backend;
 use cresset_hub::state::clock::system_clock;

@@ -5,10 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use cresset_commands::exit_code::ExitCode;
-use cresset_commands::files;
-use cresset_commands::output::Output;
-use cresset_commands::output::table::Table;
+use cresset_api::{ExitCode, Output, Table, files};
 use cresset_control::disk::backup::journal_warning;
 use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cresset_commands::exit_code::ExitCode;
-use cresset_control::socket::{self, Caller};
+use cresset_api::ExitCode;
+use cresset_api::caller::Caller;
+use cresset_control::socket;
 use cresset_control::status::conditions::HubConditions;
 use cresset_crypto::Verifier;
 use cresset_gateway::HubFeature;

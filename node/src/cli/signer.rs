@@ -3,7 +3,7 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use cresset_commands::exit_code::ExitCode;
+use cresset_api::ExitCode;
 use cresset_token::isolated::ServeError;
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};

@@ -1,6 +1,6 @@
 //! `cresset --version`.
 
-use cresset_commands::output::Output;
+use cresset_api::Output;
 use cresset_network::transport::SUPPORTED_VERSIONS;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::SCHEMA_VERSION;

@@ -1,9 +1,9 @@
 //! What the publisher is told about hubs that are sent no withdrawal.
 
+use cresset_api::caller::Caller;
 use cresset_api::orders::BrakeOrder;
 use cresset_api::withdrawals::WithdrawRequest;
 use cresset_commands::output::withdrawals::{list, one, withdrawn};
-use cresset_control::socket::Caller;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::Exclusion;
 use cresset_protocol::membership::chain::RosterFile;

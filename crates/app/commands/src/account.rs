@@ -7,6 +7,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query};
+use cresset_api::output::counted;
+use cresset_api::{CommandError, Outcome, Output, Table, files};
 use cresset_gateway::accounts::{
     AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
 };
@@ -14,8 +16,6 @@ use cresset_hub::text::{clean, time};
 
 pub use self::assets::AssetsArguments;
 pub use self::table::{ExportArguments, ImportArguments};
-use crate::output::counted;
-use crate::{CommandError, Outcome, Output, Table, files};
 
 /// A certificate with its chain.
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;

@@ -6,14 +6,13 @@ use clap::{Args, Subcommand};
 use cresset_api::benign::{BenignAnswer, BenignOrder, Change};
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::ErrorCode;
+use cresset_api::output::warnings;
+use cresset_api::{CommandError, ExitCode, Outcome, Output, Table, files};
 use cresset_hub::benign::{Entry, EntryKind};
 use cresset_hub::duration;
 use cresset_hub::review::quality::list_files;
 use cresset_hub::text::{clean, time};
 use cresset_interop::warninglist::LIST_BYTES_MAX;
-
-use crate::output::warnings;
-use crate::{CommandError, ExitCode, Outcome, Output, Table, files};
 
 const ROUTE: &str = "/v1/benign";
 

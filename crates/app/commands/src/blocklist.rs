@@ -3,10 +3,9 @@
 use clap::{Args, Subcommand};
 use cresset_api::blocklist::{GrowthAnswer, GrowthRequest, PAP_FINDING, PAP_REMEDY, ROUTE};
 use cresset_api::client::Client;
+use cresset_api::{Outcome, Output, Table};
 use cresset_feeds::{BlockListStatus, GrowthOrder};
 use cresset_hub::text::time;
-
-use crate::{Outcome, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum BlocklistCommand {

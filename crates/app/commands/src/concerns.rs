@@ -3,12 +3,11 @@
 use clap::Args;
 use cresset_api::client::{Client, Query, percent_encode};
 use cresset_api::concerns::{AudienceAnswer, ConcernsAnswer};
+use cresset_api::output::counted;
+use cresset_api::{Outcome, Output};
 use cresset_constituents::{ObjectHead, Readable, Reason};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::ids::UnixSeconds;
-
-use crate::output::counted;
-use crate::{Outcome, Output};
 
 /// Accounts that text shows unless `--limit` says otherwise, and reasons of each; `--json` has all.
 const ACCOUNTS_SHOWN: usize = 50;

@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use cresset_api::client::{Client, Query};
 use cresset_api::consent::ConsentAnswer;
+use cresset_api::{ExitCode, Outcome, Output, files};
 use cresset_hub::text::time;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
-
-use crate::{ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct RosterConsentArguments {

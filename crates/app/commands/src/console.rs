@@ -3,9 +3,8 @@
 use clap::Subcommand;
 use cresset_api::client::Client;
 use cresset_api::console::{Link, LinkRequest};
+use cresset_api::{Outcome, Output};
 use cresset_hub::text::{clean, time};
-
-use crate::{Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum ConsoleCommand {

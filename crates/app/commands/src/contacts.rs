@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query};
 use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, HubContacts};
+use cresset_api::{CommandError, Outcome, Output, Table, files};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use serde::Deserialize;
-
-use crate::{CommandError, Outcome, Output, Table, files};
 
 #[derive(Debug, Args)]
 pub struct ContactsArguments {

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use cresset_api::client::Client;
 use cresset_api::contributions::ContributionAnswer;
+use cresset_api::output::publish;
+use cresset_api::{ExitCode, Outcome, Output, files};
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_misp::contributions::{PublishContribution, RefuseContribution};
 
-use crate::output::{contributions, publish};
-use crate::{ExitCode, Outcome, Output, files};
+use crate::output::contributions;
 
 #[derive(Debug, Subcommand)]
 pub enum ContributionCommand {
@@ -61,7 +62,7 @@ pub fn run(client: &Client, command: &ContributionCommand, output: Output) -> Ou
             let request = PublishContribution { id: *id, group: group.clone(), to: to.clone(), dry_run: *dry_run };
             let answer: PublishAnswer = client.post("/v1/contributions/publish", &request)?;
             output.print(&answer, publish::text);
-            Ok(if *dry_run { ExitCode::Ok } else { super::publish::exit_code(&answer) })
+            Ok(if *dry_run { ExitCode::Ok } else { cresset_api::output::publish::exit_code(&answer) })
         }
         ContributionCommand::Refuse { id, reason } => {
             let request = RefuseContribution { id: *id, reason: reason.clone() };

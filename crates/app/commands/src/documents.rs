@@ -4,18 +4,18 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
+use cresset_api::files::{self, refused};
+use cresset_api::{CommandError, inputs};
 use cresset_hub::inputs::Inputs;
 use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_options};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::extract::CodePage;
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{Context, IntakeError};
-use cresset_interop::{
-    About, ColumnChoice, Formats, Layout, ListDate, ListOptions, WithLayout, hold_list, intake, misp,
-};
+use cresset_interop::{About, ColumnChoice, Formats, Layout, ListDate, ListOptions, WithLayout, hold_list, misp};
 
-use crate::{CommandError, files, folder, inputs};
+use crate::folder;
 
 /// Text that is sent in one request, and kept in memory between check and request; a larger file goes alone.
 const BATCH_BYTES: usize = 16 << 20;
@@ -290,23 +290,6 @@ fn checked(path: &Path, (imported, layout): WithLayout<'_>) -> Result<Document, 
         bytes: imported.document.len(),
         text: Some(imported.document),
     })
-}
-
-/// The text of a file, however it was saved.
-pub(super) fn decode(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, CommandError> {
-    intake::decode(bytes, DOCUMENT_BYTES_MAX).map_err(|error| refused(path, &error))
-}
-
-fn refused(path: &Path, error: &IntakeError) -> CommandError {
-    CommandError::input(path, error.to_string(), error.hint)
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub enum LaneArgument {
-    /// Signed at once.
-    Urgent,
-    /// Signed within about a second.
-    Normal,
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use clap::Args;
 use cresset_api::client::Client;
 use cresset_api::log::{EvidenceAnswer, EvidenceItem};
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
 use data_encoding::BASE64;
 
 use crate::output::views;
-use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct EvidenceArguments {

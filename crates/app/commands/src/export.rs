@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use clap::Args;
 use cresset_api::client::{Client, ClientError};
 use cresset_api::export::{ExportRequest, Titles};
+use cresset_api::{Outcome, Output, files};
 use cresset_cli::period;
 use cresset_hub::duration;
 use cresset_hub::text::span;
 use cresset_protocol::ids::UnixSeconds;
 
 use crate::output::views;
-use crate::{Outcome, Output, files};
 
 /// Hubs confirm a leaf a little over a minute after they get it.
 const WAIT_S: u64 = 120;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::CommandError;
+use cresset_api::CommandError;
 
 /// Files of one folder. The largest public MISP feeds have a few thousand.
 const FILES_MAX: usize = 200_000;

@@ -4,9 +4,8 @@ use clap::Subcommand;
 use cresset_api::client::Client;
 use cresset_api::orders::GateAnswer;
 use cresset_api::recovery::GateRequest;
+use cresset_api::{ExitCode, Outcome, Output};
 use cresset_hub::text::{clean, time};
-
-use crate::{ExitCode, Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum GateCommand {

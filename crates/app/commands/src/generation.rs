@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use cresset_api::client::Client;
 use cresset_api::recovery::{GenerationAnswer, GenerationReason, GenerationRequest};
-
-use crate::{Outcome, Output, Table, files};
+use cresset_api::{Outcome, Output, Table, files};
 
 #[derive(Debug, Args)]
 pub struct NextGenerationArguments {

@@ -3,11 +3,10 @@
 use clap::Args;
 use cresset_api::client::{Client, Query};
 use cresset_api::impact::ImpactAnswer;
+use cresset_api::{CommandError, Outcome, Output, Table};
 use cresset_cli::period;
 use cresset_hub::text::time;
 use cresset_protocol::ids::UnixSeconds;
-
-use crate::{CommandError, Outcome, Output, Table};
 
 /// Releases that text shows; `--json` has all.
 const RELEASES_SHOWN: usize = 20;

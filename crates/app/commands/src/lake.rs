@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use cresset_api::client::Client;
 use cresset_api::lake::LakeList;
+use cresset_api::output::target;
+use cresset_api::{Outcome, Output, Table, files};
 use cresset_hub::text::clean;
 use cresset_lake::{Content, ExportRequest, LakeStatus, Summary};
-
-use crate::output::views;
-use crate::{Outcome, Output, Table, files};
 
 #[derive(Debug, Subcommand)]
 pub enum LakeCommand {
@@ -66,8 +65,8 @@ fn status(lake: &LakeStatus) -> String {
     };
     let mut table = Table::new(2);
     table.row(["holds", &content]);
-    table.row(["state", &views::target(&lake.target)]);
-    for (name, text) in views::problem_rows(lake.target.error.as_ref()) {
+    table.row(["state", &target::target(&lake.target)]);
+    for (name, text) in target::problem_rows(lake.target.error.as_ref()) {
         table.row([name, &text]);
     }
     // After a failure the files may hold fewer.

@@ -6,9 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use cresset_api::client::{Client, ClientError};
 use cresset_api::leaving::{Hold, LeavingAnswer, LeavingRequest};
+use cresset_api::{Outcome, Output, Table, files};
 use cresset_hub::text::clean;
-
-use crate::{Outcome, Output, Table, files};
 
 /// How often the daemon is asked how far it is.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);

@@ -3,9 +3,8 @@
 use clap::Subcommand;
 use cresset_api::client::Client;
 use cresset_api::legal_holds::{LegalHoldOrder, LegalHoldsAnswer};
+use cresset_api::{Outcome, Output, Table};
 use cresset_hub::text::time;
-
-use crate::{Outcome, Output, Table};
 
 const ROUTE: &str = "/v1/legal-holds";
 

@@ -15,17 +15,13 @@ pub mod console;
 pub mod contacts;
 pub mod contribution;
 pub mod documents;
-pub mod error;
 pub mod evidence;
-pub mod exit_code;
 pub mod exploited;
 pub mod export;
-pub mod files;
 mod folder;
 pub mod gate;
 pub mod generation;
 pub mod impact;
-mod inputs;
 pub mod lake;
 pub mod leaving;
 pub mod legal_hold;
@@ -55,11 +51,3 @@ pub mod taxii;
 pub mod transfer;
 mod unread;
 pub mod withdraw;
-
-pub use self::error::CommandError;
-use self::exit_code::ExitCode;
-use self::output::Output;
-use self::output::table::Table;
-
-/// How a command ends.
-pub type Outcome = Result<ExitCode, CommandError>;

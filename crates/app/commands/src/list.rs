@@ -5,11 +5,10 @@ use std::io::{self, Write};
 use clap::Args;
 use cresset_api::client::{Client, Query};
 use cresset_api::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
+use cresset_api::{CommandError, ExitCode, Outcome, Output};
 use cresset_cli::period;
 use cresset_hub::text::{clean, mark_exercise, time};
 use jiff::Timestamp;
-
-use crate::{CommandError, ExitCode, Outcome, Output};
 
 /// How long one request of `--follow` waits for a change. A hub that stops lets it finish.
 const FOLLOW_WAIT_S: u64 = 2;

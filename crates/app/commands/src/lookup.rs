@@ -6,10 +6,10 @@ use cresset_analysis::profile::{Profile, ProfileRequest, ProfileVerdict};
 use cresset_api::client::Client;
 use cresset_api::pivot::PROFILE_ROUTE;
 use cresset_api::reading::AsAccount;
+use cresset_api::{ExitCode, Outcome, Output, Table};
 use cresset_hub::text::{clean, time};
 
 use crate::related::{reporter, title};
-use crate::{ExitCode, Outcome, Output, Table};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("subject").required(true).args(["value", "tag", "topic", "name"])))]

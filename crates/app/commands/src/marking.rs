@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cresset_api::{Outcome, Output, files};
 use cresset_interop::labels::read_labels;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 
 use crate::output::marking::{MarkingAnswer, text};
-use crate::{Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct MarkingArguments {
@@ -17,7 +17,7 @@ pub struct MarkingArguments {
 
 pub fn run(arguments: &MarkingArguments, output: Output) -> Outcome {
     let bytes = files::read(&arguments.file, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?;
-    let bytes = super::documents::decode(&arguments.file, bytes)?;
+    let bytes = cresset_api::files::decode(&arguments.file, bytes)?;
     let documents = read_labels(&bytes)?;
     output.finish(&MarkingAnswer::new(&documents), text)
 }

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, percent_encode};
+use cresset_api::output::publish::{self, exit_code};
+use cresset_api::output::warnings;
+use cresset_api::{ExitCode, Outcome, Output, Table};
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::text::{clean, span, time};
 use cresset_misp::connector::{
     ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport,
 };
-
-use crate::output::{publish, warnings};
-use crate::publish::exit_code;
-use crate::{ExitCode, Outcome, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum MispCommand {

@@ -3,11 +3,10 @@
 use clap::Subcommand;
 use cresset_api::client::{Client, percent_encode};
 use cresset_api::notify::ChannelList;
+use cresset_api::output::target;
+use cresset_api::{ExitCode, Outcome, Output, Table};
 use cresset_hub::text::{clean, time};
 use cresset_notify::ChannelStatus;
-
-use crate::output::views;
-use crate::{ExitCode, Outcome, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
@@ -61,8 +60,8 @@ fn text(channel: &ChannelStatus) -> String {
             .row(["changed", &format!("in the console at {at} by account {account}; this replaces the configuration")]);
     }
     table.row(["content", &format!("up to {}", channel.ceiling)]);
-    table.row(["delivery", &views::target(&channel.target)]);
-    for (name, text) in views::problem_rows(channel.target.error.as_ref()) {
+    table.row(["delivery", &target::target(&channel.target)]);
+    for (name, text) in target::problem_rows(channel.target.error.as_ref()) {
         table.row([name, &text]);
     }
     format!("{}: {}\n{}", clean(&channel.target.name), clean(&channel.destination), table.render())

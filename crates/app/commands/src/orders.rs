@@ -3,9 +3,8 @@
 use clap::{Args, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::orders::{BrakeAnswer, BrakeOrder, GateWord, OrdersAnswer};
+use cresset_api::{Outcome, Output, Table};
 use cresset_hub::text::{clean, time};
-
-use crate::{Outcome, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum PeerCommand {

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use cresset_api::client::{Client, Query};
+use cresset_api::output::plans;
 use cresset_api::plans::PlanAnswer;
+use cresset_api::{CommandError, Outcome, Output, files};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
 use crate::documents::{Documents, FileOptions};
-use crate::output::plans;
-use crate::{CommandError, Outcome, Output, files};
 
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {

@@ -4,22 +4,24 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use cresset_api::arguments::LaneArgument;
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::ErrorCode;
 use cresset_api::holds::UndoRequest;
+use cresset_api::output::publish::{FileOutcome, exit_code, progress};
 use cresset_api::publish::{ConfirmWithdrawalsRequest, ReassessRequest};
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files, inputs, output};
 use cresset_hub::config::UnreadText;
 use cresset_hub::duration;
 use cresset_hub::inputs::Inputs;
-use cresset_hub::publish::response::{HoldAnswer, LeafState, PublishAnswer, Reassessment};
+use cresset_hub::publish::response::{HoldAnswer, PublishAnswer, Reassessment};
 use cresset_policy::Source;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
 use serde::Serialize;
 
-use crate::documents::{Documents, FileOptions, LaneArgument};
-use crate::output::publish::FileOutcome;
-use crate::{CommandError, ExitCode, Outcome, Output, files, inputs, output, policy, unread};
+use crate::documents::{Documents, FileOptions};
+use crate::{policy, unread};
 
 /// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
@@ -181,7 +183,7 @@ fn publish(client: &Client, arguments: &PublishArguments, configured: Option<Unr
         files::write(path, &BASE64.decode(plan.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
     }
     output.print(&report, |report| {
-        let holds = report.further_holds.iter().map(output::holds::on_hold);
+        let holds = report.further_holds.iter().map(output::publish::on_hold);
         std::iter::once(output::publish::with_files(&report.answer, &report.files)).chain(holds).collect()
     });
     let has_failed_file = report.files.iter().any(|file| file.error.is_some());
@@ -347,29 +349,10 @@ fn quoted(word: &str) -> String {
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
-/// Something refused comes before nothing for anybody, and that before not yet signed or on hold.
-pub fn exit_code(answer: &PublishAnswer) -> ExitCode {
-    if answer.objects.iter().any(|object| object.refused.is_some()) {
-        return ExitCode::Failure;
-    }
-    if answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty())) {
-        return ExitCode::NothingReleased;
-    }
-    progress(answer)
-}
-
-/// Whether anything is on hold or not signed yet.
-fn progress(answer: &PublishAnswer) -> ExitCode {
-    if answer.hold.is_some() {
-        return ExitCode::Pending;
-    }
-    let mut leaves =
-        answer.objects.iter().flat_map(|object| object.views.iter().map(|view| &view.leaf).chain(&object.release));
-    if leaves.any(|leaf| leaf.state == LeafState::Pending) { ExitCode::Pending } else { ExitCode::Ok }
-}
-
 #[cfg(test)]
 mod tests {
+    use cresset_hub::publish::response::LeafState;
+
     use super::*;
     use cresset_hub::publish::response::{Carrier, HubRelease, LeafPosition, PublishedObject, UnitLabel};
 

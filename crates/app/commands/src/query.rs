@@ -6,12 +6,12 @@ use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query, percent_encode};
 use cresset_api::convert::Conversion;
 use cresset_api::objects::ObjectAnswer;
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
 use cresset_hub::log::anchoring::Level;
 use cresset_hub::text::clean;
 
 use crate::output::views;
 use crate::static_log::{self, ExportTilesArguments, ProveArguments};
-use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct ShowArguments {

@@ -6,9 +6,8 @@ use cresset_analysis::related::{RelatedObject, RelatedObjects};
 use cresset_api::client::Client;
 use cresset_api::pivot::{RELATED_ROUTE, RelatedRequest};
 use cresset_api::reading::AsAccount;
+use cresset_api::{Outcome, Output, Table};
 use cresset_hub::text::{clean, mark_exercise, through, time};
-
-use crate::{Outcome, Output, Table};
 
 #[derive(Debug, Args)]
 pub struct RelatedArguments {

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query};
 use cresset_api::renewal::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
+use cresset_api::{CommandError, Outcome, Output, Table, files};
 use cresset_hub::text::time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
-
-use crate::{CommandError, Outcome, Output, Table, files};
 
 #[derive(Debug, Subcommand)]
 pub enum CrlCommand {

@@ -6,16 +6,16 @@ use std::time::{Duration, SystemTime};
 use clap::{ArgGroup, Args};
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::ErrorCode;
+use cresset_api::files::{self, decode};
+use cresset_api::output::{self, publish};
 use cresset_api::report::{OBJECTS_ROUTE, ObjectsOrder, REPORT_ROUTE, ReportOrder};
+use cresset_api::{CommandError, Outcome, Output, Table, inputs};
 use cresset_hub::duration;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::text::{through, time};
 use cresset_report::{ASSESSMENT_BYTES_MAX, DAYS_MAX, Listing, Report, ReportRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::documents::decode;
-use crate::{CommandError, Outcome, Output, Table, files, inputs, output, publish};
 
 /// Between requests to a hub that is counting. The hub itself waits longer before it answers so.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::review::{AnswerRequest, AnsweredCase, CaseSummary, ReviewOrder};
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
 
 use crate::output::review;
-use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Subcommand)]
 pub enum ReviewCommand {
@@ -60,5 +60,5 @@ fn answer(client: &Client, arguments: &ReviewAnswerArguments, output: Output) ->
         files::write_private(path, document.as_bytes())?;
     }
     output.print(&answer, review::answered);
-    Ok(answer.published.as_ref().map_or(ExitCode::Ok, super::publish::exit_code))
+    Ok(answer.published.as_ref().map_or(ExitCode::Ok, cresset_api::output::publish::exit_code))
 }

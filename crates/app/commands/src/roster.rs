@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use cresset_api::client::{Client, Query};
+use cresset_api::{Outcome, Output, files};
 
 use crate::consent::RosterConsentArguments;
 use crate::output::views;
-use crate::{Outcome, Output, files};
 
 #[derive(Debug, Subcommand)]
 pub enum RosterCommand {

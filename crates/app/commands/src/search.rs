@@ -10,6 +10,7 @@ use cresset_analysis::lookup::is_text;
 use cresset_api::client::Client;
 use cresset_api::listing::{Explanation, ListingAnswer, ListingOrder};
 use cresset_api::search::{SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
+use cresset_api::{ExitCode, Outcome, Output, files};
 use cresset_hub::catalog::unreadable;
 use cresset_hub::detection;
 use cresset_provenance::unreadable::Unreadable;
@@ -17,7 +18,6 @@ use serde::Serialize;
 
 use self::objects::Conditions;
 use crate::output::search;
-use crate::{ExitCode, Outcome, Output, files};
 
 /// Largest list.
 const LIST_BYTES_MAX: usize = 16 << 20;

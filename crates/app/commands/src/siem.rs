@@ -2,11 +2,10 @@
 
 use clap::Subcommand;
 use cresset_api::client::Client;
+use cresset_api::output::target;
+use cresset_api::{Outcome, Output};
 use cresset_hub::text::{clean, time};
 use cresset_siem::{StreamList, StreamStatus};
-
-use crate::output::views;
-use crate::{Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum SiemCommand {
@@ -32,7 +31,7 @@ fn text(stream: &StreamStatus) -> String {
         ("last success", stream.last_success.map_or_else(|| "none since the start".to_owned(), time)),
     ];
     match stream.problem() {
-        Some(problem) => rows.extend(views::problem_rows(Some(&problem))),
+        Some(problem) => rows.extend(target::problem_rows(Some(&problem))),
         None if stream.indicators == 0 && stream.backlog == 0 && !stream.comparing => {
             rows.push(("hint", "only PAP:GREEN and PAP:CLEAR are sent; see [national.default_pap]".to_owned()));
         }

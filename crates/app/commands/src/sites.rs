@@ -3,10 +3,9 @@
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query};
 use cresset_api::sites::{SitesAction, SitesRequest, SitesResponse};
+use cresset_api::{Outcome, Output, Table};
 use cresset_hub::benign::HubSites;
 use cresset_hub::text::{clean, time};
-
-use crate::{Outcome, Output, Table};
 
 const ROUTE: &str = "/v1/sites";
 

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use clap::Args;
 use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::log::{ProofAnswer, TilesRequest};
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
 
 use crate::output::disk;
-use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct ExportTilesArguments {

@@ -5,12 +5,12 @@ use std::io::{self, BufRead};
 use clap::{Args, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::orders::OrderRecord;
+use cresset_api::{CommandError, ExitCode, Outcome, Output};
 use cresset_hub::subject::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Rest};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use crate::output::subject as text;
-use crate::{CommandError, ExitCode, Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum SubjectCommand {

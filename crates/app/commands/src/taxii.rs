@@ -2,11 +2,10 @@
 
 use clap::Subcommand;
 use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::output::target;
+use cresset_api::{ExitCode, Outcome, Output};
 use cresset_hub::text::{clean, span, time};
 use cresset_taxii::client::{PollState, SourceList, SourceStatus};
-
-use crate::output::views;
-use crate::{ExitCode, Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum TaxiiCommand {
@@ -50,7 +49,7 @@ fn text(source: &SourceStatus) -> String {
     ];
     rows.extend(added_after.iter().map(|time| ("read up to", time.clone())));
     rows.extend(rejections.iter().map(|line| ("rejected", line.clone())));
-    rows.extend(views::problem_rows(error.as_ref()));
+    rows.extend(target::problem_rows(error.as_ref()));
     let rows: String = rows.iter().map(|(name, value)| format!("  {name:<10}  {}\n", clean(value))).collect();
     format!("{}: {}\n{rows}", clean(&source.name), clean(url))
 }

@@ -4,15 +4,14 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::output::target;
 use cresset_api::transfer::{KeyAnswer, ResendRequest, ResumeRequest};
+use cresset_api::{Outcome, Output, Table, files};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_transfer::export::ExportStatus;
 use cresset_transfer::import::ImportStatus;
 use cresset_transfer::{PartnerStatus, TransferStatus};
-
-use crate::output::views;
-use crate::{Outcome, Output, Table, files};
 
 /// Entries of each list that the text shows; `--json` has more.
 const SHOWN_MAX: usize = 10;
@@ -110,8 +109,8 @@ fn incoming(import: &ImportStatus) -> String {
     let mut table = Table::new(2);
     let totals = import.totals;
     let mut commands = String::new();
-    table.row(["state", &views::target(&import.target)]);
-    for (name, text) in views::problem_rows(import.target.error.as_ref()) {
+    table.row(["state", &target::target(&import.target)]);
+    for (name, text) in target::problem_rows(import.target.error.as_ref()) {
         table.row([name, &text]);
     }
     table.row(["last file", &last_file(import.last_file, import.last_imported)]);
@@ -149,8 +148,8 @@ fn incoming(import: &ImportStatus) -> String {
 
 fn outgoing(export: &ExportStatus) -> String {
     let mut table = Table::new(2);
-    table.row(["state", &views::target(&export.target)]);
-    for (name, text) in views::problem_rows(export.target.error.as_ref()) {
+    table.row(["state", &target::target(&export.target)]);
+    for (name, text) in target::problem_rows(export.target.error.as_ref()) {
         table.row([name, &text]);
     }
     let what = export.ceiling.as_ref().map_or_else(|| "only withdrawals".to_owned(), |tlp| format!("up to {tlp}"));

@@ -4,9 +4,9 @@ use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query};
 use cresset_api::orders::OrderRecord;
 use cresset_api::withdrawals::{AllowRequest, ConfirmRequest, WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer};
+use cresset_api::{ExitCode, Outcome, Output};
 
 use crate::output::withdrawals;
-use crate::{ExitCode, Outcome, Output};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]

@@ -7,14 +7,13 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::accounts::AccountTable;
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, blocking, read, read_json};
 use cresset_gateway::accounts::{
     AccountAdmin, AccountList, AccountQuery, AssetRequest, IMPORT_BYTES_MAX, ImportOptions, ImportReport,
     OrganisationAssets,
 };
 use serde::Deserialize;
-
-use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, blocking, read, read_json};
-use crate::socket::Caller;
 
 /// All assets of a large organisation.
 const ASSETS_BYTES_MAX: usize = 8 << 20;

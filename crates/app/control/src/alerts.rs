@@ -13,13 +13,12 @@ use cresset_alerts::{
     form_from_json,
 };
 use cresset_api::alerts::{AlertList, MessageList};
+use cresset_api::http::{Asked, Refusal, asked, read};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-
-use crate::http::{Asked, Refusal, asked, read};
 
 type Service = State<Arc<Alerts>>;
 type Reply<T> = Result<Json<T>, Failure>;

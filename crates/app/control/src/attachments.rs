@@ -11,7 +11,9 @@ use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use cresset_alerts::Author;
 use cresset_api::attachments::{AppendQuery, ApprovalQuery, AttachmentList, AttachmentQuery, Dropped, UploadAnswer};
-use cresset_api::plans::{PlanAnswer, PlanQuery};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, Refusal, asked, blocking, read, read_json};
+use cresset_api::plans::{PlanAnswer, PlanQuery, Plans};
 use cresset_attachments::{Attachments, Download, Finish, NewUpload, Selection, Summary, Uploader};
 use cresset_gateway::body::drain_body;
 use cresset_hub::access::{Access, Output, Reader};
@@ -21,10 +23,6 @@ use cresset_hub::publish::response::PublishAnswer;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
 use tokio::task::block_in_place;
-
-use crate::http::{Answer, Asked, Refusal, asked, blocking, read, read_json};
-use crate::plans::Plans;
-use crate::socket::Caller;
 
 const LISTED: usize = 100;
 /// The description of a file, with its geometry and its inputs.

@@ -7,15 +7,14 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::benign::{BenignAnswer, BenignOrder, Change};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, Uploads, asked, read, read_json};
+use cresset_api::orders::{Orders, reason_of};
 use cresset_hub::benign::{Benign, Entry, Terms};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 use serde::Deserialize;
 use tokio::task::block_in_place;
-
-use crate::http::{Answer, Asked, Uploads, asked, read, read_json};
-use crate::orders::{Orders, reason_of};
-use crate::socket::Caller;
 
 /// Ten thousand values of ordinary length.
 pub(crate) const ORDER_BYTES_MAX: usize = 4 << 20;

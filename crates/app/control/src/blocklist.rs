@@ -7,13 +7,12 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use cresset_api::blocklist::{GROWTH_REMEDY, GrowthAnswer, GrowthRequest, ROUTE, growth_finding};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{Orders, reason_of};
 use cresset_feeds::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus};
 use parking_lot::Mutex;
 use tokio::task::block_in_place;
-
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use crate::orders::{Orders, reason_of};
-use crate::socket::Caller;
 
 /// The block lists of a running hub, for status and metrics. The reference is weak, because they keep the database open.
 #[derive(Default)]

@@ -6,12 +6,11 @@ use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::concerns::{AudienceAnswer, AudienceQuery, ConcernsAnswer, ConcernsQuery};
+use cresset_api::http::{Answer, Asked, asked, blocking};
 use cresset_constituents::{Concerns, Selection};
 use cresset_gateway::connector::AccountPin;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::ids::ObjectUuid;
-
-use crate::http::{Answer, Asked, asked, blocking};
 
 /// Objects of an answer, unless the question says otherwise.
 const OBJECTS: usize = 20;

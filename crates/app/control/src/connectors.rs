@@ -5,11 +5,10 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::http::Answer;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_misp::MispGateway;
 use cresset_misp::connector::{ConnectionTest, ConnectorList, ConnectorStatus, Direction, SyncReport};
-
-use crate::http::Answer;
 
 type Misp = State<Arc<MispGateway>>;
 

@@ -4,7 +4,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::caller::Caller;
 use cresset_api::consent::{ConsentAnswer, ConsentQuery, LoggedConsent};
+use cresset_api::http::{Answer, Asked, asked, blocking, read};
 use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
@@ -24,9 +26,7 @@ use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendAnswer, NewLeaf};
 use data_encoding::HEXLOWER;
 
-use crate::http::{Answer, Asked, asked, blocking, read};
 use crate::log::Logs;
-use crate::socket::Caller;
 
 pub(crate) fn routes(logs: Logs) -> Router {
     Router::new().route("/v1/roster/consent", post(consent)).with_state(logs)

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, CopyQuery, HubContacts};
+use cresset_api::http::{Answer, Asked, asked, read};
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -19,8 +20,6 @@ use cresset_protocol::suite::Suite;
 use cresset_provenance::Store;
 use cresset_provenance::contacts::StoredContacts;
 use data_encoding::HEXLOWER;
-
-use crate::http::{Answer, Asked, asked, read};
 
 /// The service behind these routes.
 #[derive(Clone)]

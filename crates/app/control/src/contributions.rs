@@ -7,7 +7,10 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::caller::Caller;
 use cresset_api::contributions::{ContributedUnit, ContributionAnswer, ReplacedObject};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{Orders, reason_of};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::submissions::{Submission, SubmissionQueue};
 use cresset_hub::catalog::ownership::{Owner, Replaced};
@@ -22,11 +25,8 @@ use cresset_misp::contributions::{
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::QueueNumber;
 
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::objects::label;
-use crate::orders::{Orders, reason_of};
 use crate::review::cases::value;
-use crate::socket::Caller;
 
 /// The service behind these routes.
 #[derive(Clone)]

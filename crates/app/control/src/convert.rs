@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::convert::Conversion;
+use cresset_api::http::Answer;
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::ServiceError;
 use cresset_interop::convert::{MispEvent, StixObjects, to_misp, to_stix};
@@ -16,8 +17,6 @@ use cresset_interop::{Formats, Loss, RebuildError};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::{Value, json};
-
-use crate::http::Answer;
 
 pub(crate) fn routes(catalog: Arc<Catalog>) -> Router {
     Router::new().route("/v1/objects/{uuid}/as/{format}", get(object)).with_state(catalog)

@@ -11,6 +11,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::disk::{BackupAnswer, BackupRequest, FsckState};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 use cresset_api::status::DiskState;
 use cresset_attachments::Attachments;
 use cresset_hub::catalog::unreadable;
@@ -20,7 +21,6 @@ use cresset_provenance::{DiskTrouble, Store};
 use parking_lot::Mutex;
 
 use self::inspection::{Scope, answer, attachment_finding};
-use crate::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 
 /// The service behind these routes.
 #[derive(Clone)]

@@ -9,13 +9,12 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::explain::{ExplainAnswer, ExplainQuery};
+use cresset_api::http::{Answer, Asked, Refusal, Uploads, asked, read};
 use cresset_hub::log::LocalLog;
 use cresset_hub::policy::Policy;
 use cresset_hub::publish::Publisher;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::Store;
-
-use crate::http::{Answer, Asked, Refusal, Uploads, asked, read};
 
 /// The service behind these routes.
 #[derive(Clone)]

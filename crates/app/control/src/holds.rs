@@ -6,16 +6,15 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::caller::Caller;
 use cresset_api::holds::{HoldsAnswer, UndoRequest};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{Orders, reason_of};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::report::hold_answer;
 use cresset_hub::publish::response::HoldAnswer;
 use cresset_hub::publish::{Publisher, hold};
 use cresset_provenance::queues::QueueNumber;
-
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use crate::orders::{Orders, reason_of};
-use crate::socket::Caller;
 
 /// The service behind these routes.
 #[derive(Clone)]

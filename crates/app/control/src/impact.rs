@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, asked, blocking};
 use cresset_api::impact::{ImpactAnswer, ImpactClass, ImpactQuery, ImpactRelease};
 use cresset_hub::error::ServiceError;
 use cresset_policy::release::ReleaseAudit;
@@ -15,7 +16,6 @@ use cresset_protocol::membership::roster::LogEntry;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_provenance::{Store, StoreError};
 
-use crate::http::{Answer, Asked, asked, blocking};
 use crate::log::Logs;
 use crate::status::COUNTED_MAX;
 

@@ -6,10 +6,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
 use cresset_api::lake::LakeList;
 use cresset_lake::{ExportRequest, Lakes, Summary};
-
-use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
 
 pub fn routes(lakes: Arc<Lakes>) -> Router {
     Router::new().route("/v1/lake", get(list)).route("/v1/lake/export", post(export)).with_state(lakes)

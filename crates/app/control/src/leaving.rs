@@ -6,8 +6,10 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, blocking, read_json};
 use cresset_api::leaving::{ClosedLog, HeldOf, Hold, LeavingAnswer, LeavingRequest};
-use cresset_api::orders::OrderRecord;
+use cresset_api::orders::{OrderRecord, Orders, reason_of, word};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::lifecycle::leaving::{closed_at, own_logs};
@@ -21,10 +23,7 @@ use cresset_protocol::membership::departure::Departure;
 use cresset_provenance::Store;
 use data_encoding::HEXLOWER;
 
-use crate::http::{Answer, blocking, read_json};
 use crate::log::Logs;
-use crate::orders::{Orders, reason_of, word};
-use crate::socket::Caller;
 use crate::status::COUNTED_MAX;
 
 /// An order with a ground for every hold that there may be.

@@ -4,13 +4,13 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use cresset_api::legal_holds::{LegalHoldAnswer, LegalHoldOrder, LegalHoldsAnswer};
+use cresset_api::orders::reason_of;
 use cresset_hub::error::ServiceError;
 use tokio::task::block_in_place;
 
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use crate::orders::reason_of;
-use crate::socket::Caller;
 use crate::withdrawals::{Recalls, parse_uuid};
 
 pub(crate) fn routes(recalls: Recalls) -> Router {

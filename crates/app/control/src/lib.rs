@@ -24,7 +24,6 @@ pub mod export;
 #[cfg(test)]
 mod fixture;
 pub mod holds;
-pub mod http;
 pub mod impact;
 pub mod lake;
 pub mod leaving;
@@ -40,7 +39,6 @@ pub mod orders;
 pub mod plans;
 pub mod policy;
 pub mod publish;
-pub mod reading;
 pub mod recovery;
 pub mod renewal;
 pub mod report;
@@ -57,11 +55,13 @@ pub mod taxii;
 #[cfg(test)]
 mod tests;
 pub mod transfer;
-mod users;
 pub mod withdrawals;
 
 use std::sync::Arc;
 
+use cresset_api::http::Uploads;
+use cresset_api::orders::Orders;
+use cresset_api::plans::Plans;
 use cresset_attachments::Attachments;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::startup::Services;
@@ -74,13 +74,10 @@ use self::disk::Disk;
 use self::explain::Explainer;
 use self::export::Export;
 use self::holds::Holds;
-use self::http::Uploads;
 use self::leaving::Leave;
 use self::list::ObjectList;
 use self::log::Logs;
 use self::objects::Objects;
-use self::orders::Orders;
-use self::plans::Plans;
 use self::policy::Policies;
 use self::publish::Publishing;
 use self::review::Reviews;

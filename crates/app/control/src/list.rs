@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, asked};
 use cresset_api::list::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
 use cresset_hub::error::ServiceError;
@@ -19,8 +20,6 @@ use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_provenance::objects::ObjectRecord;
 use serde::Deserialize;
-
-use crate::http::{Answer, Asked, asked};
 
 /// Longest wait for a change.
 const WAIT_S_MAX: u64 = 300;

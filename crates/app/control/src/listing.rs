@@ -7,7 +7,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::http::{Answer, read_json};
 use cresset_api::listing::{Explanation, ListingAnswer, ListingOrder, ReportVerdict};
+use cresset_api::reading::account_named;
 use cresset_api::search::SearchOrder;
 use cresset_feeds::{BlockLists, Standing};
 use cresset_gateway::GatewayContext;
@@ -23,8 +25,6 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::schema::Schema;
 
-use crate::http::{Answer, read_json};
-use crate::reading::account_named;
 use crate::search::{ORDER_BYTES_MAX, Search};
 
 /// Reports of one value that are shown for one object.

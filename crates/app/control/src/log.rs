@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, absolute, asked, blocking, read_json};
 use cresset_api::log::{
     Anchoring, EvidenceAnswer, EvidenceItem, LeafAnswer, LogAnswer, LogQuery, ProofAnswer, ProofQuery, TilesAnswer,
     TilesRequest,
@@ -25,8 +26,6 @@ use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::log::record::Opening;
 use cresset_provenance::Store;
 use data_encoding::BASE64;
-
-use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, absolute, asked, blocking, read_json};
 
 /// Leaves of one log answer.
 const LOG_LEAVES_MAX: u64 = 1_000;

@@ -7,13 +7,12 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_alerts::Author;
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, asked, read_json};
 use cresset_api::matching::{ListQuery, ROUTE, Wait};
 use cresset_hub::error::ServiceError;
 use cresset_matching::{Matching, Overview, OwnOffer, QueryView, ReceivedQuery, Revealed};
 use cresset_protocol::ids::ObjectUuid;
-
-use crate::http::{Answer, Asked, asked, read_json};
-use crate::socket::Caller;
 
 /// More than a full query of the longest values.
 const FORM_BYTES_MAX: usize = 32 << 20;

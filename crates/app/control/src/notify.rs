@@ -5,10 +5,9 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::http::Answer;
 use cresset_api::notify::ChannelList;
 use cresset_notify::{ChannelStatus, Notifier};
-
-use crate::http::Answer;
 
 pub fn routes(notifier: Arc<Notifier>) -> Router {
     Router::new().route("/v1/notify", get(list)).route("/v1/notify/{name}/test", post(test)).with_state(notifier)

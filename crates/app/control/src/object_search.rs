@@ -9,15 +9,13 @@ use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_
 use cresset_analysis::profile::{Profile, ProfileRequest};
 use cresset_analysis::related::RelatedObjects;
 use cresset_analysis::search::{SearchPage, SearchRequest, search};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use cresset_api::pivot::{PROFILE_ROUTE, RELATED_ROUTE, RelatedRequest};
-use cresset_api::reading::AsAccount;
+use cresset_api::reading::{AsAccount, read_as_account};
 use cresset_api::search::{OBJECTS_ROUTE, VALUES_ROUTE};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Output;
 use cresset_hub::error::ServiceError;
-
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use crate::reading::read_as_account;
 
 pub fn routes(context: GatewayContext) -> Router {
     Router::new()

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, asked};
 use cresset_api::objects::{ObjectAnswer, ObjectInput, ObjectQuery, ObjectSummary};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
@@ -18,7 +19,6 @@ use cresset_protocol::object::marking::Marking;
 use cresset_provenance::Store;
 use cresset_provenance::objects::ObjectRecord;
 
-use crate::http::{Answer, Asked, asked};
 use crate::log::Logs;
 
 /// Longest wait for an object, in seconds.

@@ -6,7 +6,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
+use cresset_api::orders::{GateWord, OrderRecord, Orders, reason_of};
 use cresset_api::policy::{
     AdoptRequest, BundleName, BundleText, BundleTitle, HistoryAnswer, ImportedPolicy, PolicyAnswer, PolicyChange,
     RollbackRequest,
@@ -23,10 +25,6 @@ use cresset_policy::{Engine, PolicyBundle};
 use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
 use cresset_provenance::Store;
 use parking_lot::Mutex;
-
-use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
-use crate::orders::{Orders, reason_of};
-use crate::socket::Caller;
 
 /// The changes up to an engine. Reading them again goes through every leaf that was logged since.
 type History = (Arc<Engine>, Vec<Change>);

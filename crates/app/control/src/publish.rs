@@ -6,6 +6,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, Uploads, asked, read, read_json};
+use cresset_api::orders::Orders;
 use cresset_api::publish::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
@@ -19,9 +22,6 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use tokio::task::block_in_place;
 
-use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, Uploads, asked, read, read_json};
-use crate::orders::Orders;
-use crate::socket::Caller;
 use crate::withdrawals::parse_uuid;
 
 /// The service behind these routes.

@@ -6,7 +6,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::orders::{GateAnswer, GateWord};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{GateAnswer, GateWord, reason_of};
 use cresset_api::recovery::{GateRequest, GenerationAnswer, GenerationReason, GenerationRequest};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{Lifecycle, succession};
@@ -15,10 +17,7 @@ use cresset_hub::log::two_person::{Consent, OperatorApproval};
 use cresset_protocol::log::manifest::{EndReason, LogManifest};
 use data_encoding::HEXLOWER;
 
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use crate::log::Logs;
-use crate::orders::reason_of;
-use crate::socket::Caller;
 
 pub(crate) fn routes(logs: Logs, lifecycle: Arc<Lifecycle>) -> Router {
     Router::new()

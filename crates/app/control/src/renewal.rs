@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
 use cresset_api::renewal::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
@@ -14,8 +15,6 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::membership::revocation;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
-
-use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
 
 pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<Lifecycle>) -> Router {
     Router::new()

@@ -6,12 +6,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::reading::principal_of;
 use cresset_api::report::{OBJECTS_ROUTE, ObjectsOrder, REPORT_ROUTE, ReportOrder};
 use cresset_gateway::GatewayContext;
 use cresset_report::{COUNT_WAIT, Listing, REQUEST_BYTES_MAX as REPORT_BYTES_MAX, Report, Reports, Selection};
-
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use crate::reading::principal_of;
 
 type Service = State<(GatewayContext, Arc<Reports>)>;
 

@@ -9,6 +9,9 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::Orders;
 use cresset_api::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::ingest::Ingest;
@@ -16,10 +19,6 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
 use cresset_provenance::Store;
-
-use crate::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use crate::orders::Orders;
-use crate::socket::Caller;
 
 /// The service behind these routes.
 #[derive(Clone)]

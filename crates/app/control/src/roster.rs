@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_api::http::{Answer, Uploads, read};
 use cresset_api::roster::{RosterAnswer, SuspendedHub};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -15,7 +16,6 @@ use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::suspension::SignedSuspension;
 
-use crate::http::{Answer, Uploads, read};
 use crate::policy::Policies;
 
 /// The service behind these routes.

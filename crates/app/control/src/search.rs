@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, asked, read_json};
 use cresset_api::search::{
     FoundObject, FoundUnit, SearchAnswer, SearchOrder, SearchQuery, SearchResponse, SoughtValue, VALUES_MAX,
 };
@@ -17,7 +18,6 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
 use crate::disk::Disk;
-use crate::http::{Answer, Asked, asked, read_json};
 use crate::log::Logs;
 use crate::objects::{Objects, label};
 

@@ -6,6 +6,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, asked, read_json};
+use cresset_api::orders::Orders;
 use cresset_api::sites::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
 use cresset_hub::benign::{Benign, HubSites};
 use cresset_hub::error::ServiceError;
@@ -15,9 +18,6 @@ use cresset_protocol::membership::roster::HubEntry;
 use tokio::task::block_in_place;
 
 use crate::benign::{ORDER_BYTES_MAX, recorded_values, terms};
-use crate::http::{Answer, Asked, asked, read_json};
-use crate::orders::Orders;
-use crate::socket::Caller;
 
 /// The service behind these routes.
 #[derive(Clone)]

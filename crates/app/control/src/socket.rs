@@ -5,16 +5,8 @@ use std::os::unix::net::UnixStream as BlockingStream;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use axum::extract::connect_info::Connected;
-use axum::extract::rejection::ExtensionRejection;
-use axum::extract::{ConnectInfo, FromRequestParts};
-use axum::http::request::Parts;
-use axum::serve::IncomingStream;
-use cresset_hub::error::ServiceError;
 use thiserror::Error;
 use tokio::net::UnixListener;
-
-use crate::users::is_person;
 
 const SOCKET_MODE: u32 = 0o660;
 const DIRECTORY_MODE: u32 = 0o750;
@@ -28,38 +20,6 @@ impl Drop for SocketFile {
     fn drop(&mut self) {
         // A file that stays behind is recognised as stale at the next start.
         let _ = fs::remove_file(&self.0);
-    }
-}
-
-/// Who is at the other end, as the kernel says.
-#[derive(Clone, Copy, Debug)]
-pub struct Caller {
-    /// Unix user id; `None` if the kernel does not tell, or if it stands for nobody in particular.
-    pub uid: Option<u32>,
-}
-
-impl Caller {
-    /// The user, for what is recorded with a name or takes two people.
-    pub fn person(self) -> Result<u32, ServiceError> {
-        self.uid.ok_or_else(|| {
-            ServiceError::usage("the system does not say who asks")
-                .hint("ask as a user of this machine, not as one of the subordinate ids in /etc/subuid")
-        })
-    }
-}
-
-impl<S: Send + Sync> FromRequestParts<S> for Caller {
-    type Rejection = ExtensionRejection;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ExtensionRejection> {
-        Ok(ConnectInfo::<Self>::from_request_parts(parts, state).await?.0)
-    }
-}
-
-impl Connected<IncomingStream<'_, UnixListener>> for Caller {
-    fn connect_info(stream: IncomingStream<'_, UnixListener>) -> Self {
-        let uid = stream.io().peer_cred().ok().map(|credentials| credentials.uid());
-        Self { uid: uid.filter(|uid| is_person(*uid)) }
     }
 }
 

@@ -6,7 +6,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::orders::OrderRecord;
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, blocking, read_json};
+use cresset_api::orders::{OrderRecord, Orders, reason_of};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::AccountId;
@@ -14,10 +16,6 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{
     AllowRequest, EraseRequest, Erasure, FindRequest, Findings, GatewayData, Needle, Recipient, Subjects,
 };
-
-use crate::http::{Answer, blocking, read_json};
-use crate::orders::{Orders, reason_of};
-use crate::socket::Caller;
 
 /// Largest request: the items of a plan are in it.
 const REQUEST_BYTES_MAX: usize = 16 << 20;

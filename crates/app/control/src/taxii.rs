@@ -5,12 +5,11 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, asked};
 use cresset_hub::error::ServiceError;
 use cresset_taxii::TaxiiGateway;
 use cresset_taxii::client::{SourceList, SourceStatus};
 use serde::Deserialize;
-
-use crate::http::{Answer, Asked, asked};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -6,15 +6,14 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
 use cresset_api::transfer::{KeyAnswer, ResendRequest, ResumeRequest};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_transfer::export::ExportStatus;
 use cresset_transfer::import::ImportStatus;
 use cresset_transfer::{TransferStatus, Transfers};
 use parking_lot::Mutex;
-
-use crate::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
-use crate::socket::Caller;
 
 /// The running transfers, for the metrics and the console. The reference is weak, because they keep the database open.
 #[derive(Default)]

@@ -7,7 +7,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::orders::OrderRecord;
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, read_json};
+use cresset_api::orders::{OrderRecord, Orders, reason_of};
 use cresset_api::withdrawals::{
     AllowRequest, ConfirmRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer,
     WithdrawRequest, WithdrawalsAnswer,
@@ -22,10 +24,6 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
 use serde::Deserialize;
 use tokio::task::block_in_place;
-
-use crate::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, read_json};
-use crate::orders::{Orders, reason_of};
-use crate::socket::Caller;
 
 /// Withdrawals of each kind in a list, unless more are asked for.
 const LISTED: usize = 50;

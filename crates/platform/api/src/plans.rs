@@ -1,9 +1,26 @@
 //! Saved release plans, and their approval by a second person.
 
+use std::sync::Arc;
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::two_person::SignInMethod;
+use cresset_hub::policy::Policy;
+use cresset_hub::publish::approvals::{PlanApproval, approvers, read_approval, until};
+use cresset_hub::publish::intake::{self, Options};
+use cresset_hub::publish::report::drawn_answer;
 use cresset_hub::publish::response::PublishedObject;
+use cresset_hub::publish::{self, ApprovedPlan, PublishError, Publisher};
+use cresset_hub::startup::Services;
+use cresset_policy::plan::approval::Approver;
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::codec;
+use cresset_protocol::diagnostic::Diagnostic;
+use cresset_provenance::Store;
 use serde::{Deserialize, Serialize};
 
-use crate::orders::GateWord;
+use crate::caller::Caller;
+use crate::orders::{GateWord, OrderRecord, Orders, reason_of};
 
 /// `POST /v1/plans?plan_bytes=` with a plan file as body, and the document behind it if there is one, says what it would release and
 /// how it stands; `POST /v1/plans/approve?plan_bytes=&reason=` approves the two.
@@ -38,4 +55,167 @@ pub struct PlanQuery {
     /// Why; recorded.
     #[serde(default)]
     pub reason: String,
+}
+
+/// Shows and approves plans. Every control route can extract it as an `Extension`.
+#[derive(Clone)]
+pub struct Plans {
+    store: Arc<Store>,
+    log: Arc<LocalLog>,
+    policy: Arc<Policy>,
+    publisher: Arc<Publisher>,
+    orders: Orders,
+}
+
+/// Units times hubs of a plan that is shown without its document.
+const DRAWN_MAX: u64 = 1 << 20;
+
+impl Plans {
+    /// For a running hub.
+    pub fn new(hub: &Services) -> Self {
+        Self {
+            store: hub.store.clone(),
+            log: hub.log.clone(),
+            policy: hub.policy.clone(),
+            publisher: hub.publisher.clone(),
+            orders: Orders::new(hub),
+        }
+    }
+
+    /// What a plan would release, and how it stands: for the document, if that is given with it.
+    pub fn plan(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanAnswer, ServiceError> {
+        let (file, native) = parts_of(query, body)?;
+        let plan = self.publisher.read_plan(file)?;
+        let approvals = self.publisher.approvals(&plan.digest())?;
+        let Some(native) = native else {
+            check_size(&plan)?;
+            return Ok(self.plan_answer(&plan, &approvals));
+        };
+        let approved = ApprovedPlan { file: plan, publisher: None, approvers: approvers(&approvals) };
+        let fault = self.check_fit(native, &approved).err();
+        if fault.is_some() {
+            check_size(&approved.file)?;
+        }
+        let answer = self.plan_answer(&approved.file, &approvals);
+        Ok(match fault {
+            None => PlanAnswer { fits: true, ..answer },
+            // Without the hint: what to do next depends on who asks.
+            Some(fault) => PlanAnswer { outdated: Some(fault.problem().message), ..answer },
+        })
+    }
+
+    /// The approval of a Unix user.
+    pub fn approve_plan(&self, caller: Caller, query: PlanQuery, body: &[u8]) -> Result<PlanAnswer, ServiceError> {
+        self.approve_as(caller.person()?, SignInMethod::UnixUser, query, body)
+    }
+
+    /// One person's approval, of a plan together with its document: whoever has not seen the content approves nothing.
+    pub fn approve_as(
+        &self,
+        user: u32,
+        method: SignInMethod,
+        query: PlanQuery,
+        body: &[u8],
+    ) -> Result<PlanAnswer, ServiceError> {
+        self.policy.second_person.check(method)?;
+        let (file, native) = parts_of(&query, body)?;
+        let native = native.ok_or_else(|| ServiceError::usage("a plan is approved together with its document"))?;
+        self.approve_if(user, query.reason, file, |plan| self.check_fit(native, plan))
+    }
+
+    /// The same for the manifest of an attachment, which the hub has made and no intake takes.
+    pub fn approve_manifest(
+        &self,
+        caller: Caller,
+        reason: String,
+        file: &[u8],
+        manifest: &[u8],
+    ) -> Result<PlanAnswer, ServiceError> {
+        self.policy.second_person.check(SignInMethod::UnixUser)?;
+        self.approve_if(caller.person()?, reason, file, |plan| {
+            publish::plan_again(&self.publisher, manifest, plan).map(drop)
+        })
+    }
+
+    fn approve_if(
+        &self,
+        user: u32,
+        reason: String,
+        file: &[u8],
+        fits: impl FnOnce(&ApprovedPlan) -> Result<(), PublishError>,
+    ) -> Result<PlanAnswer, ServiceError> {
+        let reason = if reason.trim().is_empty() { String::new() } else { reason_of(reason)? };
+        let plan = self.publisher.read_plan(file)?;
+        let digest = plan.digest();
+        let until = until(&plan);
+        let at = self.log.now();
+        let mut approvals = self.publisher.approvals(&digest)?;
+        let is_new = approvals.iter().all(|approval| approval.by.user != user);
+        if is_new {
+            approvals.push(PlanApproval { by: Approver { user, at }, reason: reason.clone(), until });
+            approvals.sort_by_key(|approval| approval.by.user);
+        }
+        let approved = ApprovedPlan { file: plan, publisher: None, approvers: approvers(&approvals) };
+        fits(&approved)?;
+        if let Some(approval) = approvals.iter().find(|approval| is_new && approval.by.user == user) {
+            let is_over = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
+            self.store.policies.put_approval(&digest, user, &codec::encode(approval), is_over)?;
+            let by = GateWord { uid: user, reason, at: at.0 };
+            self.orders.record(OrderRecord { order: format!("approve plan {digest}"), by });
+        }
+        Ok(PlanAnswer { fits: true, ..self.plan_answer(&approved.file, &approvals) })
+    }
+
+    /// Whether a file would go out as planned.
+    fn check_fit(&self, file: &[u8], plan: &ApprovedPlan) -> Result<(), PublishError> {
+        let format = self.publisher.format(plan.file.media_type.as_deref());
+        let (native, _) = intake::take_in(&self.publisher, format, file.to_vec(), Options::of_plan(&plan.file), None)?;
+        publish::plan_again(&self.publisher, &native, plan).map(drop)
+    }
+
+    /// What of the surroundings changed, as far as it shows without the document.
+    fn outdated(&self, plan: &PlanFile) -> Option<String> {
+        let roster = self.log.membership.snapshot().roster.clone();
+        if plan.objects.iter().any(|object| object.table.bundles != self.policy.current().bundles()) {
+            return Some("the policy in force changed since the plan was made".to_owned());
+        }
+        let then = plan.roster_version;
+        let now = roster.version();
+        (plan.roster != roster.digest())
+            .then(|| format!("it was made under roster version {then}, and {now} is in force"))
+    }
+
+    fn plan_answer(&self, plan: &PlanFile, approvals: &[PlanApproval]) -> PlanAnswer {
+        let word = |said: &PlanApproval| GateWord { uid: said.by.user, reason: said.reason.clone(), at: said.by.at.0 };
+        let inputs = plan.derived_from.as_ref().map(Vec::len).filter(|count| *count > 0);
+        let drawn = plan.objects.iter().map(|object| drawn_answer(&self.publisher, object));
+        PlanAnswer {
+            digest: plan.digest().to_string(),
+            made: plan.made.0,
+            until: until(plan).0,
+            roster_version: plan.roster_version.0,
+            objects: drawn.map(|object| PublishedObject { inputs, ..object }).collect(),
+            approved_by: approvals.iter().map(word).collect(),
+            fits: false,
+            outdated: self.outdated(plan),
+        }
+    }
+}
+
+/// Refuses to draw what would be far larger than the file: runs of units and a table of classes say much in a few octets. With a document
+/// that fits there is as much to draw as for its publish.
+fn check_size(plan: &PlanFile) -> Result<(), ServiceError> {
+    if plan.answers() > DRAWN_MAX {
+        return Err(ServiceError::usage("the plan is too large to be shown by itself")
+            .hint("name its document too: `cresset plan show PLAN FILE`"));
+    }
+    Ok(())
+}
+
+/// The plan at the beginning of a body, and the document behind it, if there is one.
+fn parts_of<'a>(query: &PlanQuery, body: &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>), ServiceError> {
+    let Some(length) = query.plan_bytes else { return Ok((body, None)) };
+    let parts = usize::try_from(length).ok().and_then(|length| body.split_at_checked(length));
+    let (plan, native) = parts.ok_or_else(|| ServiceError::usage("the body is shorter than the plan"))?;
+    Ok((plan, Some(native)))
 }

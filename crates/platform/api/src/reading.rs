@@ -1,6 +1,15 @@
 //! Requests that are answered under an account's reading policy.
 
+use std::sync::Arc;
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{AccountId, Output, Principal, Reader};
+use cresset_hub::error::ServiceError;
+use cresset_policy::{Client, ClientKind};
+use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
+
+use crate::http::blocking;
 
 /// A request of the HTTPS API, made by an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -10,4 +19,50 @@ pub struct AsAccount<T> {
     pub account: Option<String>,
     /// What is asked.
     pub request: T,
+}
+
+/// Reads on a blocking thread what the account with a name or id sees; without one, what a person of the own organisation does.
+///
+/// The reader never shows TLP:RED: the operator may not be cleared, and the access log would name somebody else.
+pub async fn read_as_account<T: Send + 'static>(
+    context: &GatewayContext,
+    account: Option<&str>,
+    output: Output,
+    work: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    let principal = principal_of(context, account)?;
+    let permit = context.access.permit().await.map_err(ServiceError::internal)?;
+    let request = Arc::new(());
+    let context = context.clone();
+    let waiting = Arc::downgrade(&request);
+    blocking(move || {
+        let _permit = permit;
+        let reader = context.access.reader(principal, output, waiting).without_red();
+        work(&context, &reader)
+    })
+    .await
+}
+
+/// The account with a name or id; without one, a person of the own organisation.
+pub fn principal_of(context: &GatewayContext, account: Option<&str>) -> Result<Principal, ServiceError> {
+    Ok(match account {
+        Some(name) => account_named(context, name)?,
+        None => Principal {
+            account: AccountId::of_connector("the operator"),
+            organisation: ObjectUuid([0; 16]),
+            client: Client::new(ClientKind::Person),
+            assets: None,
+        },
+    })
+}
+
+/// The account with a name or id.
+pub fn account_named(context: &GatewayContext, name: &str) -> Result<Principal, ServiceError> {
+    let accounts = context.accounts.snapshot();
+    let mut named = accounts.all().filter(|account| account.name == name || account.id.to_string() == name);
+    match (named.next(), named.next()) {
+        (Some(account), None) => Ok(account.principal()),
+        (Some(_), Some(_)) => Err(ServiceError::usage("several accounts have this name").hint("give its id")),
+        (None, _) => Err(ServiceError::not_found("that account").hint("`cresset account list` shows them")),
+    }
 }

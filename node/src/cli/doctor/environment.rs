@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use cresset_api::client::{Client, ClientError};
 use cresset_api::error::ErrorCode;
+use cresset_api::output::bytes;
 use cresset_api::status::{DiskState, PeersAnswer, StatusAnswer};
-use cresset_commands::output::bytes;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, missing_attachments};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;

@@ -1,6 +1,6 @@
 //! The outside systems that the hub pulls from or delivers to.
 
-use cresset_commands::output::views;
+use cresset_api::output::target;
 use cresset_control::status::targets::warning;
 use cresset_gateway::{Direction, TargetStatus};
 use cresset_transfer::{export, import};
@@ -19,6 +19,6 @@ pub(super) fn check(target: &TargetStatus) -> Finding {
         // Silence, a gap or a refused file: the transfer itself goes on.
         Some(warning) if is_transfer && target.failing_since.is_none() => Finding::warn(check, warning, remedy),
         Some(warning) => Finding::fail(check, warning, remedy),
-        None => Finding::ok(check, format!("{} `{}`: {}", target.kind, target.name, views::target(target))),
+        None => Finding::ok(check, format!("{} `{}`: {}", target.kind, target.name, target::target(target))),
     }
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use cresset_commands::CommandError;
+use cresset_api::CommandError;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_hub::state::clock::system_clock;

@@ -17,7 +17,7 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
-use cresset_control::socket::Caller;
+use cresset_api::caller::Caller;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::outbound::fixture::TestServer;

@@ -33,7 +33,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::response::Parts as ResponseParts;
 use axum::http::{Request, StatusCode};
-use cresset_control::socket::Caller as Operator;
+use cresset_api::caller::Caller as Operator;
 use cresset_gateway::HubInfo;
 use cresset_gateway::accounts::{
     AccountAdmin, AccountKind, AccountList, AccountOrganisation, AccountRequest, Accounts,

@@ -4,12 +4,11 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use cresset_api::client::{Client, Query};
+use cresset_api::output::counted;
+use cresset_api::{CommandError, Outcome, Output, Table, files};
 use cresset_gateway::accounts::{AssetChange, AssetLists, AssetRequest, OrganisationAssets};
 use cresset_hub::text::clean;
 use cresset_interop::assets::{ASSET_FILE_BYTES_MAX, read_file};
-
-use crate::output::counted;
-use crate::{CommandError, Outcome, Output, Table, files};
 
 const ROUTE: &str = "/v1/accounts/assets";
 

@@ -8,11 +8,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_api::accounts::AccountTable;
 use cresset_api::client::{Client, Query};
+use cresset_api::output::counted;
+use cresset_api::{CommandError, Outcome, Output, Table, files};
 use cresset_gateway::accounts::{IMPORT_BYTES_MAX, ImportReport};
 use cresset_hub::text::clean;
-
-use crate::output::counted;
-use crate::{CommandError, Outcome, Output, Table, files};
 
 /// Changed accounts that the text names; `--json` has all.
 const LISTED_MAX: usize = 20;

@@ -7,10 +7,10 @@ use cresset_alerts::{
     AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, MessageKind, SensorForm, UpdateForm,
 };
 use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
 use serde_json::Value;
 
 use self::arguments::{Details, MessageArguments, SendArguments, UpdateArguments};
-use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 pub use self::arguments::AlertCommand;
 

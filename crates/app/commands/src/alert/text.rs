@@ -4,12 +4,11 @@ use cresset_alerts::{
     Alert, AlertDetail, AlertEntry, DutyContact, EarlyWarningDraft, Escalation, HubName, MessageEntry, MessageKind,
     Receipt, Sent,
 };
+use cresset_api::Table;
 use cresset_api::alerts::{AlertList, MessageList};
+use cresset_api::output::COLUMNS;
+use cresset_api::output::table::wrap;
 use cresset_hub::text::{clean, span, time};
-
-use crate::Table;
-use crate::output::COLUMNS;
-use crate::output::table::wrap;
 
 const BANNER: &str = "*** EXERCISE ***\n";
 

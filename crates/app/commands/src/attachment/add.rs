@@ -7,9 +7,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use cresset_api::arguments::LaneArgument;
 use cresset_api::attachments::{Dropped, UploadAnswer};
 use cresset_api::client::{Client, ClientError, Query, percent_encode};
 use cresset_api::error::{ErrorAnswer, ErrorCode};
+use cresset_api::output::publish::exit_code;
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files, inputs, output};
 use cresset_attachments::{AttachmentKind, Description, NewUpload};
 use cresset_cli::period;
 use cresset_hub::duration;
@@ -22,9 +25,6 @@ use data_encoding::BASE64;
 use serde::de::IgnoredAny;
 
 use super::progress::{bar, note, note_resuming};
-use crate::documents::LaneArgument;
-use crate::publish::exit_code;
-use crate::{CommandError, ExitCode, Outcome, Output, files, inputs, output};
 
 const UPLOADS: &str = "/v1/attachment-uploads";
 /// Of one request. The hub reads all of a request that it refuses, so that the refusal arrives.

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cresset_api::client::{Client, Query};
+use cresset_api::output::plans;
+use cresset_api::{CommandError, Outcome, Output, files};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
 use super::part::hash_of;
-use crate::output::plans;
-use crate::{CommandError, Outcome, Output, files};
 
 #[derive(Debug, Args)]
 pub struct ApproveArguments {

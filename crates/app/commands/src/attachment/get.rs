@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use cresset_api::client::{Client, ClientError, percent_encode};
 use cresset_api::error::{ErrorAnswer, ErrorCode};
+use cresset_api::output::bytes;
+use cresset_api::{CommandError, Outcome, Output};
 use cresset_attachments::{ContentState, Summary};
 use cresset_hub::duration;
 use cresset_hub::text::clean;
@@ -14,8 +16,6 @@ use serde::Serialize;
 
 use super::part::Part;
 use super::progress::{bar, note, note_resuming};
-use crate::output::bytes;
-use crate::{CommandError, Outcome, Output};
 
 const PAUSE: Duration = Duration::from_millis(100);
 /// Each look at TLP:RED is an entry in the access log.

@@ -10,11 +10,10 @@ use clap::Subcommand;
 use cresset_api::attachments::{AttachmentList, AttachmentQuery, Dropped};
 use cresset_api::client::{Client, ClientError, Query, percent_encode};
 use cresset_api::error::ErrorCode;
+use cresset_api::output::bytes;
+use cresset_api::{Outcome, Output};
 use cresset_attachments::ContentState;
 use cresset_hub::text::clean;
-
-use crate::output::bytes;
-use crate::{Outcome, Output};
 
 #[derive(Debug, Subcommand)]
 pub enum AttachmentCommand {

@@ -1,9 +1,8 @@
 //! What a person is told while bytes move.
 
+use cresset_api::Output;
+use cresset_api::output::bytes;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-
-use crate::Output;
-use crate::output::bytes;
 
 /// With `--json`, standard error holds nothing but the error.
 pub(super) fn note(output: Output, line: &str) {

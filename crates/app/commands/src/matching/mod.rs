@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query, percent_encode};
 use cresset_api::matching::ROUTE;
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
 use cresset_hub::duration;
 use cresset_interop::intake::{IntakeError, decode};
 use cresset_interop::read_rows;
 use cresset_matching::{AskForm, QueryView, RevealForm, Verdict, check_values};
-
-use crate::{CommandError, ExitCode, Outcome, Output, files};
 
 /// Largest list.
 const LIST_BYTES_MAX: usize = 8 << 20;

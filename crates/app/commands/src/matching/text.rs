@@ -1,13 +1,12 @@
 //! The output of `cresset match`.
 
 use cresset_alerts::HubName;
+use cresset_api::Table;
+use cresset_api::output::counted;
 use cresset_hub::text::{clean, span, time};
 use cresset_matching::{
     HolderState, Overview, OwnOffer, QueryView, ReceivedQuery, ReceivedState, Revealed, RevealedHere, Verdict,
 };
-
-use crate::Table;
-use crate::output::counted;
 
 /// A longer query lists only the values that match, and those that may have been misread.
 const VALUES_LISTED_MAX: usize = 32;

@@ -1,10 +1,9 @@
 //! What waits for an operator, in words.
 
+use cresset_api::Table;
 use cresset_api::contributions::ContributionAnswer;
 use cresset_hub::text::{clean, time};
 use cresset_misp::contributions::{ContributionList, ContributionSummary};
-
-use super::table::Table;
 
 /// Replaced objects that are named.
 const REPLACED_MAX: usize = 20;

@@ -1,11 +1,10 @@
 //! Answers about the disk in words.
 
+use cresset_api::Table;
 use cresset_api::disk::{ATTACHMENT_PART, BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer};
 use cresset_api::log::TilesAnswer;
+use cresset_api::output::{bytes, warnings};
 use cresset_hub::text::clean;
-
-use super::table::Table;
-use super::{bytes, warnings};
 
 /// A look through the store, or a repair of it.
 pub fn fsck(answer: &FsckAnswer) -> String {

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use cresset_api::Table;
 use cresset_api::explain::{ExplainAnswer, ExplainedObject, ExplainedRule, ExplainedUnits};
+use cresset_api::output::publish::{alike, short_tlp};
+use cresset_api::output::table::ranges;
 use cresset_hub::text::{clean, time};
 use serde_json::Value;
-
-use super::publish::{alike, short_tlp};
-use super::table::Table;
-use crate::output::table::ranges;
 
 /// Each answer with its rule and the inputs that decided.
 pub fn reasons(answer: &ExplainAnswer) -> String {

@@ -1,10 +1,9 @@
 //! Publishes on hold, in words.
 
+use cresset_api::Table;
 use cresset_api::holds::HoldsAnswer;
 use cresset_hub::publish::response::{HeldObject, HoldAnswer};
-use cresset_hub::text::{clean, span, time};
-
-use super::table::Table;
+use cresset_hub::text::{clean, time};
 
 /// Everything on hold.
 pub(crate) fn holds(answer: &HoldsAnswer) -> String {
@@ -46,22 +45,14 @@ pub(crate) fn undone(answer: &HoldAnswer) -> String {
     text
 }
 
-/// What a publish says that waits for its time.
-pub(crate) fn on_hold(hold: &HoldAnswer) -> String {
-    let window = span(hold.due.saturating_sub(hold.since));
-    format!(
-        "\nON HOLD: this goes out in {window}, at {}, unless something changes.\n`cresset publish undo {}` takes it back until then.\n",
-        time(hold.due),
-        hold.id
-    )
-}
-
 fn name(object: &HeldObject) -> String {
     format!("{} version {}", clean(&object.uuid), object.version)
 }
 
 #[cfg(test)]
 mod tests {
+    use cresset_api::output::publish::on_hold;
+
     use super::*;
 
     fn hold(refused: Option<&str>) -> HoldAnswer {

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use cresset_api::Table;
 use cresset_hub::text::{clean, time};
 use cresset_interop::labels::{MarkedDocument, MarkedElement};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
 use serde::Serialize;
-
-use super::table::Table;
 
 /// Answer of `cresset marking`.
 #[derive(Debug, Serialize)]

@@ -1,10 +1,9 @@
 //! The policy in force in words.
 
+use cresset_api::Table;
 use cresset_api::policy::{BundleName, BundleText, HistoryAnswer, PolicyAnswer};
 use cresset_hub::text::{clean, time};
 use cresset_policy::Layer;
-
-use super::table::Table;
 
 /// What is in force.
 pub(crate) fn in_force(answer: &PolicyAnswer) -> String {

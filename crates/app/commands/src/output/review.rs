@@ -1,10 +1,9 @@
 //! The review queue in words.
 
+use cresset_api::Table;
+use cresset_api::output::publish;
 use cresset_api::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 use cresset_hub::text::{clean, span, time};
-
-use super::publish;
-use super::table::Table;
 
 /// Everything that waits for a person.
 pub fn list(answer: &ReviewAnswer) -> String {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use cresset_api::Table;
 use cresset_api::listing::Explanation;
+use cresset_api::output::publish::short_tlp;
 use cresset_api::search::{FoundObject, SearchAnswer, SoughtValue};
 use cresset_hub::text::{clean, mark_exercise, through, time, with_imports};
 
-use super::publish::short_tlp;
-use super::table::Table;
 use super::views::anchoring;
 
 /// The whole answer.

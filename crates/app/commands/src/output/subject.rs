@@ -1,9 +1,8 @@
 //! `cresset subject` for people. Nothing here repeats the value, so the output can be filed.
 
+use cresset_api::Table;
 use cresset_hub::subject::{ErasedObject, Erasure, Findings, FoundObject, Item, Rest};
 use cresset_hub::text::clean;
-
-use super::table::Table;
 
 /// Where the value is, and the register of its recipients.
 pub fn findings(found: &Findings) -> String {

@@ -1,18 +1,17 @@
 //! The other answers of the hub in words.
 
+use cresset_api::Table;
 use cresset_api::confirmation::LogConfirmation;
 use cresset_api::export::ExportAnswer;
 use cresset_api::log::{Anchoring, EvidenceAnswer, LogAnswer};
 use cresset_api::objects::ObjectAnswer;
+use cresset_api::output::COLUMNS;
+use cresset_api::output::publish::leaf;
+use cresset_api::output::table::wrap;
+use cresset_api::output::target::target;
 use cresset_api::roster::RosterAnswer;
 use cresset_api::status::{Count, Custody, DiskState, PeersAnswer, StatusAnswer, WireVersions};
-use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::text::{clean, span, time};
-use cresset_protocol::diagnostic::Problem;
-
-use super::COLUMNS;
-use super::publish::leaf;
-use super::table::{Table, wrap};
 
 /// Inputs that the text lists.
 const INPUTS_SHOWN_MAX: usize = 64;
@@ -180,18 +179,6 @@ pub fn status(answer: &StatusAnswer) -> String {
     table.render()
 }
 
-/// How a connector is doing.
-pub fn target(target: &TargetStatus) -> String {
-    let state = match (&target.error, target.failing_since) {
-        (Some(_), Some(since)) => format!("FAILING since {}, ", time(since)),
-        (Some(_), None) => "FAILING, ".to_owned(),
-        (None, _) => String::new(),
-    };
-    let never = if target.direction == Direction::Push { "nothing delivered yet" } else { "no success yet" };
-    let last = target.last_success.map_or_else(|| never.to_owned(), |at| format!("last success {}", time(at)));
-    format!("{state}{} waiting, {last}", target.backlog)
-}
-
 fn wire_version(versions: &WireVersions) -> String {
     let WireVersions { in_force, supported, not_ready } = versions;
     match (in_force < supported, not_ready.is_empty()) {
@@ -227,18 +214,11 @@ pub fn export(answer: &ExportAnswer) -> String {
         (false, true) => "; a name that ends in .tar gives one signed archive",
         (false, false) => "",
     };
-    let warnings = super::warnings(&answer.warnings);
+    let warnings = cresset_api::output::warnings(&answer.warnings);
     let mut notes: Vec<String> = answer.confirmation.iter().flat_map(LogConfirmation::explanation).collect();
     notes.extend(answer.titles.map(|count| {
         format!("Titles in the bundle: {count}. Protect it like their markings; a later erasure does not reach it.")
     }));
     let notes: String = notes.iter().flat_map(|note| wrap(note, COLUMNS)).map(|line| line + "\n").collect();
     format!("Wrote {} leaves in {} files to {directory}{signed}\n{notes}{warnings}", answer.leaves, answer.files)
-}
-
-/// The rows `error` and `hint` of a connector's status.
-pub(crate) fn problem_rows(problem: Option<&Problem>) -> Vec<(&'static str, String)> {
-    let Some(Problem { message, hint }) = problem else { return Vec::new() };
-    let errors = message.lines().map(|line| ("error", line.to_owned()));
-    errors.chain(hint.iter().map(|hint| ("hint", hint.clone()))).collect()
 }

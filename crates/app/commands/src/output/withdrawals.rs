@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use cresset_api::Table;
+use cresset_api::output::counted;
 use cresset_api::withdrawals::{
     CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
 };
 use cresset_hub::text::{clean, time};
-
-use super::counted;
-use super::table::Table;
 
 /// What `cresset withdraw` has done.
 pub fn withdrawn(answer: &WithdrawAnswer) -> String {

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use cresset_api::arguments::LaneArgument;
 use cresset_api::policy::RollbackRequest;
 use cresset_policy::Layer;
 
-use crate::documents::{FileOptions, LaneArgument};
+use crate::documents::FileOptions;
 use crate::impact::ImpactArguments;
 
 #[derive(Debug, Subcommand)]

@@ -4,11 +4,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use cresset_api::command_error::{CASE_FILE_BYTES_MAX, CaseFault, CaseFileError};
 use cresset_policy::case::Case;
 use cresset_policy::source::{self, SourceError};
 use serde_json::{Map, Value};
-
-use crate::error::{CASE_FILE_BYTES_MAX, CaseFault, CaseFileError};
 
 /// What a file may begin with: each case adds to it.
 const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use cresset_api::output::counted;
+use cresset_api::{ExitCode, Outcome, Output, Table};
 use cresset_hub::text::clean;
 use cresset_policy::case::{Case, Expected};
 use cresset_policy::check::check;
@@ -12,10 +14,9 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::check::{below, text as mistakes};
-use crate::output::{counted, explain};
+use crate::output::explain;
 use crate::policy::arguments::PolicyCheckArguments;
 use crate::policy::case_file;
-use crate::{ExitCode, Outcome, Output, Table};
 
 /// What came of all cases.
 #[derive(Debug, Serialize)]

@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 
 use cresset_api::client::Client;
+use cresset_api::output::counted;
 use cresset_api::policy::PolicyAnswer;
+use cresset_api::{CommandError, ExitCode, Outcome, Output};
 use cresset_hub::text::clean;
 use cresset_policy::check::{Checked, Finding, Severity, check};
 use cresset_policy::{Layer, PolicyBundle, Source};
 
-use crate::output::counted;
 use crate::policy::arguments::PolicyCheckArguments;
-use crate::{CommandError, ExitCode, Outcome, Output};
 
 pub fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
     let source = Source::read(&arguments.policies)?;

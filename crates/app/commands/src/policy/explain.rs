@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use clap::ValueEnum;
 use cresset_api::client::{Client, Query};
 use cresset_api::explain::ExplainAnswer;
+use cresset_api::{CommandError, Outcome, Output};
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::documents::Documents;
 use crate::output::explain;
 use crate::policy::arguments::PolicyExplainArguments;
-use crate::{CommandError, Outcome, Output};
 
 pub(super) fn explain(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
     output.finish(&ask(client, "/v1/explain", arguments)?, explain::reasons)

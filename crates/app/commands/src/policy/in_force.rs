@@ -2,13 +2,13 @@
 
 use cresset_api::client::Client;
 use cresset_api::policy::{AdoptRequest, BundleText, PolicyAnswer};
+use cresset_api::{CommandError, ExitCode, Outcome, Output};
 use cresset_policy::{Layer, Source};
 use serde::Serialize;
 
 use super::check;
 use crate::output::policy;
 use crate::policy::arguments::AdoptArguments;
-use crate::{CommandError, ExitCode, Outcome, Output};
 
 pub(super) fn adopt(client: &Client, arguments: &AdoptArguments, output: Output) -> Outcome {
     let source = Source::read(&arguments.policies)?;

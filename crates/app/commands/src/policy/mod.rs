@@ -9,9 +9,9 @@ mod in_force;
 mod what_got;
 
 use cresset_api::client::Client;
+use cresset_api::{CommandError, ExitCode, Output};
 
 use self::arguments::PolicyCommand;
-use crate::{CommandError, ExitCode, Output};
 
 /// Only the commands that ask the hub call `client`: the others need no configuration.
 pub fn run<E: From<CommandError>>(

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use cresset_api::client::Client;
 use cresset_api::impact::ImpactAnswer;
+use cresset_api::output::counted;
+use cresset_api::{Outcome, Output, Table};
 use cresset_hub::text::time;
 
 use crate::impact::{self, ImpactArguments};
-use crate::output::counted;
-use crate::{Outcome, Output, Table};
 
 pub(super) fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
     output.finish(&impact::ask(client, arguments)?, text)

@@ -6,12 +6,12 @@ use cresset_analysis::search::{Hit, SearchPage, SearchRequest, Sort};
 use cresset_api::client::Client;
 use cresset_api::reading::AsAccount;
 use cresset_api::search::OBJECTS_ROUTE;
+use cresset_api::{Outcome, Output};
 use cresset_hub::text::{clean, mark_exercise};
 use cresset_interop::passage::Place;
 
 use super::{INDEXING, SearchArguments, conclude};
 use crate::list::{columns, heading, marked, minute};
-use crate::{Outcome, Output};
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 #[group(id = "conditions", multiple = true)]

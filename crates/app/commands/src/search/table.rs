@@ -3,15 +3,14 @@
 use cresset_analysis::export::Export;
 use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable};
 use cresset_api::client::Client;
+use cresset_api::output::counted;
 use cresset_api::reading::AsAccount;
 use cresset_api::search::VALUES_ROUTE;
+use cresset_api::{Outcome, Output, Table, files};
 use cresset_hub::text::with_imports;
 
 use super::{SearchArguments, conclude};
 use crate::list::minute;
-use crate::output::counted;
-use crate::output::table::Table;
-use crate::{Outcome, Output, files};
 
 pub(super) fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outcome {
     let list = arguments.file.as_deref().map(|file| files::read_list(file, LIST_BYTES_MAX)).transpose()?;

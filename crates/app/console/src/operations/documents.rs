@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_control::socket::Caller;
+use cresset_api::caller::Caller;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::{Access, AccountId, AuthorisedView, Memo, ObjectHandle, Reader};
 use cresset_hub::catalog::title;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_api::explain::{ExplainAnswer, ExplainQuery, ExplainedObject, ExplainedRule, ExplainedUnits};
+use cresset_api::http::blocking;
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Snapshot;
 use cresset_hub::order::PublishOrder;
@@ -23,7 +24,6 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::units::Units;
 
 use super::Explainer;
-use crate::http::blocking;
 use crate::objects::label;
 
 impl Explainer {

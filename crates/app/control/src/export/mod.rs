@@ -19,6 +19,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::export::{ExportAnswer, ExportRequest, Titles, WAIT_S_MAX};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 use cresset_hub::access::{Access, DefaultPap};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
@@ -40,7 +41,6 @@ use self::counterparts::Counterparts;
 use self::readme::Readme;
 use self::titles::TitlesFile;
 use crate::confirmation::Votes;
-use crate::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 
 /// The service behind these routes.
 #[derive(Clone)]

@@ -1,5 +1,7 @@
 //! Answering the questions of a review case.
 
+use cresset_api::caller::Caller;
+use cresset_api::orders::reason_of;
 use cresset_api::review::{AnswerRequest, AnsweredCase};
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
@@ -13,8 +15,6 @@ use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::marking::IdentifierRole;
 
 use super::Reviews;
-use crate::orders::reason_of;
-use crate::socket::Caller;
 
 impl Reviews {
     /// Puts what a person knows into an own object, and publishes its next version.

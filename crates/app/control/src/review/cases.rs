@@ -1,5 +1,7 @@
 //! Listing review cases, and releasing or dropping them.
 
+use cresset_api::caller::Caller;
+use cresset_api::orders::reason_of;
 use cresset_api::review::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::catalog::stored_view;
@@ -22,8 +24,6 @@ use cresset_provenance::queues::{Queue, QueueNumber, Ruling};
 
 use super::Reviews;
 use crate::objects::label;
-use crate::orders::reason_of;
-use crate::socket::Caller;
 
 /// What a person needs to decide on a case.
 struct Details {

@@ -1,5 +1,6 @@
 //! Ordinary files at a whole node: normalisation, the operator's overrides, and what is said of a file that releases nothing.
 
+use cresset_api::caller::Caller;
 use cresset_api::objects::ObjectQuery;
 use cresset_api::plans::PlanQuery;
 use cresset_api::review::AnswerRequest;
@@ -16,7 +17,6 @@ use serde_json::{Value, json};
 
 use crate::Control;
 use crate::fixture::TestNode;
-use crate::socket::Caller;
 
 pub(super) const ALICE: Caller = Caller { uid: Some(1_001) };
 pub(super) const EVENT: &str = "3d9a7c10-52be-4f08-9c44-000000000000";

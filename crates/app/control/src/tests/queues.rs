@@ -1,5 +1,6 @@
 //! Plans, holds and the review queue with a whole node: real files, log and policy, and two people at the control socket.
 
+use cresset_api::caller::Caller;
 use cresset_api::holds::UndoRequest;
 use cresset_api::orders::BrakeOrder;
 use cresset_api::plans::{PlanAnswer, PlanQuery};
@@ -22,7 +23,6 @@ use data_encoding::BASE64;
 
 use crate::Control;
 use crate::fixture::TestNode;
-use crate::socket::Caller;
 
 const ALICE: Caller = Caller { uid: Some(1_001) };
 const BOB: Caller = Caller { uid: Some(1_002) };

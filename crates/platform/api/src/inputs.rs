@@ -5,14 +5,15 @@ use std::path::{Path, PathBuf};
 
 use cresset_hub::inputs::{INPUT_LIST_BYTES_MAX, Inputs};
 
-use crate::{CommandError, files};
+use crate::command_error::CommandError;
+use crate::files;
 
 /// Added to the name of a file, it names the list of its inputs.
 const LIST_SUFFIX: &str = ".inputs";
 const HINT: &str = "write each input as UUID or UUID@VERSION, one in a line";
 
 /// What the values of `--derived-from` name; `None` without any.
-pub(crate) fn of_arguments(values: &[String]) -> Result<Option<Inputs>, CommandError> {
+pub fn of_arguments(values: &[String]) -> Result<Option<Inputs>, CommandError> {
     let read = |value: &String| match (value.parse::<Inputs>(), Path::new(value)) {
         (Ok(inputs), _) => Ok(inputs),
         (Err(_), path) if value == "-" || path.exists() => read_list(path),
@@ -26,20 +27,20 @@ pub(crate) fn of_arguments(values: &[String]) -> Result<Option<Inputs>, CommandE
 }
 
 /// The inputs in the list beside a file, if there is one.
-pub(crate) fn beside(file: &Path) -> Result<Option<Inputs>, CommandError> {
+pub fn beside(file: &Path) -> Result<Option<Inputs>, CommandError> {
     let list = list_of(file);
     // A list that cannot be read must not pass for none.
     list.symlink_metadata().is_ok().then(|| read_list(&list)).transpose()
 }
 
 /// Removes the lists that belong to other files among these. They name objects that a recipient may not know of.
-pub(crate) fn leave_out_lists(files: &mut Vec<PathBuf>) {
+pub fn leave_out_lists(files: &mut Vec<PathBuf>) {
     let lists: HashSet<PathBuf> = files.iter().map(|file| list_of(file)).collect();
     files.retain(|file| !lists.contains(file));
 }
 
 /// All that several lists name; `None` without any list.
-pub(crate) fn union(lists: impl IntoIterator<Item = Inputs>) -> Option<Inputs> {
+pub fn union(lists: impl IntoIterator<Item = Inputs>) -> Option<Inputs> {
     lists.into_iter().reduce(|mut all, list| {
         all.0.extend(list.0);
         all
@@ -47,7 +48,7 @@ pub(crate) fn union(lists: impl IntoIterator<Item = Inputs>) -> Option<Inputs> {
 }
 
 /// The path of the list beside a file.
-pub(crate) fn list_of(file: &Path) -> PathBuf {
+pub fn list_of(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(LIST_SUFFIX);
     name.into()

@@ -17,7 +17,7 @@ impl Table {
     }
 
     /// A table with a heading in capitals.
-    pub(crate) fn headed(indent: usize, heading: &[&str]) -> Self {
+    pub fn headed(indent: usize, heading: &[&str]) -> Self {
         let mut table = Self::new(indent);
         table.rows.push(heading.iter().map(|cell| cell.to_uppercase()).collect());
         table
@@ -29,7 +29,7 @@ impl Table {
     }
 
     /// The lines under a title, after an empty line; nothing if there is no row.
-    pub(crate) fn section(&self, title: &str) -> String {
+    pub fn section(&self, title: &str) -> String {
         if self.rows.is_empty() { String::new() } else { format!("\n  {title}\n{}", self.render()) }
     }
 
@@ -87,7 +87,7 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
 const RANGES_MAX: usize = 5;
 
 /// `0-3,7`, shortened in the middle when there are many.
-pub(super) fn ranges(positions: &[usize]) -> String {
+pub fn ranges(positions: &[usize]) -> String {
     let mut spans: Vec<(usize, usize)> = Vec::new();
     for position in positions {
         match spans.last_mut() {

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 const SUBORDINATE: &str = "/etc/subuid";
 
 /// Whether nobody else can act under this id.
-pub(super) fn is_person(uid: u32) -> bool {
+pub(crate) fn is_person(uid: u32) -> bool {
     match std::fs::read_to_string(SUBORDINATE) {
         Ok(ranges) => !is_subordinate(&ranges, uid),
         Err(error) => {

@@ -2,8 +2,7 @@
 
 use cresset_hub::review::quality::report::Quality;
 
-use super::table::Table;
-use crate::output::table::ranges;
+use super::table::{Table, ranges};
 
 /// Guarded values that are printed; `--json` has more.
 const GUARDED_SHOWN_MAX: usize = 50;

@@ -9,10 +9,11 @@ use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use cresset_api::error::{ErrorAnswer, ErrorCode};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::error::{ErrorAnswer, ErrorCode};
 
 /// Documents taken in at a time: each may be as large as the object limit, and all of it is in memory.
 const UPLOADS_CONCURRENT_MAX: usize = 4;
@@ -26,7 +27,7 @@ pub type Asked<T> = Result<Query<T>, QueryRejection>;
 
 /// Limits how many documents are in memory at once.
 #[derive(Clone)]
-pub(super) struct Uploads(Arc<Semaphore>);
+pub struct Uploads(Arc<Semaphore>);
 
 impl Default for Uploads {
     fn default() -> Self {
@@ -36,7 +37,7 @@ impl Default for Uploads {
 
 impl Uploads {
     /// A permit to read one document, or a request to try again.
-    pub(super) fn permit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
+    pub fn permit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
         self.0.try_acquire().map_err(|_| ServiceError::busy())
     }
 }
@@ -47,25 +48,25 @@ pub async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Res
     Ok(serde_json::from_slice(&body).map_err(ServiceError::usage)?)
 }
 
-pub(super) fn asked<T>(query: Asked<T>) -> Result<T, Refusal> {
+pub fn asked<T>(query: Asked<T>) -> Result<T, Refusal> {
     query.map(|Query(query)| query).map_err(|rejection| Refusal::from(ServiceError::usage(rejection.body_text())))
 }
 
 /// Reads a body, no further than its limit.
-pub(super) async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
+pub async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
     let too_large =
         || refuse(ErrorCode::TooLarge, 413, format!("the body is longer than {bytes_max} bytes or broke off"));
     axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
 }
 
 /// The path of a directory or file that the hub is to write: its working directory is not the caller's.
-pub(super) fn absolute(path: &str) -> Result<PathBuf, ServiceError> {
+pub fn absolute(path: &str) -> Result<PathBuf, ServiceError> {
     let path = PathBuf::from(path);
     if path.is_absolute() { Ok(path) } else { Err(ServiceError::usage("the directory must be an absolute path")) }
 }
 
 /// Runs work that blocks on a thread of its own.
-pub(super) async fn blocking<T: Send + 'static>(
+pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
     tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the work stopped"))?

@@ -1,10 +1,10 @@
 //! Plans in words.
 
-use cresset_api::plans::PlanAnswer;
 use cresset_hub::text::time;
 
 use super::publish;
 use super::table::Table;
+use crate::plans::PlanAnswer;
 
 /// A plan: how it stands, then what it would release.
 pub fn plan(answer: &PlanAnswer) -> String {

@@ -6,10 +6,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
-use cresset_interop::intake::decode;
+use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
+use cresset_interop::intake::{self, IntakeError};
 use data_encoding::HEXLOWER;
 
-use crate::CommandError;
+use crate::command_error::CommandError;
 
 /// Reads a file, or standard input for `-`, no further than the limit.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
@@ -28,8 +29,8 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
 }
 
 /// Reads a list as editors and shells save it: in UTF-8 or UTF-16, with any line ends.
-pub(crate) fn read_list(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
-    let bytes = decode(read(path, bytes_max)?, bytes_max)
+pub fn read_list(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
+    let bytes = intake::decode(read(path, bytes_max)?, bytes_max)
         .map_err(|error| CommandError::input(path, error.to_string(), "save the list as a text file in UTF-8"))?;
     Ok(String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n"))
 }
@@ -49,7 +50,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
 }
 
 /// Writes a file that the hub has sent in hexadecimal.
-pub(crate) fn write_hex(path: &Path, hex: &str) -> Result<(), CommandError> {
+pub fn write_hex(path: &Path, hex: &str) -> Result<(), CommandError> {
     write(path, &HEXLOWER.decode(hex.as_bytes()).map_err(|_| CommandError::BadAnswer)?)
 }
 
@@ -59,7 +60,7 @@ pub fn absolute(path: &Path) -> Result<PathBuf, CommandError> {
 }
 
 /// Writes a file with content of objects, for its owner only.
-pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
+pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
     write_as(path, bytes, 0o600)
 }
 
@@ -67,6 +68,15 @@ fn write_as(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandError> {
     let at = |source| CommandError::file(path, source);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path).map_err(at)?;
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at)
+}
+
+/// The text of a file, however it was saved.
+pub fn decode(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, CommandError> {
+    intake::decode(bytes, DOCUMENT_BYTES_MAX).map_err(|error| refused(path, &error))
+}
+
+pub fn refused(path: &Path, error: &IntakeError) -> CommandError {
+    CommandError::input(path, error.to_string(), error.hint)
 }
 
 #[cfg(test)]

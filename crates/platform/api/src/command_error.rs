@@ -3,14 +3,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use cresset_api::client::ClientError;
-use cresset_api::error::ErrorCode;
 use cresset_cli::FileKind;
 use cresset_interop::ParseError;
 use cresset_policy::case::CaseError;
 use cresset_policy::{EngineError, SourceError};
 use thiserror::Error;
 
+use crate::client::ClientError;
+use crate::error::ErrorCode;
 use crate::exit_code::ExitCode;
 
 /// A command failed.
@@ -101,7 +101,7 @@ impl CommandError {
     }
 
     /// A file that cannot be published.
-    pub(crate) fn input(path: &Path, cause: impl Into<String>, hint: &str) -> Self {
+    pub fn input(path: &Path, cause: impl Into<String>, hint: &str) -> Self {
         Self::Input { path: path.to_owned(), cause: cause.into(), hint: Some(hint.to_owned()) }
     }
 
@@ -200,4 +200,7 @@ pub enum CaseFault {
 }
 
 /// Text of one file of cases.
-pub(crate) const CASE_FILE_BYTES_MAX: usize = 1 << 20;
+pub const CASE_FILE_BYTES_MAX: usize = 1 << 20;
+
+/// How a command ends.
+pub type Outcome = Result<ExitCode, CommandError>;

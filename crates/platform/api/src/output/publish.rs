@@ -5,16 +5,17 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cresset_hub::publish::response::{Carrier, HubRelease, LeafPosition, PublishAnswer, PublishedObject, UnitLabel};
-use cresset_hub::text::clean;
+use cresset_hub::publish::response::{
+    Carrier, HoldAnswer, HubRelease, LeafPosition, LeafState, PublishAnswer, PublishedObject, UnitLabel,
+};
+use cresset_hub::text::{clean, span, time};
 use cresset_interop::Layout;
 use serde::Serialize;
 
-use super::holds::on_hold;
-use super::table::Table;
+use super::table::{Table, ranges};
 use super::{affected, bytes, counted, quality};
-use crate::CommandError;
-use crate::output::table::ranges;
+use crate::command_error::CommandError;
+use crate::exit_code::ExitCode;
 
 /// What became of one file of a command.
 #[derive(Default, Serialize)]
@@ -28,7 +29,7 @@ pub struct FileOutcome {
     #[serde(skip_serializing_if = "Option::is_none")]
     layout: Option<Layout>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) error: Option<String>,
+    pub error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     hint: Option<String>,
 }
@@ -38,7 +39,7 @@ impl FileOutcome {
         Self { path: path.display().to_string(), format: Some(format), objects, ..Self::default() }
     }
 
-    pub(crate) fn with_layout(self, layout: Option<Layout>) -> Self {
+    pub fn with_layout(self, layout: Option<Layout>) -> Self {
         Self { layout, ..self }
     }
 
@@ -61,7 +62,7 @@ pub fn text(answer: &PublishAnswer) -> String {
 }
 
 /// The whole answer, then a line for each file; those that failed come last.
-pub(crate) fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> String {
+pub fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> String {
     let mut out = answer.objects.iter().map(object).collect::<Vec<_>>().join("\n");
     out.push_str(if files.is_empty() || out.is_empty() { "" } else { "\n" });
     for file in files.iter().filter(|file| file.error.is_none()) {
@@ -249,7 +250,7 @@ fn fates(released: &[&UnitLabel], held: &[(&UnitLabel, &str)]) -> String {
 }
 
 /// Positions by what is the same about them, in order of the first position.
-pub(super) fn alike<K: PartialEq>(units: impl Iterator<Item = (K, usize)>) -> Vec<(K, Vec<usize>)> {
+pub fn alike<K: PartialEq>(units: impl Iterator<Item = (K, usize)>) -> Vec<(K, Vec<usize>)> {
     let mut groups: Vec<(K, Vec<usize>)> = Vec::new();
     for (key, position) in units {
         match groups.iter_mut().find(|(known, _)| *known == key) {
@@ -260,7 +261,7 @@ pub(super) fn alike<K: PartialEq>(units: impl Iterator<Item = (K, usize)>) -> Ve
     groups
 }
 
-pub(super) fn short_tlp(tlp: &str) -> String {
+pub fn short_tlp(tlp: &str) -> String {
     let word = tlp.strip_prefix("TLP:").or_else(|| tlp.strip_prefix("tlp:")).unwrap_or(tlp);
     format!("TLP:{}", word.to_uppercase())
 }
@@ -290,6 +291,37 @@ pub fn leaf(position: &LeafPosition) -> String {
         Some(index) => format!("{} #{index}", position.origin),
         None => format!("{} (not yet in the log)", position.origin),
     }
+}
+
+/// Something refused comes before nothing for anybody, and that before not yet signed or on hold.
+pub fn exit_code(answer: &PublishAnswer) -> ExitCode {
+    if answer.objects.iter().any(|object| object.refused.is_some()) {
+        return ExitCode::Failure;
+    }
+    if answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty())) {
+        return ExitCode::NothingReleased;
+    }
+    progress(answer)
+}
+
+/// Whether anything is on hold or not signed yet.
+pub fn progress(answer: &PublishAnswer) -> ExitCode {
+    if answer.hold.is_some() {
+        return ExitCode::Pending;
+    }
+    let mut leaves =
+        answer.objects.iter().flat_map(|object| object.views.iter().map(|view| &view.leaf).chain(&object.release));
+    if leaves.any(|leaf| leaf.state == LeafState::Pending) { ExitCode::Pending } else { ExitCode::Ok }
+}
+
+/// What a publish says that waits for its time.
+pub fn on_hold(hold: &HoldAnswer) -> String {
+    let window = span(hold.due.saturating_sub(hold.since));
+    format!(
+        "\nON HOLD: this goes out in {window}, at {}, unless something changes.\n`cresset publish undo {}` takes it back until then.\n",
+        time(hold.due),
+        hold.id
+    )
 }
 
 #[cfg(test)]
@@ -371,7 +403,7 @@ mod tests {
     #[test]
     fn each_hub_reads_what_goes_and_which_rule_held_the_rest() {
         let text = text(&answer());
-        assert!(text.lines().all(|line| line.chars().count() <= super::super::COLUMNS), "{text}");
+        assert!(text.lines().all(|line| line.chars().count() <= crate::output::COLUMNS), "{text}");
         for part in [
             "8 units  released",
             "6 of 8  for its audience  to  AT BE EE FI",

@@ -1,0 +1,85 @@
+//! What people and scripts read: text or one JSON document on stdout.
+
+pub mod affected;
+pub mod plans;
+pub mod publish;
+mod quality;
+pub mod table;
+pub mod target;
+
+use std::io::{self, Write};
+
+use cresset_hub::text::clean;
+use serde::Serialize;
+
+use crate::command_error::Outcome;
+use crate::exit_code::ExitCode;
+
+/// Text is laid out for terminals of this many columns.
+pub const COLUMNS: usize = 100;
+
+/// How a command answers.
+#[derive(Clone, Copy, Debug)]
+pub struct Output {
+    /// One JSON document instead of text.
+    pub json: bool,
+}
+
+impl Output {
+    /// Prints the answer of a command that has succeeded.
+    pub fn finish<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> Outcome {
+        self.print(answer, text);
+        Ok(ExitCode::Ok)
+    }
+
+    /// Prints an answer in the form that was asked for.
+    pub fn print<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) {
+        let mut out = match serde_json::to_string_pretty(answer) {
+            Ok(json) if self.json => json,
+            _ => text(answer),
+        };
+        if !out.ends_with('\n') {
+            out.push('\n');
+        }
+        // A reader that has gone away (`| head`) is no fault of ours.
+        let _ = io::stdout().lock().write_all(out.as_bytes());
+    }
+}
+
+/// `1 rule`, `2 rules`.
+pub fn counted(count: usize, what: &str) -> String {
+    if count == 1 { format!("1 {what}") } else { format!("{count} {what}s") }
+}
+
+/// A line for each warning.
+pub fn warnings(warnings: &[String]) -> String {
+    warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
+}
+
+/// A number of bytes for people.
+pub fn bytes(count: u64) -> String {
+    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
+    let mut rest = count;
+    let mut unit = "B";
+    for next in UNITS {
+        if rest < 10_240 && (unit != "B" || rest < 1_024) {
+            break;
+        }
+        (rest, unit) = (rest.div_ceil(1_024), next);
+    }
+    format!("{rest} {unit}")
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_hub::text::{span, time};
+
+    use super::*;
+
+    #[test]
+    fn numbers_read_well() {
+        assert_eq!((time(1_790_000_000).as_str(), time(u64::MAX).ends_with(" s")), ("2026-09-21T14:13:20Z", true));
+        assert_eq!([span(9), span(61), span(3_700), span(90_000)], ["9 s", "1 min", "1 h 1 min", "1 d 1 h"]);
+        assert_eq!([bytes(512), bytes(1_024), bytes(2_048), bytes(20 << 20)], ["512 B", "1 KiB", "2 KiB", "20 MiB"]);
+    }
+}

@@ -1,0 +1,24 @@
+//! The health of a connector as text.
+
+use cresset_gateway::{Direction, TargetStatus};
+use cresset_hub::text::time;
+use cresset_protocol::diagnostic::Problem;
+
+/// How a connector is doing.
+pub fn target(target: &TargetStatus) -> String {
+    let state = match (&target.error, target.failing_since) {
+        (Some(_), Some(since)) => format!("FAILING since {}, ", time(since)),
+        (Some(_), None) => "FAILING, ".to_owned(),
+        (None, _) => String::new(),
+    };
+    let never = if target.direction == Direction::Push { "nothing delivered yet" } else { "no success yet" };
+    let last = target.last_success.map_or_else(|| never.to_owned(), |at| format!("last success {}", time(at)));
+    format!("{state}{} waiting, {last}", target.backlog)
+}
+
+/// The rows `error` and `hint` of a connector's status.
+pub fn problem_rows(problem: Option<&Problem>) -> Vec<(&'static str, String)> {
+    let Some(Problem { message, hint }) = problem else { return Vec::new() };
+    let errors = message.lines().map(|line| ("error", line.to_owned()));
+    errors.chain(hint.iter().map(|hint| ("hint", hint.clone()))).collect()
+}
