@@ -8,7 +8,7 @@ mod provider;
 mod roles;
 
 use axum::http::StatusCode;
-use cresset_api::policy::AdoptRequest;
+use cresset_control::policy::types::AdoptRequest;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::Right::{Cleared, Publishes};
 use cresset_gateway::submissions::NewSubmission;

@@ -7,10 +7,10 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Extension, Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::console::Link;
 use cresset_api::error::ErrorCode;
 use cresset_api::http::{Answer, REQUEST_BYTES_MAX, Refusal, read_json, refuse};
 use cresset_console::Console;
+use cresset_control::console::types::Link;
 use cresset_hub::error::ServiceError;
 
 use crate::gateways::Gateways;

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cresset_api::client::{Client, ClientError, Query};
-use cresset_api::disk::{BackupAnswer, BackupRequest};
 use cresset_api::files::absolute;
 use cresset_api::{CommandError, Output};
-use cresset_commands::output::disk;
+use cresset_control::disk;
 use cresset_control::disk::backup::{answer, back_up, journal_warning, restore_warnings};
+use cresset_control::disk::types::{BackupAnswer, BackupRequest};
 use cresset_gateway::accounts::learn_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
 use cresset_hub::state::backend::Backend;
@@ -65,7 +65,7 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
         }
         made => made.map_err(ClientError::with_write_hint)?,
     };
-    Ok(output.finish(&made, disk::backup)?)
+    Ok(output.finish(&made, disk::text::backup)?)
 }
 
 /// The store of a stopped hub.
@@ -138,7 +138,7 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     }
     let rolled_back = cresset_hub::datasets::restore_notes();
     let answer = BackupAnswer { warnings, rolled_back, ..answer(&directory, &name, &restored.manifest, 0) };
-    Ok(output.finish(&answer, |answer| disk::restored(answer, fenced))?)
+    Ok(output.finish(&answer, |answer| disk::text::restored(answer, fenced))?)
 }
 
 /// The lease of an empty PostgreSQL, if the hub is configured for that.

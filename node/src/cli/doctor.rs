@@ -12,8 +12,8 @@ mod token;
 use std::path::Path;
 
 use cresset_api::client::Client;
-use cresset_api::status::StatusAnswer;
 use cresset_api::{ExitCode, Output, Table};
+use cresset_control::status::types::StatusAnswer;
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_token::{Check as Finding, Verdict};

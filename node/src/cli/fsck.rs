@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use cresset_api::client::{Client, ClientError};
-use cresset_api::disk::{FsckAnswer, FsckState};
 use cresset_api::{ExitCode, Output};
-use cresset_commands::output::disk;
-use cresset_commands::query::FsckArguments;
+use cresset_control::disk;
 use cresset_control::disk::inspection::{Scope, answer, repair_answer};
+use cresset_control::disk::types::{FsckAnswer, FsckState};
+use cresset_control::log::commands::FsckArguments;
 use cresset_crypto::Verifier;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, wrapping_key};
@@ -43,7 +43,7 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
         Err(error) => return Err(error.into()),
     };
     bar.finish_and_clear();
-    output.print(&found, disk::fsck);
+    output.print(&found, disk::text::fsck);
     let needs_a_person = match &found.repair {
         Some(_) => found.findings.iter().any(|finding| finding.backup_only || finding.is_lost_key()),
         None => !found.findings.is_empty(),

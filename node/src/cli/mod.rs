@@ -21,16 +21,19 @@ use std::process::ExitCode as ProcessExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
-use cresset_api::withdrawals::WithdrawRequest;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::gate::{self, GateCommand};
-use cresset_commands::query::{self, LogArguments, LogCommand};
-use cresset_commands::renew::{self, CrlCommand};
-use cresset_commands::roster::{self, RosterCommand};
 use cresset_commands::{
-    account, alert, benign, blocklist, consent, console, contacts, contribution, evidence, exploited, export,
-    generation, impact, lake, leaving, legal_hold, list, lookup, marking, misp, notify, orders, plan, policy, publish,
-    related, report, review, search, siem, sites, static_log, subject, taxii, transfer, withdraw,
+    alert, blocklist, exploited, lake, lookup, misp, notify, related, report, siem, taxii, transfer,
+};
+use cresset_control::log::commands::{LogArguments, LogCommand};
+use cresset_control::recovery::commands::GateCommand;
+use cresset_control::renewal::commands::CrlCommand;
+use cresset_control::roster::commands::RosterCommand;
+use cresset_control::withdrawals::types::WithdrawRequest;
+use cresset_control::{
+    accounts, benign, console, contacts, contributions, export, impact, leaving, legal_holds, list, log, marking,
+    objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status, subject,
+    withdrawals,
 };
 
 use self::config::ConfigCommand;
@@ -104,7 +107,7 @@ pub(crate) enum Command {
     #[command(hide = true)]
     Signer,
     /// Share MISP events with other hubs.
-    Publish(publish::PublishArguments),
+    Publish(publish::commands::PublishArguments),
     /// Warn other hubs, acknowledge their alerts, and ask for information.
     #[command(subcommand)]
     Alert(alert::AlertCommand),
@@ -114,22 +117,22 @@ pub(crate) enum Command {
     /// Take a published object back from every hub.
     Withdraw(WithdrawRequest),
     /// List withdrawals, and what each hub has done with its copy.
-    Withdrawals(withdraw::WithdrawalsArguments),
+    Withdrawals(withdrawals::commands::WithdrawalsArguments),
     /// Keep objects from being destroyed, on a legal ground.
     #[command(subcommand)]
-    LegalHold(legal_hold::LegalHoldCommand),
+    LegalHold(legal_holds::commands::LegalHoldCommand),
     /// Show or approve a release plan.
     #[command(subcommand)]
-    Plan(plan::PlanCommand),
+    Plan(plans::commands::PlanCommand),
     /// List and decide items that need a person's review.
     #[command(subcommand)]
-    Review(review::ReviewCommand),
+    Review(review::commands::ReviewCommand),
     /// List content that is held for a missing or unclear label.
     Held,
     /// Explain a document's TLP and other labels; works offline.
     Marking(marking::MarkingArguments),
     /// Find objects by words, or by an address, network, domain, URL or hash.
-    Search(search::SearchArguments),
+    Search(search::commands::arguments::SearchArguments),
     /// Show who reported a value, tag or topic, and what it is seen with.
     Lookup(lookup::LookupArguments),
     /// List the objects that share values or techniques with one, and why.
@@ -143,49 +146,49 @@ pub(crate) enum Command {
     Report(report::ReportArguments),
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
-    Benign(benign::BenignCommand),
+    Benign(benign::commands::BenignCommand),
     /// Declare your country's sites so that no hub blocks them, and review those of others.
     #[command(subcommand)]
-    Sites(sites::SitesCommand),
+    Sites(sites::commands::SitesCommand),
     /// Load and look up vulnerabilities that are known to be exploited (CISA KEV, EUVD).
     #[command(subcommand)]
     Exploited(exploited::ExploitedCommand),
     /// List the objects that arrived or were published, newest first.
-    List(list::ListArguments),
+    List(list::commands::ListArguments),
     /// Show an object with its content and its place in the log.
-    Show(query::ShowArguments),
+    Show(objects::commands::ShowArguments),
     /// Read, check or export the signed log of a hub.
     Log(LogArguments),
     /// List the other hubs with their connection and replication state.
     Peers,
     /// Block or unblock a hub.
     #[command(subcommand)]
-    Peer(orders::PeerCommand),
+    Peer(orders::commands::PeerCommand),
     /// Stop or resume all sharing (emergency stop).
     #[command(subcommand)]
-    Release(orders::ReleaseCommand),
+    Release(orders::commands::ReleaseCommand),
     /// Find, erase or correct a person's data, and list who received it.
     #[command(subcommand)]
-    Subject(subject::SubjectCommand),
+    Subject(subject::commands::SubjectCommand),
     /// Summarise what a hub received from you, for example after a breach.
-    Impact(impact::ImpactArguments),
+    Impact(impact::commands::ImpactArguments),
     /// Show or set the emergency contacts of the hubs.
-    Contacts(contacts::ContactsArguments),
+    Contacts(contacts::commands::ContactsArguments),
     /// Leave the consortium permanently and erase other hubs' data.
-    Leave(leaving::LeaveArguments),
+    Leave(leaving::commands::LeaveArguments),
     /// Check, adopt and explain the rules for sharing.
     #[command(subcommand)]
-    Policy(policy::arguments::PolicyCommand),
+    Policy(policy::commands::arguments::PolicyCommand),
     /// List operators' decisions: who, when and why.
     Orders,
     /// Show the state of this hub.
     Status,
     /// Manage HTTPS accounts for MISP servers, scripts and people.
     #[command(subcommand)]
-    Account(account::AccountCommand),
+    Account(accounts::commands::AccountCommand),
     /// Sign in to the web console.
     #[command(subcommand)]
-    Console(console::ConsoleCommand),
+    Console(console::commands::ConsoleCommand),
     /// Synchronise with the MISP servers in the configuration.
     #[command(subcommand)]
     Misp(misp::MispCommand),
@@ -209,7 +212,7 @@ pub(crate) enum Command {
     Transfer(transfer::TransferCommand),
     /// Publish or refuse events that accounts submitted.
     #[command(subcommand)]
-    Contribution(contribution::ContributionCommand),
+    Contribution(contributions::commands::ContributionCommand),
     /// Print the OpenAPI 3.1 description of the HTTPS API.
     Openapi,
     /// Import or approve a roster (the signed list of members).
@@ -219,18 +222,18 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Crl(CrlCommand),
     /// List hubs whose log forked, and export the proof.
-    Evidence(evidence::EvidenceArguments),
+    Evidence(log::evidence::EvidenceArguments),
     /// Override the start-up check that protects a restored log.
     #[command(subcommand)]
     Gate(GateCommand),
     /// Request a new log after this hub's log was lost or forked.
-    NextGeneration(generation::NextGenerationArguments),
+    NextGeneration(recovery::commands::NextGenerationArguments),
     /// Request new keys and a new certificate.
-    Renew(renew::RenewArguments),
+    Renew(renewal::commands::RenewArguments),
     /// Rebuild a lost data directory from the other hubs.
     Recover(recover::RecoverArguments),
     /// Export the logs as a signed bundle for an auditor.
-    Export(export::ExportArguments),
+    Export(export::commands::ExportArguments),
     /// Make an incremental backup, also while the hub runs.
     Backup(backup::BackupArguments),
     /// Restore a backup into an empty data directory.
@@ -259,47 +262,47 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Signer => return signer::run(),
         Command::Publish(arguments) => {
             let config = Config::load(config)?;
-            publish::run(&Client::new(&config.api.socket), arguments, config.hub.publish.unread_text, output)
+            publish::commands::run(&Client::new(&config.api.socket), arguments, config.hub.publish.unread_text, output)
         }
         Command::Alert(command) => alert::run(&client(config)?, command, output),
         Command::Attachment(command) => cresset_commands::attachment::run(&client(config)?, command, output),
-        Command::Withdraw(arguments) => withdraw::withdraw(&client(config)?, arguments, output),
-        Command::Withdrawals(arguments) => withdraw::list(&client(config)?, arguments, output),
-        Command::LegalHold(command) => legal_hold::run(&client(config)?, command, output),
-        Command::Plan(command) => plan::run(&client(config)?, command, output),
-        Command::Review(command) => review::run(&client(config)?, command, output),
-        Command::Held => review::held(&client(config)?, output),
+        Command::Withdraw(arguments) => withdrawals::commands::withdraw(&client(config)?, arguments, output),
+        Command::Withdrawals(arguments) => withdrawals::commands::list(&client(config)?, arguments, output),
+        Command::LegalHold(command) => legal_holds::commands::run(&client(config)?, command, output),
+        Command::Plan(command) => plans::commands::run(&client(config)?, command, output),
+        Command::Review(command) => review::commands::run(&client(config)?, command, output),
+        Command::Held => review::commands::held(&client(config)?, output),
         Command::Marking(arguments) => marking::run(arguments, output),
-        Command::List(arguments) => list::run(&client(config)?, arguments, output),
-        Command::Search(arguments) => search::run(&client(config)?, arguments, output),
+        Command::List(arguments) => list::commands::run(&client(config)?, arguments, output),
+        Command::Search(arguments) => search::commands::run(&client(config)?, arguments, output),
         Command::Lookup(arguments) => lookup::run(&client(config)?, arguments, output),
         Command::Related(arguments) => related::run(&client(config)?, arguments, output),
         Command::Match(command) => cresset_commands::matching::run(&client(config)?, command, output),
         Command::Concerns(arguments) => cresset_commands::concerns::run(&client(config)?, arguments, output),
         Command::Report(arguments) => report::run(&client(config)?, arguments, output),
-        Command::Sites(command) => sites::run(&client(config)?, command, output),
-        Command::Benign(command) => benign::run(&client(config)?, command, output),
+        Command::Sites(command) => sites::commands::run(&client(config)?, command, output),
+        Command::Benign(command) => benign::commands::run(&client(config)?, command, output),
         Command::Exploited(command) => exploited::run(&client(config)?, command, output),
-        Command::Show(arguments) => query::show(&client(config)?, arguments, output),
+        Command::Show(arguments) => objects::commands::show(&client(config)?, arguments, output),
         Command::Log(LogArguments { command: Some(command), .. }) => match command {
             LogCommand::Fsck(arguments) => return fsck::run(&Config::load(config)?, arguments, output),
-            LogCommand::ExportTiles(arguments) => static_log::export(&client(config)?, arguments, output),
-            LogCommand::Prove(arguments) => static_log::prove(&client(config)?, arguments),
+            LogCommand::ExportTiles(arguments) => log::static_log::export(&client(config)?, arguments, output),
+            LogCommand::Prove(arguments) => log::static_log::prove(&client(config)?, arguments),
         },
-        Command::Log(arguments) => query::log(&client(config)?, arguments, output),
-        Command::Peers => query::peers(&client(config)?, output),
-        Command::Peer(command) => orders::peer(&client(config)?, command, output),
-        Command::Release(command) => orders::release(&client(config)?, command, output),
-        Command::Subject(command) => subject::run(&client(config)?, command, output),
-        Command::Impact(arguments) => impact::run(&client(config)?, arguments, output),
-        Command::Contacts(arguments) => contacts::run(&client(config)?, arguments, output),
-        Command::Leave(arguments) => leaving::run(&client(config)?, arguments, output),
-        Command::Policy(command) => return policy::run(command, || client(config), output),
-        Command::Orders => orders::orders(&client(config)?, output),
-        Command::Status => query::status(&client(config)?, output),
-        Command::Account(command) => account::run(&client(config)?, command, output),
-        Command::Console(command) => console::run(&client(config)?, command, output),
-        Command::Contribution(command) => contribution::run(&client(config)?, command, output),
+        Command::Log(arguments) => log::commands::log(&client(config)?, arguments, output),
+        Command::Peers => status::commands::peers(&client(config)?, output),
+        Command::Peer(command) => orders::commands::peer(&client(config)?, command, output),
+        Command::Release(command) => orders::commands::release(&client(config)?, command, output),
+        Command::Subject(command) => subject::commands::run(&client(config)?, command, output),
+        Command::Impact(arguments) => impact::commands::run(&client(config)?, arguments, output),
+        Command::Contacts(arguments) => contacts::commands::run(&client(config)?, arguments, output),
+        Command::Leave(arguments) => leaving::commands::run(&client(config)?, arguments, output),
+        Command::Policy(command) => return policy::commands::run(command, || client(config), output),
+        Command::Orders => orders::commands::orders(&client(config)?, output),
+        Command::Status => status::commands::status(&client(config)?, output),
+        Command::Account(command) => accounts::commands::run(&client(config)?, command, output),
+        Command::Console(command) => console::commands::run(&client(config)?, command, output),
+        Command::Contribution(command) => contributions::commands::run(&client(config)?, command, output),
         Command::Notify(command) => notify::run(&client(config)?, command, output),
         Command::Siem(command) => siem::run(&client(config)?, command, output),
         Command::Blocklist(command) => blocklist::run(&client(config)?, command, output),
@@ -308,17 +311,19 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
         Command::Openapi => output.finish(&Gateways::describe(), |api| api.to_pretty_json().unwrap_or_default()),
-        Command::Roster(RosterCommand::Import { file }) => roster::import(&client(config)?, file, output),
-        Command::Roster(RosterCommand::Consent(arguments)) => consent::run(&client(config)?, arguments, output),
-        Command::Crl(CrlCommand::Import { file }) => renew::import_list(&client(config)?, file, output),
-        Command::Evidence(arguments) => evidence::run(&client(config)?, arguments, output),
-        Command::Gate(GateCommand::Open(arguments)) => gate::open(&client(config)?, arguments, output),
-        Command::NextGeneration(arguments) => generation::next(&client(config)?, arguments, output),
-        Command::Renew(arguments) => renew::run(&client(config)?, arguments, output),
+        Command::Roster(RosterCommand::Import { file }) => roster::commands::import(&client(config)?, file, output),
+        Command::Roster(RosterCommand::Consent(arguments)) => {
+            roster::commands::consent(&client(config)?, arguments, output)
+        }
+        Command::Crl(CrlCommand::Import { file }) => renewal::commands::import_list(&client(config)?, file, output),
+        Command::Evidence(arguments) => log::evidence::run(&client(config)?, arguments, output),
+        Command::Gate(GateCommand::Open(arguments)) => recovery::commands::open(&client(config)?, arguments, output),
+        Command::NextGeneration(arguments) => recovery::commands::next(&client(config)?, arguments, output),
+        Command::Renew(arguments) => renewal::commands::run(&client(config)?, arguments, output),
         Command::Recover(arguments) => return recover::run(&as_owner(config)?, arguments, output),
         Command::Backup(arguments) => return backup::backup(&Config::load(config)?, arguments, output),
         Command::Restore(arguments) => return backup::restore(&as_owner(config)?, arguments, output),
-        Command::Export(arguments) => export::run(&client(config)?, arguments, output),
+        Command::Export(arguments) => export::commands::run(&client(config)?, arguments, output),
     };
     Ok(outcome?)
 }

@@ -2,8 +2,8 @@
 
 use cresset_api::caller::Caller;
 use cresset_api::orders::BrakeOrder;
-use cresset_api::withdrawals::WithdrawRequest;
-use cresset_commands::output::withdrawals::{list, one, withdrawn};
+use cresset_control::withdrawals::text::{list, one, withdrawn};
+use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::Exclusion;
 use cresset_protocol::membership::chain::RosterFile;

@@ -84,7 +84,8 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     assert!(metrics().contains("\ncresset_time_stamps_failing 0\n"));
 
     let bundle = directory.path().join("bundle");
-    let request = cresset_api::export::ExportRequest { directory: bundle.display().to_string(), ..Default::default() };
+    let request =
+        cresset_control::export::types::ExportRequest { directory: bundle.display().to_string(), ..Default::default() };
     control.export.export(request).await.unwrap();
     let path = stored().remove(0);
     let (_, size) = cresset_timestamp::parse_path(&path).unwrap();

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use axum::{Extension, Router};
 use cresset_alerts::Alerts;
-use cresset_api::console::{Link, LinkRequest};
 use cresset_attachments::Attachments;
+use cresset_control::console::types::{Link, LinkRequest};
 use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::error::ServiceError;

@@ -1,36 +1,17 @@
 //! The state of the block lists, and decisions on the growth of their sources.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use cresset_api::blocklist::{GROWTH_REMEDY, GrowthAnswer, GrowthRequest, ROUTE, growth_finding};
+use cresset_api::blocklist::{GrowthAnswer, GrowthRequest, ROUTE};
 use cresset_api::caller::Caller;
 use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::{Orders, reason_of};
-use cresset_feeds::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus};
-use parking_lot::Mutex;
+use cresset_feeds::{BlockListStatus, BlockLists, GrowthOrder};
 use tokio::task::block_in_place;
-
-/// The block lists of a running hub, for status and metrics. The reference is weak, because they keep the database open.
-#[derive(Default)]
-pub struct GrowthWatch(Mutex<Weak<BlockLists>>);
-
-impl GrowthWatch {
-    pub fn register(&self, lists: &Arc<BlockLists>) {
-        *self.0.lock() = Arc::downgrade(lists);
-    }
-
-    pub fn waiting(&self) -> Vec<SourceStatus> {
-        self.0.lock().upgrade().map(|lists| lists.waiting()).unwrap_or_default()
-    }
-
-    pub(super) fn warnings(&self) -> Vec<String> {
-        self.waiting().iter().map(|source| format!("{}; {GROWTH_REMEDY}", growth_finding(source))).collect()
-    }
-}
 
 pub fn routes(lists: Arc<BlockLists>) -> Router {
     Router::new().route(ROUTE, get(status).post(order)).with_state(lists)

@@ -11,26 +11,26 @@ pub mod attachments;
 pub mod benign;
 pub mod blocklist;
 pub mod concerns;
-pub mod confirmation;
 pub mod connectors;
-pub mod consent;
+pub mod console;
 pub mod contacts;
 pub mod contributions;
-pub mod convert;
 pub mod disk;
+pub mod documents;
 pub mod explain;
 pub mod exploited;
 pub mod export;
 #[cfg(test)]
 mod fixture;
-pub mod holds;
+pub mod help;
 pub mod impact;
 pub mod lake;
 pub mod leaving;
 pub mod legal_holds;
+mod limits;
 pub mod list;
-pub mod listing;
 pub mod log;
+pub mod marking;
 pub mod matching;
 pub mod notify;
 pub mod object_search;
@@ -73,7 +73,6 @@ use self::contributions::Submissions;
 use self::disk::Disk;
 use self::explain::Explainer;
 use self::export::Export;
-use self::holds::Holds;
 use self::leaving::Leave;
 use self::list::ObjectList;
 use self::log::Logs;
@@ -86,6 +85,7 @@ use self::search::Search;
 use self::sites::DeclaredSites;
 use self::status::Status;
 use self::withdrawals::Recalls;
+use crate::publish::holds::Holds;
 
 /// The state of every topic, for the router and for tests.
 pub struct Control {

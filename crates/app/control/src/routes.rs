@@ -10,12 +10,15 @@ use cresset_hub::startup::Services;
 use cresset_hub::subject::GatewayData;
 use cresset_misp::MispGateway;
 
-use crate::listing::Listing;
+use crate::objects::{self, convert};
+use crate::publish::{self, holds};
+use crate::roster::{self, consent};
+use crate::search;
+use crate::search::listing::{self, Listing};
 use crate::subject::SubjectRequests;
 use crate::{
-    Control, accounts, benign, consent, contacts, contributions, convert, disk, explain, export, holds, impact,
-    leaving, legal_holds, list, listing, log, objects, orders, plans, policy, publish, recovery, renewal, review,
-    roster, search, sites, status, subject, withdrawals,
+    Control, accounts, benign, contacts, contributions, disk, explain, export, impact, leaving, legal_holds, list, log,
+    orders, plans, policy, recovery, renewal, review, sites, status, subject, withdrawals,
 };
 
 impl Control {

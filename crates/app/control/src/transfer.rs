@@ -1,6 +1,6 @@
 //! Transfers to and from other consortia.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -13,24 +13,6 @@ use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_transfer::export::ExportStatus;
 use cresset_transfer::import::ImportStatus;
 use cresset_transfer::{TransferStatus, Transfers};
-use parking_lot::Mutex;
-
-/// The running transfers, for the metrics and the console. The reference is weak, because they keep the database open.
-#[derive(Default)]
-pub struct TransferWatch(Mutex<Weak<Transfers>>);
-
-impl TransferWatch {
-    /// Reports on these transfers for as long as they live.
-    pub fn register(&self, transfers: &Arc<Transfers>) {
-        *self.0.lock() = Arc::downgrade(transfers);
-    }
-
-    /// Their state.
-    pub fn status(&self) -> TransferStatus {
-        let transfers = self.0.lock().upgrade();
-        transfers.map(|transfers| transfers.status()).unwrap_or_default()
-    }
-}
 
 pub fn routes(transfers: Arc<Transfers>) -> Router {
     Router::new()

@@ -14,3 +14,8 @@ pub struct RelatedRequest {
     /// The object's UUID.
     pub uuid: String,
 }
+
+/// `POST`: a [`SearchRequest`](cresset_analysis::search::SearchRequest) [as an account](crate::reading::AsAccount).
+pub const OBJECTS_ROUTE: &str = "/v1/search/objects";
+/// `POST`: a [`LookupRequest`](cresset_analysis::lookup::LookupRequest) likewise.
+pub const VALUES_ROUTE: &str = "/v1/search/values";

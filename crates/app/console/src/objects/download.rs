@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use axum::http::header;
 use axum::response::IntoResponse;
-use cresset_control::convert::converted;
+use cresset_control::objects::convert::converted;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::AuthorisedView;
 use cresset_interop::files::{FileKind, file_of};

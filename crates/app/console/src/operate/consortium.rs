@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::extract::State;
-use cresset_api::contacts::ContactEntry;
+use cresset_control::contacts::types::ContactEntry;
 use cresset_ui::text::{counted, country};
 use cresset_ui::{Map, Page, PageResult, Shade, Tone, Viewer, render};
 

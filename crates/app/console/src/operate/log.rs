@@ -4,7 +4,7 @@ use askama::Template;
 use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
-use cresset_api::log::LogAnswer;
+use cresset_control::log::types::LogAnswer;
 use cresset_hub::log::anchoring::Level;
 use cresset_ui::text::{country, sentence};
 use cresset_ui::{Fields, Page, PageError, PageResult, Role, Tone, Viewer, render, render_with};
@@ -121,7 +121,7 @@ impl Leaf {
 
 #[cfg(test)]
 mod tests {
-    use cresset_api::log::LeafAnswer;
+    use cresset_control::log::types::LeafAnswer;
 
     use super::*;
 

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use cresset_api::confirmation::LogConfirmation;
-use cresset_api::log::{LeafAnswer, LogAnswer, ProofQuery};
-use cresset_control::confirmation::Votes;
+use cresset_control::export::confirmation::{LogConfirmation, Votes};
 use cresset_control::log as control;
+use cresset_control::log::types::{LeafAnswer, LogAnswer, ProofQuery};
 use cresset_hub::access::Access;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;

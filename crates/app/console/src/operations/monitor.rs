@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use cresset_api::status::{PeerAnswer, PeerStatus, Session};
 use cresset_control::contacts::Contacts;
 use cresset_control::disk::Disk;
 use cresset_control::status::Status;
+use cresset_control::status::types::{PeerAnswer, PeerStatus, Session};
 use cresset_feeds::BlockLists;
 use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::error::ServiceError;

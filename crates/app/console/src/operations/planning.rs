@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cresset_api::plans::{PlanQuery, Plans};
-use cresset_api::review::AnswerRequest;
+use cresset_control::review::types::AnswerRequest;
 use cresset_hub::access::{Reader, Visibility};
 use cresset_hub::config::{SecondPerson, UnreadText};
 use cresset_hub::error::ServiceError;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cresset_api::policy::{BundleName, PolicyChange};
 use cresset_control::policy::Policies;
+use cresset_control::policy::types::{BundleName, PolicyChange};
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::{self, Publisher};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use cresset_api::holds::UndoRequest;
-use cresset_api::review::ReviewOrder;
 use cresset_control::contributions::Submissions;
-use cresset_control::holds::Holds;
+use cresset_control::publish::holds::Holds;
+use cresset_control::publish::types::UndoRequest;
 use cresset_control::review::Reviews;
+use cresset_control::review::types::ReviewOrder;
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{self, HeldPublish};

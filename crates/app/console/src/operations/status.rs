@@ -1,6 +1,6 @@
 //! The state of this hub, the other hubs and outside systems. None of it depends on what is stored.
 
-use cresset_api::contacts::ContactEntry;
+use cresset_control::contacts::types::ContactEntry;
 use cresset_protocol::ids::UnixSeconds;
 
 /// How something is doing, the best first.

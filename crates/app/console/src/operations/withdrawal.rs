@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use cresset_api::withdrawals::{ConfirmRequest, CopyState, OwnWithdrawal, ReceivedWithdrawal, WithdrawRequest};
 use cresset_control::withdrawals::Recalls;
+use cresset_control::withdrawals::types::{
+    ConfirmRequest, CopyState, OwnWithdrawal, ReceivedWithdrawal, WithdrawRequest,
+};
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;

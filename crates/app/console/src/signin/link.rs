@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_api::console::{Link, LinkRequest};
+use cresset_control::console::types::{Link, LinkRequest};
 use cresset_gateway::accounts::{Account, AccountIndex};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;

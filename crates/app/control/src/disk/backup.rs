@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use cresset_api::disk::BackupAnswer;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::state::journal;
@@ -10,6 +9,8 @@ use cresset_hub::suppression::copy_to_backups;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::backup::{Backup, BackupManifest, Restored, other_key_copies};
 use cresset_provenance::{Store, StoreError};
+
+use super::types::BackupAnswer;
 
 /// Folders of small files beside the database: roster and certificates, wrapped keys, accounts.
 const FOLDERS: [&str; 3] = ["roster", "keys", "national"];

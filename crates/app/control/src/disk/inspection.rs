@@ -1,6 +1,5 @@
 //! What a look through the store needs to know of the roster, and its report in wire types; with and without a daemon.
 
-use cresset_api::disk::{ATTACHMENT_PART, FsckAnswer, FsckFinding, RepairAnswer};
 use cresset_attachments::Damage;
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::own_envelopes;
@@ -10,6 +9,8 @@ use cresset_provenance::fsck::{Fault, Finding, Fsck, FsckReport, Progress, Remed
 use cresset_provenance::logs::StoredHead;
 use cresset_provenance::unreadable::KeyAccess;
 use cresset_provenance::{Store, StoreError, StoreOptions};
+
+use super::types::{ATTACHMENT_PART, FsckAnswer, FsckFinding, RepairAnswer};
 
 /// Whose keys sign what.
 #[derive(Clone, Copy)]

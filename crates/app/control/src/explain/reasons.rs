@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_api::explain::{ExplainAnswer, ExplainQuery, ExplainedObject, ExplainedRule, ExplainedUnits};
 use cresset_api::http::blocking;
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Snapshot;
@@ -24,6 +23,7 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::units::Units;
 
 use super::Explainer;
+use super::types::{ExplainAnswer, ExplainQuery, ExplainedObject, ExplainedRule, ExplainedUnits};
 use crate::objects::label;
 
 impl Explainer {

@@ -1,12 +1,16 @@
 //! Exporting an audit bundle.
 
+pub mod commands;
+pub mod confirmation;
 mod counterparts;
 mod partners;
 mod readme;
 #[cfg(test)]
 mod tests;
+pub mod text;
 pub mod timestamps;
 mod titles;
+pub mod types;
 mod wait;
 
 use std::collections::BTreeSet;
@@ -18,7 +22,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::export::{ExportAnswer, ExportRequest, Titles, WAIT_S_MAX};
 use cresset_api::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 use cresset_hub::access::{Access, DefaultPap};
 use cresset_hub::catalog::Catalog;
@@ -37,10 +40,11 @@ use cresset_provenance::export::{
     BackupSelection, BundleScope, Destination, LogSelection, OpeningSelection, RecordSelection,
 };
 
+use self::confirmation::Votes;
 use self::counterparts::Counterparts;
 use self::readme::Readme;
 use self::titles::TitlesFile;
-use crate::confirmation::Votes;
+use self::types::{ExportAnswer, ExportRequest, Titles, WAIT_S_MAX};
 
 /// The service behind these routes.
 #[derive(Clone)]

@@ -1,11 +1,12 @@
 //! The README of a bundle archive, for an auditor who has never seen one.
 
-use cresset_api::confirmation::LogConfirmation;
-use cresset_api::export::Titles;
 use cresset_hub::text::time;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::roster::HubEntry;
+
+use super::confirmation::LogConfirmation;
+use super::types::Titles;
 
 pub(super) const PATH: &str = "README.txt";
 

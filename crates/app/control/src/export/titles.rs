@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_api::export::Titles;
 use cresset_hub::access::{Access, AccountId, Marks, Output, Principal};
 use cresset_hub::text::mark_exercise;
 use cresset_policy::{Client, ClientKind, Surface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde_json::json;
+
+use super::types::Titles;
 
 /// The file's path in a bundle, and the size up to which an auditor reads it (specification, 2.13).
 pub(super) const PATH: &str = "titles.jsonl";

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use cresset_api::confirmation::LogConfirmation;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::StoreError;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
-use crate::confirmation::Votes;
+use super::confirmation::{LogConfirmation, Votes};
 
 const PAUSE: Duration = Duration::from_millis(500);
 

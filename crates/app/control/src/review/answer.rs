@@ -2,7 +2,6 @@
 
 use cresset_api::caller::Caller;
 use cresset_api::orders::reason_of;
-use cresset_api::review::{AnswerRequest, AnsweredCase};
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::intake::Options;
@@ -15,6 +14,7 @@ use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::marking::IdentifierRole;
 
 use super::Reviews;
+use super::types::{AnswerRequest, AnsweredCase};
 
 impl Reviews {
     /// Puts what a person knows into an own object, and publishes its next version.

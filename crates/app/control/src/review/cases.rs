@@ -2,7 +2,6 @@
 
 use cresset_api::caller::Caller;
 use cresset_api::orders::reason_of;
-use cresset_api::review::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
@@ -23,6 +22,7 @@ use cresset_provenance::objects::ObjectStatus;
 use cresset_provenance::queues::{Queue, QueueNumber, Ruling};
 
 use super::Reviews;
+use super::types::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
 use crate::objects::label;
 
 /// What a person needs to decide on a case.

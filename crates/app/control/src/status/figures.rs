@@ -11,8 +11,9 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::snapshot::Validity;
 use cresset_provenance::queues::Queue;
 
-use super::{COUNTED_MAX, Status};
+use super::Status;
 use crate::disk::backup;
+use crate::limits::COUNTED_MAX;
 use crate::withdrawals::Attention;
 
 /// Figures for the metrics page.

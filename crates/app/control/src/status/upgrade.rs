@@ -1,9 +1,10 @@
 //! What `status` reports about wire versions and upgrades.
 
-use cresset_api::status::WireVersions;
 use cresset_network::transport::SUPPORTED_VERSIONS;
 
-use super::{COUNTED_MAX, Status};
+use super::Status;
+use super::types::WireVersions;
+use crate::limits::COUNTED_MAX;
 
 impl Status {
     pub(crate) fn wire_versions(&self) -> WireVersions {

@@ -1,9 +1,7 @@
 //! Ordinary files at a whole node: normalisation, the operator's overrides, and what is said of a file that releases nothing.
 
 use cresset_api::caller::Caller;
-use cresset_api::objects::ObjectQuery;
 use cresset_api::plans::PlanQuery;
-use cresset_api::review::AnswerRequest;
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishedObject;
@@ -17,6 +15,8 @@ use serde_json::{Value, json};
 
 use crate::Control;
 use crate::fixture::TestNode;
+use crate::objects::types::ObjectQuery;
+use crate::review::types::AnswerRequest;
 
 pub(super) const ALICE: Caller = Caller { uid: Some(1_001) };
 pub(super) const EVENT: &str = "3d9a7c10-52be-4f08-9c44-000000000000";

@@ -1,11 +1,8 @@
 //! Plans, holds and the review queue with a whole node: real files, log and policy, and two people at the control socket.
 
 use cresset_api::caller::Caller;
-use cresset_api::holds::UndoRequest;
 use cresset_api::orders::BrakeOrder;
 use cresset_api::plans::{PlanAnswer, PlanQuery};
-use cresset_api::policy::{AdoptRequest, RollbackRequest};
-use cresset_api::review::{AnswerRequest, ReviewOrder};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold;
 use cresset_hub::publish::request::{Lane, PublishQuery};
@@ -23,6 +20,9 @@ use data_encoding::BASE64;
 
 use crate::Control;
 use crate::fixture::TestNode;
+use crate::policy::types::{AdoptRequest, RollbackRequest};
+use crate::publish::types::UndoRequest;
+use crate::review::types::{AnswerRequest, ReviewOrder};
 
 const ALICE: Caller = Caller { uid: Some(1_001) };
 const BOB: Caller = Caller { uid: Some(1_002) };

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use cresset_api::caller::Caller;
-use cresset_api::search::{SearchAnswer, SearchOrder};
 use cresset_hub::publish::request::PublishQuery;
 use serde_json::json;
 
 use crate::Control;
 use crate::fixture::TestNode;
+use crate::search::types::{SearchAnswer, SearchOrder};
 
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
 

@@ -1,6 +1,5 @@
 //! A later version that fewer hubs may have: what the own hub serves, and what the others are told.
 
-use cresset_api::objects::ObjectQuery;
 use cresset_api::orders::BrakeOrder;
 use cresset_hub::publish::hold;
 use cresset_hub::publish::response::PublishedObject;
@@ -10,6 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::Control;
 use crate::fixture::TestNode;
+use crate::objects::types::ObjectQuery;
 use crate::tests::intake::{ALICE, EVENT, event, options, publish};
 
 /// Version and container TLP of what the own hub serves.

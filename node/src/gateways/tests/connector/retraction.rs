@@ -1,6 +1,6 @@
 //! What a server was given and may not have any more.
 
-use cresset_api::policy::AdoptRequest;
+use cresset_control::policy::types::AdoptRequest;
 use cresset_hub::withdrawal::{Class, Order};
 
 use super::*;

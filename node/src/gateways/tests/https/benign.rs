@@ -1,8 +1,8 @@
 //! The guard in a whole node: careless lists, operators' entries, and the explanation of a value.
 
-use cresset_api::benign::{BenignOrder, Change};
-use cresset_api::listing::{Explanation, ListingOrder};
-use cresset_control::listing::Listing;
+use cresset_control::benign::types::{BenignOrder, Change};
+use cresset_control::search::listing::Listing;
+use cresset_control::search::types::{Explanation, ListingOrder};
 use cresset_hub::benign::EntryKind;
 
 use super::*;

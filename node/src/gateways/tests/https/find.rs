@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cresset_api::policy::AdoptRequest;
+use cresset_control::policy::types::AdoptRequest;
 
 use super::*;
 

@@ -1,13 +1,13 @@
 //! Explanations with a whole node, under policies that come and go.
 
 use cresset_api::caller::Caller;
-use cresset_api::policy::{AdoptRequest, RollbackRequest};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishAnswer;
 
 use super::*;
 use crate::Control;
 use crate::fixture::TestNode;
+use crate::policy::types::{AdoptRequest, RollbackRequest};
 
 const ALICE: Caller = Caller { uid: Some(1_001) };
 const UUID: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";

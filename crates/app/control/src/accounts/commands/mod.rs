@@ -1,0 +1,301 @@
+//! `cresset account`: who may call the national side.
+
+mod assets;
+mod table;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::output::counted;
+use cresset_api::{CommandError, Outcome, Output, Table, files};
+use cresset_gateway::accounts::{
+    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
+};
+use cresset_hub::text::{clean, time};
+
+pub use self::assets::AssetsArguments;
+
+pub use self::table::{ExportArguments, ImportArguments};
+
+/// A certificate with its chain.
+const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
+
+#[derive(Debug, Subcommand)]
+pub enum AccountCommand {
+    /// Add an account. Its API key is printed only once.
+    Add(AccountAddArguments),
+    /// List the accounts and what each may see.
+    List(AccountListArguments),
+    /// Show or change a constituent's networks, domains and products. It sees victims only inside them.
+    Assets(AssetsArguments),
+    /// Set the address for an account's notifications.
+    Email {
+        /// Account id, from `cresset account list`.
+        account: String,
+        /// The e-mail address.
+        #[arg(required_unless_present = "clear")]
+        address: Option<String>,
+        /// Remove the address.
+        #[arg(long, conflicts_with = "address")]
+        clear: bool,
+    },
+    /// Create and update constituents' accounts from a CSV file: all of them, or none.
+    Import(ImportArguments),
+    /// Write the constituents' accounts as CSV, without their keys.
+    Export(ExportArguments),
+    /// Create a new API key. Older keys stay valid for two weeks.
+    Key {
+        /// Account id, from `cresset account list`.
+        account: String,
+        /// Days until the key expires.
+        #[arg(long, default_value_t = 365)]
+        days: u64,
+        /// Revoke the older keys now, for example because one was lost.
+        #[arg(long)]
+        at_once: bool,
+        /// Make the new key read-only.
+        #[arg(long)]
+        read_only: bool,
+    },
+    /// Give an account a role.
+    Grant(AccountRoleArguments),
+    /// Take a role from an account.
+    Revoke(AccountRoleArguments),
+    /// Disable an account.
+    Disable(AccountArguments),
+    /// Enable a disabled account.
+    Enable(AccountArguments),
+    /// Delete an account with its name and keys.
+    Remove(AccountArguments),
+}
+
+#[derive(Debug, Args)]
+pub struct AccountAddArguments {
+    /// Name of the person or system.
+    pub(crate) name: String,
+    /// Type of account.
+    #[arg(long, value_enum)]
+    pub(crate) kind: AccountKind,
+    /// Name of its organisation.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) organisation: String,
+    /// The organisation's UUID in MISP [default: a new one].
+    #[arg(long, value_name = "UUID")]
+    pub(crate) organisation_uuid: Option<String>,
+    /// Sector under NIS2, for example `energy`.
+    #[arg(long)]
+    pub(crate) sector: Option<String>,
+    /// Its organisation is a public body.
+    #[arg(long)]
+    pub(crate) public_body: bool,
+    /// The constituent has a need to know, and may read TLP:AMBER.
+    #[arg(long)]
+    pub(crate) need_to_know: bool,
+    /// The person may read TLP:RED. Each such read is logged.
+    #[arg(long)]
+    pub(crate) cleared: bool,
+    /// Sharing groups whose content it may read, by name or id.
+    #[arg(long, value_name = "GROUP,..", value_delimiter = ',')]
+    pub(crate) group: Vec<String>,
+    /// Publish its events in this hub's name without review. Only for your own organisation.
+    #[arg(long)]
+    pub(crate) publishes: bool,
+    /// Let it submit events for an operator to publish or refuse (`cresset contribution`).
+    #[arg(long)]
+    pub(crate) contributes: bool,
+    /// Let it manage its organisation's accounts over HTTPS. Only for constituents.
+    #[arg(long)]
+    pub(crate) administers: bool,
+    /// Give a system the alert role, which a person has anyway: acknowledge alerts, and with --publishes clear and relay them.
+    #[arg(long)]
+    pub(crate) alerts: bool,
+    /// It is for an AI assistant: it may call only the MCP endpoint, which never gives TLP:RED or TLP:AMBER+STRICT.
+    #[arg(long)]
+    pub(crate) assistant: bool,
+    /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
+    #[arg(long)]
+    pub(crate) subject: Option<String>,
+    /// Make the key read-only.
+    #[arg(long)]
+    pub(crate) read_only: bool,
+    /// PEM client certificate that also authenticates this account.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) certificate: Option<PathBuf>,
+    /// Days until the key expires.
+    #[arg(long, default_value_t = 365)]
+    pub(crate) days: u64,
+}
+
+#[derive(Debug, Args)]
+pub struct AccountListArguments {
+    /// Only accounts with this text in a name, sector, e-mail address or product, or with this address or domain in their assets.
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Only accounts of this type.
+    #[arg(long, value_enum)]
+    kind: Option<AccountKind>,
+    /// Only enabled accounts whose last key ends within so many days.
+    #[arg(long, value_name = "DAYS")]
+    expiring: Option<u64>,
+    /// List at most so many.
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
+    /// Skip so many.
+    #[arg(long, value_name = "N")]
+    offset: Option<usize>,
+}
+
+#[derive(Debug, Args)]
+pub struct AccountArguments {
+    /// Account id, from `cresset account list`.
+    pub(crate) account: String,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct AccountRoleArguments {
+    /// Account id, from `cresset account list`.
+    pub(crate) account: String,
+    /// The role.
+    #[arg(value_enum)]
+    pub(crate) role: AccountRole,
+}
+
+pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
+    let (order, done) = match command {
+        AccountCommand::List(arguments) => return list(client, arguments, output),
+        AccountCommand::Assets(arguments) => return assets::run(client, arguments, output),
+        AccountCommand::Import(arguments) => return table::import(client, arguments, output),
+        AccountCommand::Export(arguments) => return table::export(client, arguments, output),
+        AccountCommand::Add(arguments) => (add(arguments)?, "is added"),
+        AccountCommand::Email { account, address, clear } => (
+            AccountRequest::Email { account: account.clone(), email: address.clone() },
+            if *clear { "has no e-mail address" } else { "has this e-mail address now" },
+        ),
+        &AccountCommand::Key { ref account, days, at_once, read_only } => {
+            (AccountRequest::Key { account: account.clone(), days, at_once, read_only }, "has a new key")
+        }
+        AccountCommand::Grant(named) => {
+            (AccountRequest::Grant { account: named.account.clone(), role: named.role }, "has the alert role")
+        }
+        AccountCommand::Revoke(named) => (
+            AccountRequest::Revoke { account: named.account.clone(), role: named.role },
+            "does not have the alert role any more",
+        ),
+        AccountCommand::Disable(named) => (
+            AccountRequest::Disable { account: named.account.clone() },
+            "is disabled: its calls are refused from now on",
+        ),
+        AccountCommand::Enable(named) => (AccountRequest::Enable { account: named.account.clone() }, "is enabled"),
+        AccountCommand::Remove(named) => {
+            (AccountRequest::Remove { account: named.account.clone() }, "is removed, its name and keys with it")
+        }
+    };
+    let answer: AccountList = client.post("/v1/accounts", &order)?;
+    output.finish(&answer, |answer| outcome(done, answer))
+}
+
+fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
+    let certificate =
+        arguments.certificate.as_deref().map(|path| files::read(path, CERTIFICATE_BYTES_MAX)).transpose()?;
+    Ok(AccountRequest::Add {
+        name: arguments.name.clone(),
+        kind: arguments.kind,
+        organisation: AccountOrganisation {
+            name: arguments.organisation.clone(),
+            uuid: arguments.organisation_uuid.clone(),
+            sector: arguments.sector.clone(),
+            public_body: arguments.public_body,
+        },
+        cleared: arguments.cleared,
+        // Our own organisation decides for itself who there needs to know what.
+        need_to_know: arguments.need_to_know
+            || [AccountKind::Organisation, AccountKind::Person].contains(&arguments.kind),
+        groups: arguments.group.clone(),
+        certificate: certificate.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
+        publishes: arguments.publishes,
+        contributes: arguments.contributes,
+        administers: arguments.administers,
+        alerts: arguments.alerts,
+        assistant: arguments.assistant,
+        subject: arguments.subject.clone(),
+        read_only: arguments.read_only,
+        days: arguments.days,
+    })
+}
+
+fn outcome(done: &str, answer: &AccountList) -> String {
+    let Some(account) = answer.accounts.first() else { return String::new() };
+    let mut text = format!("Account {} ({}) {done}.\n", account.id, clean(&account.name));
+    if let Some(key) = &answer.key {
+        let end = account.keys_end.last().map(|end| time(*end)).unwrap_or_default();
+        text.push_str(&format!(
+            "\n  {key}\n\nThis key counts until {end}. It is shown once: the hub keeps a digest only.\n"
+        ));
+    }
+    text
+}
+
+fn list(client: &Client, arguments: &AccountListArguments, output: Output) -> Outcome {
+    let AccountListArguments { search, kind, expiring, limit, offset } = arguments;
+    let query = Query::default()
+        .with("search", search.as_ref())
+        .with("kind", kind.map(kind_name))
+        .with("expiring_days", *expiring)
+        .with("limit", *limit)
+        .with("offset", *offset);
+    let answer: AccountList = client.get_with("/v1/accounts", query)?;
+    let is_filtered = search.is_some() || kind.is_some() || expiring.is_some();
+    output.finish(&answer, |answer| match (answer.accounts.len(), answer.total, offset.unwrap_or(0)) {
+        (0, None | Some(0), _) if is_filtered => "No account matches.\n".to_owned(),
+        (0, None | Some(0), _) => {
+            "Nobody may call the national side yet. `cresset account add` adds an account.\n".to_owned()
+        }
+        (0, Some(total), _) => format!("This page is empty: the list ends with account {total}.\n"),
+        (count, Some(total), skipped) if skipped + count < total => {
+            let first = skipped + 1;
+            let last = skipped + count;
+            format!("{}\nAccounts {first} to {last} of {total}. For more, use --offset {last}.\n", rows(answer))
+        }
+        _ => rows(answer),
+    })
+}
+
+fn kind_name(kind: AccountKind) -> String {
+    format!("{kind:?}").to_lowercase()
+}
+
+fn rows(answer: &AccountList) -> String {
+    let mut table = Table::headed(0, &["account", "name", "organisation", "kind", "keys end", "rights"]);
+    for account in &answer.accounts {
+        let kind = kind_name(account.kind);
+        let end = account.keys_end.iter().max().map(|end| time(*end)).unwrap_or_default();
+        let end = account.disabled.map_or(end, |since| format!("disabled {}", time(since)));
+        table.row([&account.id, &account.name, &account.organisation.name, &kind, &end, &rights(account)]);
+    }
+    table.render()
+}
+
+/// The strictest TLP that can be shown to it, its groups, and its rights and roles.
+fn rights(account: &AccountSummary) -> String {
+    let tlp = match (account.kind, account.cleared, account.need_to_know) {
+        (AccountKind::Organisation, ..) if account.assistant => "TLP:AMBER",
+        (AccountKind::Person, true, _) => "TLP:RED",
+        (AccountKind::Person | AccountKind::Organisation, ..) => "TLP:AMBER+STRICT",
+        (AccountKind::Auditor, ..) => return "access log".to_owned(),
+        (AccountKind::Constituent, _, true) => "TLP:AMBER",
+        (AccountKind::Constituent, _, false) => "TLP:GREEN",
+    };
+    let groups: Vec<&str> = account.groups.iter().map(String::as_str).collect();
+    let groups = if groups.is_empty() { String::new() } else { format!("; groups {}", groups.join(", ")) };
+    let writes = match (account.publishes, account.contributes) {
+        (true, _) => "; publishes",
+        (false, true) => "; contributes",
+        (false, false) => "",
+    };
+    let administers = if account.administers { "; administers" } else { "" };
+    let alerts = if account.alerts { "; alerts" } else { "" };
+    let assistant = if account.assistant { "; assistant" } else { "" };
+    let assets = account.assets.map(|count| format!("; {}", counted(count, "asset"))).unwrap_or_default();
+    format!("{tlp}{groups}{writes}{alerts}{administers}{assistant}{assets}")
+}

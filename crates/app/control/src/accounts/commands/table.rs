@@ -1,0 +1,168 @@
+//! `cresset account import` and `export`.
+
+use std::fs::{File, OpenOptions};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::output::counted;
+use cresset_api::{CommandError, Outcome, Output, Table, files};
+use cresset_gateway::accounts::{IMPORT_BYTES_MAX, ImportReport};
+use cresset_hub::text::clean;
+
+use crate::accounts::types::AccountTable;
+
+/// Changed accounts that the text names; `--json` has all.
+const LISTED_MAX: usize = 20;
+
+#[derive(Debug, Args)]
+pub struct ImportArguments {
+    /// CSV or a spreadsheet with a header. `cresset account export` shows the columns; only `organisation` is needed.
+    file: PathBuf,
+    /// Check the file and say what would change.
+    #[arg(long)]
+    dry_run: bool,
+    /// Where the new API keys go. The file must not exist, and only its owner can read it.
+    #[arg(long, value_name = "FILE", default_value = "account-keys.csv")]
+    keys_out: PathBuf,
+    /// Days until the new keys expire.
+    #[arg(long, default_value_t = 365)]
+    days: u64,
+    /// Make the new keys read-only.
+    #[arg(long)]
+    read_only: bool,
+    /// Also give a new key to each enabled account that exists. Older keys stay valid for two weeks.
+    #[arg(long)]
+    new_keys: bool,
+    /// Leave out the column with this heading. Repeat it for several.
+    #[arg(long, value_name = "HEADING")]
+    ignore_column: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ExportArguments {
+    /// Only accounts that `cresset account list --search TEXT` finds.
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Write to this file instead of standard output.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+pub(super) fn import(client: &Client, arguments: &ImportArguments, output: Output) -> Outcome {
+    let table = files::read(&arguments.file, IMPORT_BYTES_MAX)?;
+    let path = arguments.keys_out.as_path();
+    let ignored: Vec<String> = arguments.ignore_column.iter().map(|heading| heading.replace(',', " ")).collect();
+    let send = |dry_run: bool| {
+        let query = Query::default()
+            .with("dry_run", Some(dry_run))
+            .with("days", Some(arguments.days))
+            .with("read_only", Some(arguments.read_only))
+            .with("new_keys", Some(arguments.new_keys))
+            .with("ignore_columns", Some(ignored.join(",")));
+        client.upload::<ImportReport>("/v1/accounts/import", query, table.clone())
+    };
+    let mut report = send(true)?;
+    if !arguments.dry_run {
+        // The hub shows keys once, so there must be a place for them before it makes any.
+        let file = (report.keys > 0).then(|| create(path)).transpose()?;
+        let outcome = send(false);
+        if file.is_some() && !outcome.as_ref().is_ok_and(|report| report.keys > 0) {
+            // If it stays, the next import says so.
+            let _ = std::fs::remove_file(path);
+        }
+        report = outcome?;
+        if report.keys > 0 {
+            save_keys(file.map_or_else(|| create(path), Ok)?, path, &mut report)?;
+        }
+    }
+    output.finish(&report, |report| described(report, path))
+}
+
+pub(super) fn export(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {
+    let query = Query::default().with("search", arguments.search.as_ref());
+    let table: AccountTable = client.get_with("/v1/accounts/export", query)?;
+    let Some(path) = &arguments.out else { return output.finish(&table, |table| table.csv.clone()) };
+    files::write_private(path, table.csv.as_bytes())?;
+    let accounts = table.csv.lines().count().saturating_sub(1);
+    let written = serde_json::json!({ "accounts": accounts, "file": path.display().to_string() });
+    output.finish(&written, |_| format!("Wrote {} to {}.", counted(accounts, "account"), path.display()))
+}
+
+fn create(path: &Path) -> Result<File, CommandError> {
+    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => CommandError::input(
+            path,
+            "it exists, and may hold the keys of an earlier import",
+            "pass those keys on and delete the file, or name another with --keys-out",
+        ),
+        _ => CommandError::file(path, error),
+    })
+}
+
+/// Takes the keys out of the report, which is printed.
+fn save_keys(mut file: File, path: &Path, report: &mut ImportReport) -> Result<(), CommandError> {
+    let text = report.take_keys();
+    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(|error| {
+        let cause = format!("the accounts are imported, but their keys cannot be written: {error}");
+        CommandError::input(path, cause, "import the file again with --new-keys and another --keys-out")
+    })
+}
+
+fn described(report: &ImportReport, keys: &Path) -> String {
+    let ImportReport { created, updated, unchanged, .. } = report;
+    let start = if report.dry_run { "Dry run, nothing is changed" } else { "Imported" };
+    let mut table = Table::new(2);
+    for account in report.accounts.iter().take(LISTED_MAX) {
+        let line = format!("line {}", account.line);
+        let change = if account.created { "new" } else { "updated" };
+        table.row([line.as_str(), change, account.name.as_str(), account.organisation.as_str()]);
+    }
+    let mut lines = vec![format!("{start}: {created} new, {updated} updated, {unchanged} unchanged.")];
+    lines.extend(table.render().lines().map(str::to_owned));
+    let more = report.accounts.len().saturating_sub(LISTED_MAX);
+    lines.extend((more > 0).then(|| format!("  and {more} more")));
+    if report.keys > 0 && !report.dry_run {
+        let count = counted(report.keys, "API key");
+        let file = clean(&keys.display().to_string());
+        lines.push(format!("Wrote {count} to {file}. Pass them on and delete the file: the hub keeps digests only."));
+    }
+    if report.without_assets > 0 {
+        let count = counted(report.without_assets, "account");
+        lines.push(format!("warning: {count} with a need to know and without assets will see every victim"));
+    }
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use cresset_gateway::accounts::ImportedAccount;
+
+    use super::*;
+
+    #[test]
+    fn keys_go_to_a_new_private_file_and_leave_the_report() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys.csv");
+        let account = ImportedAccount {
+            line: 2,
+            created: true,
+            id: Some("d28856775b34f9e4".into()),
+            name: "=soc".into(),
+            organisation: "Grid, Ltd".into(),
+            email: None,
+            key: Some("KEY".into()),
+        };
+        let mut report = ImportReport { keys: 1, accounts: vec![account], ..ImportReport::default() };
+        save_keys(create(&path).unwrap(), &path, &mut report).unwrap();
+        let expected = "id,name,organisation,email,key\nd28856775b34f9e4,\"'=soc\",\"Grid, Ltd\",,KEY\n";
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), expected);
+        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(report.accounts[0].key, None);
+        assert!(create(&path).unwrap_err().to_string().contains("it exists"));
+    }
+}

@@ -1,0 +1,79 @@
+//! Accounts of the HTTPS gateways.
+
+pub mod commands;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, blocking, read, read_json};
+use cresset_gateway::accounts::{
+    AccountAdmin, AccountList, AccountQuery, AssetRequest, IMPORT_BYTES_MAX, ImportOptions, ImportReport,
+    OrganisationAssets,
+};
+use serde::Deserialize;
+
+use self::types::AccountTable;
+
+/// All assets of a large organisation.
+const ASSETS_BYTES_MAX: usize = 8 << 20;
+
+type Admin = State<Arc<AccountAdmin>>;
+
+/// The query of `GET /v1/accounts/assets`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AssetsQuery {
+    account: String,
+}
+
+/// The query of `GET /v1/accounts/export`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExportQuery {
+    search: Option<String>,
+}
+
+pub(crate) fn routes(admin: Arc<AccountAdmin>) -> Router {
+    Router::new()
+        .route("/v1/accounts", get(list).post(order))
+        .route("/v1/accounts/assets", get(assets).post(change_assets))
+        .route("/v1/accounts/import", post(import))
+        .route("/v1/accounts/export", get(export))
+        .with_state(admin)
+}
+
+async fn list(State(admin): Admin, query: Asked<AccountQuery>) -> Answer<AccountList> {
+    let query = asked(query)?;
+    Ok(Json(blocking(move || Ok(admin.find(&query))).await?))
+}
+
+async fn order(State(admin): Admin, caller: Caller, body: Body) -> Answer<AccountList> {
+    let order = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || Ok(admin.apply(caller.person()?, order)?)).await?))
+}
+
+async fn assets(State(admin): Admin, query: Asked<AssetsQuery>) -> Answer<OrganisationAssets> {
+    Ok(Json(admin.assets(&asked(query)?.account)?))
+}
+
+async fn change_assets(State(admin): Admin, caller: Caller, body: Body) -> Answer<OrganisationAssets> {
+    let request: AssetRequest = read_json(body, ASSETS_BYTES_MAX).await?;
+    Ok(Json(blocking(move || Ok(admin.change_assets(caller.person()?, &request)?)).await?))
+}
+
+async fn import(State(admin): Admin, caller: Caller, query: Asked<ImportOptions>, body: Body) -> Answer<ImportReport> {
+    let uid = caller.person()?;
+    let options = asked(query)?;
+    let file = read(body, IMPORT_BYTES_MAX).await?;
+    Ok(Json(blocking(move || Ok(admin.import(uid, file, &options)?)).await?))
+}
+
+async fn export(State(admin): Admin, query: Asked<ExportQuery>) -> Answer<AccountTable> {
+    let ExportQuery { search } = asked(query)?;
+    Ok(Json(blocking(move || Ok(AccountTable { csv: admin.export(search) })).await?))
+}

@@ -1,0 +1,154 @@
+//! `cresset benign`: values that are kept out of block lists and detection streams.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::error::ErrorCode;
+use cresset_api::output::warnings;
+use cresset_api::{CommandError, ExitCode, Outcome, Output, Table, files};
+use cresset_hub::benign::{Entry, EntryKind};
+use cresset_hub::duration;
+use cresset_hub::review::quality::list_files;
+use cresset_hub::text::{clean, time};
+use cresset_interop::warninglist::LIST_BYTES_MAX;
+
+use super::types::{BenignAnswer, BenignOrder, Change};
+
+const ROUTE: &str = "/v1/benign";
+
+#[derive(Debug, Subcommand)]
+pub enum BenignCommand {
+    /// Keep values out of block lists. A domain covers its subdomains, and a network its addresses.
+    Add {
+        /// Addresses, networks, domains, URLs, e-mail addresses or hashes.
+        #[arg(value_name = "VALUE", required = true)]
+        values: Vec<String>,
+        #[command(flatten)]
+        terms: TermsArguments,
+    },
+    /// Let values into block lists although they are known as benign.
+    Allow {
+        /// The values. Resolvers block an allowed domain with all its subdomains.
+        #[arg(value_name = "VALUE", required = true)]
+        values: Vec<String>,
+        #[command(flatten)]
+        terms: TermsArguments,
+    },
+    /// Add MISP warning lists, or replace those with the same names.
+    Import {
+        /// A `list.json`, a folder of lists, or a copy of misp-warninglists.
+        #[arg(value_name = "PATH", required = true)]
+        paths: Vec<PathBuf>,
+        #[command(flatten)]
+        terms: TermsArguments,
+    },
+    /// Remove entries or imported lists.
+    Remove {
+        /// Values, or names of lists.
+        #[arg(value_name = "VALUE", required = true)]
+        values: Vec<String>,
+        /// Reason; recorded with your user id.
+        #[arg(long, value_name = "TEXT", default_value = "no longer needed")]
+        reason: String,
+    },
+    /// List the entries and warning lists that are in force.
+    List,
+}
+
+#[derive(Debug, Args)]
+pub struct TermsArguments {
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    /// Let it expire after this time, such as `12h` or `90d` [default: never].
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    expires: Option<u64>,
+}
+
+pub fn run(client: &Client, command: &BenignCommand, output: Output) -> Outcome {
+    let (order, values, reason, expires_in_s) = match command {
+        BenignCommand::Add { values, terms } => (Change::Add, values, &terms.reason, terms.expires),
+        BenignCommand::Allow { values, terms } => (Change::Allow, values, &terms.reason, terms.expires),
+        BenignCommand::Remove { values, reason } => (Change::Remove, values, reason, None),
+        BenignCommand::Import { paths, terms } => return import(client, paths, terms, output),
+        BenignCommand::List => return output.finish(&client.get(ROUTE)?, in_force),
+    };
+    let request = BenignOrder { order, values: values.clone(), reason: reason.clone(), expires_in_s };
+    let answer: BenignAnswer = client.post(ROUTE, &request)?;
+    let heading = match order {
+        Change::Add => "Kept out of block lists and detection streams:",
+        Change::Allow => "Allowed in block lists and detection streams:",
+        Change::Remove => "Removed:",
+    };
+    output.finish(&answer, |answer| format!("{heading}\n{}", table(&answer.entries)))
+}
+
+/// Imports each list by itself, so that an invalid one does not stop the others.
+fn import(client: &Client, paths: &[PathBuf], terms: &TermsArguments, output: Output) -> Outcome {
+    let mut lists = Vec::new();
+    for path in paths {
+        let found = if path.is_dir() { list_files(path) } else { Ok(vec![path.clone()]) };
+        let found = found.map_err(|source| CommandError::file(path, source))?;
+        if found.is_empty() {
+            let source = std::io::Error::new(std::io::ErrorKind::NotFound, "it has no NAME.json or NAME/list.json");
+            return Err(CommandError::file(path, source));
+        }
+        lists.extend(found);
+    }
+    let mut answer = BenignAnswer::default();
+    let mut code = ExitCode::Ok;
+    for path in &lists {
+        match import_one(client, path, terms) {
+            Ok(one) => {
+                answer.entries.extend(one.entries);
+                answer.warnings.extend(one.warnings);
+            }
+            Err(error) if lists.len() > 1 && is_fault_of_list(&error) => {
+                answer.warnings.push(format!("`{}` was skipped: {error}", path.display()));
+                code = ExitCode::Failure;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    output.print(&answer, |answer| format!("Imported:\n{}{}", table(&answer.entries), warnings(&answer.warnings)));
+    Ok(code)
+}
+
+fn import_one(client: &Client, path: &Path, terms: &TermsArguments) -> Result<BenignAnswer, CommandError> {
+    let query = Query::default().with("reason", Some(&terms.reason)).with("expires_in_s", terms.expires);
+    Ok(client.upload("/v1/benign/lists", query, files::read(path, LIST_BYTES_MAX)?)?)
+}
+
+fn is_fault_of_list(error: &CommandError) -> bool {
+    match error {
+        CommandError::Client(ClientError::Refused(answer)) => answer.code == ErrorCode::Refused,
+        other => matches!(other, CommandError::TooLong { .. } | CommandError::File { .. }),
+    }
+}
+
+fn in_force(answer: &BenignAnswer) -> String {
+    let mut text = match answer.entries.is_empty() {
+        true => "Operators have added nothing. The built-in data and the consortium's own names apply.\n".to_owned(),
+        false => table(&answer.entries),
+    };
+    for name in &answer.configured_lists {
+        text.push_str(&format!("From [publish] warninglists: {}\n", clean(name)));
+    }
+    text
+}
+
+fn table(entries: &[Entry]) -> String {
+    let mut table = Table::headed(0, &["value", "kind", "expires", "by", "reason"]);
+    for entry in entries {
+        let kind = match entry.kind {
+            EntryKind::Benign => "benign",
+            EntryKind::Allowed => "allowed",
+            EntryKind::WarningList => "warning list",
+            EntryKind::Refused => "refused sites",
+        };
+        let expires = entry.expires.map_or_else(|| "never".to_owned(), time);
+        table.row([&entry.value, kind, &expires, &entry.by, &entry.reason]);
+    }
+    table.render()
+}

@@ -1,0 +1,25 @@
+//! `cresset console`: the way into the web console.
+
+use clap::Subcommand;
+use cresset_api::client::Client;
+use cresset_api::{Outcome, Output};
+use cresset_hub::text::{clean, time};
+
+use super::types::{Link, LinkRequest};
+
+#[derive(Debug, Subcommand)]
+pub enum ConsoleCommand {
+    /// Print a link that signs a person in, once and within ten minutes.
+    Link {
+        /// Name or id of a person's or auditor's account [default: the only one].
+        account: Option<String>,
+    },
+}
+
+pub fn run(client: &Client, ConsoleCommand::Link { account }: &ConsoleCommand, output: Output) -> Outcome {
+    let link: Link = client.post("/v1/console/link", &LinkRequest { account: account.clone() })?;
+    output.finish(&link, |link| {
+        eprintln!("This link signs {} in, once, until {}:", clean(&link.name), time(link.expires));
+        format!("{}\n", link.url)
+    })
+}

@@ -1,0 +1,100 @@
+//! `cresset contacts`.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::{CommandError, Outcome, Output, Table, files};
+use cresset_hub::text::{clean, time};
+use cresset_protocol::limits::CONTACTS_BYTES_MAX;
+use serde::Deserialize;
+
+use super::types::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, HubContacts};
+
+#[derive(Debug, Args)]
+pub struct ContactsArguments {
+    #[command(subcommand)]
+    pub command: Option<ContactsCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ContactsCommand {
+    /// Set this hub's contacts and send them to all hubs. Replaces the previous ones.
+    State {
+        /// TOML file with a `[[contact]]` for each person or team.
+        file: PathBuf,
+    },
+    /// Confirm that this hub's contacts are still correct.
+    Renew,
+    /// Erase this hub's contacts, here and at every other hub.
+    Erase,
+    /// Export all contacts, encrypted for an associate member who may read them.
+    Copy {
+        /// Name of the associate in the roster.
+        #[arg(long, value_name = "NAME")]
+        to: String,
+        /// Where to write the file.
+        #[arg(long, short, value_name = "FILE")]
+        out: PathBuf,
+    },
+}
+
+/// The file that an operator writes.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ContactsFile {
+    contact: Vec<ContactEntry>,
+}
+
+pub fn run(client: &Client, arguments: &ContactsArguments, output: Output) -> Outcome {
+    let answer: ContactsAnswer = match &arguments.command {
+        None => client.get("/v1/contacts")?,
+        Some(ContactsCommand::State { file }) => {
+            client.post("/v1/contacts", &ContactsOrder::State { contacts: read(file)? })?
+        }
+        Some(ContactsCommand::Renew) => client.post("/v1/contacts", &ContactsOrder::Renew)?,
+        Some(ContactsCommand::Erase) => client.post("/v1/contacts", &ContactsOrder::Erase)?,
+        Some(ContactsCommand::Copy { to, out }) => return copy(client, to, out, output),
+    };
+    output.finish(&answer, text)
+}
+
+fn read(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
+    let text = files::read(path, CONTACTS_BYTES_MAX)?;
+    let file: Result<ContactsFile, _> = toml::from_str(&String::from_utf8_lossy(&text));
+    let file = file.map_err(|source| CommandError::Contacts { path: path.to_owned(), source: Box::new(source) })?;
+    Ok(file.contact)
+}
+
+fn copy(client: &Client, to: &str, out: &Path, output: Output) -> Outcome {
+    let answer: CopyAnswer = client.get_with("/v1/contacts/copy", Query::default().with("to", Some(to)))?;
+    files::write_hex(out, &answer.file)?;
+    output.finish(&answer, |answer| {
+        format!(
+            "Contacts of {} hubs, encrypted to `{}`, are in {}: it opens them with `cresset-pki associate open`.\n",
+            answer.hubs,
+            clean(&answer.to),
+            out.display()
+        )
+    })
+}
+
+fn text(answer: &ContactsAnswer) -> String {
+    let mut text: String = answer.hubs.iter().map(hub).collect();
+    if answer.hubs.is_empty() {
+        text.push_str("No hub has stated contacts.\n");
+    }
+    if answer.waiting > 0 {
+        text.push_str(&format!("This hub's newest contacts are on their way to {} hubs.\n", answer.waiting));
+    }
+    text
+}
+
+fn hub(hub: &HubContacts) -> String {
+    let mut table = Table::new(2);
+    for ContactEntry { role, name, phones, emails, hours, languages } in &hub.contacts {
+        let reached = [phones.as_slice(), emails].concat().join(", ");
+        table.row([role, name, hours, &languages.join(" "), &reached]);
+    }
+    format!("{} {}, confirmed {}\n{}", hub.country, clean(&hub.domain), time(hub.confirmed), table.render())
+}

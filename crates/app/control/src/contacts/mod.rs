@@ -1,0 +1,140 @@
+//! Duty contacts of this hub and the others.
+
+pub mod commands;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, asked, read};
+use cresset_crypto::hpke_seal;
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::sync::{Replicator, contacts};
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::limits::CONTACTS_BYTES_MAX;
+use cresset_protocol::membership::associate::Matter;
+use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, DirectoryCopy};
+use cresset_protocol::suite::Suite;
+use cresset_provenance::Store;
+use cresset_provenance::contacts::StoredContacts;
+use data_encoding::HEXLOWER;
+
+use self::types::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, CopyQuery, HubContacts};
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Contacts {
+    pub(super) store: Arc<Store>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) sync: Arc<Replicator>,
+}
+
+pub(crate) fn routes(contacts: Contacts) -> Router {
+    Router::new()
+        .route("/v1/contacts", get(list).post(order))
+        .route("/v1/contacts/copy", get(copy))
+        .with_state(contacts)
+}
+
+async fn list(State(control): State<Contacts>) -> Answer<ContactsAnswer> {
+    Ok(Json(control.contacts()?))
+}
+
+/// States this hub's contacts, confirms or destroys them.
+async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAnswer> {
+    let body = read(body, CONTACTS_BYTES_MAX).await?;
+    // The parser's words may repeat what was sent.
+    let order: ContactsOrder =
+        serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid request about contacts"))?;
+    let contacts = match order {
+        ContactsOrder::State { contacts } if contacts.is_empty() => {
+            return Err(ServiceError::usage("the contact list is empty")
+                .hint("`cresset contacts erase` destroys them")
+                .into());
+        }
+        ContactsOrder::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
+        ContactsOrder::Renew => match control.own_card()? {
+            Some(card) if !card.contacts.is_empty() => card.contacts,
+            _ => return Err(ServiceError::not_found_text("this hub has stated no contacts").hint(STATE).into()),
+        },
+        ContactsOrder::Erase => Vec::new(),
+    };
+    let card = ContactCard { confirmed: control.log.now(), contacts };
+    card.check().map_err(ServiceError::usage)?;
+    contacts::state(&control.sync, &card.to_bytes())?;
+    Ok(Json(control.contacts()?))
+}
+
+/// All contacts for a member without a log, if its role may read them.
+async fn copy(State(control): State<Contacts>, query: Asked<CopyQuery>) -> Answer<CopyAnswer> {
+    let CopyQuery { to } = asked(query)?;
+    let snapshot = control.log.membership.snapshot();
+    let associate = snapshot.associates.iter().find(|associate| associate.name == to);
+    let associate =
+        associate.ok_or_else(|| ServiceError::not_found_text(format!("no associate `{to}` in the roster")))?;
+    if !associate.role.may_read(Matter::Contacts) {
+        let role = associate.role.word();
+        return Err(ServiceError::usage(format!("`{to}` is listed as {role}, which may not read contacts")).into());
+    }
+    let held = control.store.contacts()?;
+    let cards = held.iter().map(|held| Ok((held.hub, parse_card(held)?))).collect::<Result<_, ServiceError>>()?;
+    let directory = ContactDirectory { cards };
+    let consortium = control.log.consortium;
+    let from = control.log.me;
+    let info = DirectoryCopy::info(Suite::Hybrid2026, &consortium, &from, &to);
+    let sealed = hpke_seal(&associate.encryption, &info, &[], &directory.to_bytes());
+    let sealed = sealed.map_err(ServiceError::internal)?;
+    let copy = DirectoryCopy { consortium, from, to, sealed };
+    Ok(Json(CopyAnswer { to: copy.to.clone(), hubs: directory.cards.len(), file: HEXLOWER.encode(&copy.to_bytes()) }))
+}
+
+/// Contacts that nobody has confirmed for so long are worth a warning.
+const CONFIRM_SECONDS: u64 = 180 * 86_400;
+
+impl Contacts {
+    /// Everybody's contacts, by country.
+    pub fn contacts(&self) -> Result<ContactsAnswer, ServiceError> {
+        let roster = self.log.membership.snapshot().roster.clone();
+        let mut hubs = Vec::new();
+        for held in self.store.contacts()? {
+            let Some(hub) = roster.hub(&held.hub) else { continue };
+            let card = parse_card(&held)?;
+            if !card.contacts.is_empty() {
+                let country = hub.country.to_string();
+                let domain = hub.domain.clone();
+                let contacts = card.contacts.into_iter().map(ContactEntry::from).collect();
+                hubs.push(HubContacts { country, domain, confirmed: card.confirmed.0, contacts });
+            }
+        }
+        hubs.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
+        Ok(ContactsAnswer { hubs, waiting: contacts::waiting(&self.sync)? })
+    }
+
+    /// What a person should do about this hub's contacts.
+    pub(super) fn contacts_warning(&self, now: UnixSeconds) -> Option<String> {
+        match self.own_card() {
+            Ok(Some(card)) if card.contacts.is_empty() => None,
+            Ok(Some(card)) if now.0.saturating_sub(card.confirmed.0) < CONFIRM_SECONDS => None,
+            Ok(Some(_)) => {
+                Some("nobody has confirmed this hub's contacts for half a year: `cresset contacts`".to_owned())
+            }
+            Ok(None) => Some(format!("the other hubs do not know whom to call here: {STATE}")),
+            Err(error) => Some(format!("contacts cannot be read: {error}")),
+        }
+    }
+
+    fn own_card(&self) -> Result<Option<ContactCard>, ServiceError> {
+        let held = self.store.contacts()?;
+        held.iter().find(|held| held.hub == self.log.me).map(parse_card).transpose()
+    }
+}
+
+const STATE: &str = "`cresset contacts state FILE`";
+
+fn parse_card(held: &StoredContacts) -> Result<ContactCard, ServiceError> {
+    ContactCard::from_bytes(&held.card).map_err(ServiceError::integrity)
+}

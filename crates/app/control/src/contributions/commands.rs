@@ -1,0 +1,72 @@
+//! `cresset contribution`: what accounts of the national side hand in.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use cresset_api::client::Client;
+use cresset_api::output::publish;
+use cresset_api::{ExitCode, Outcome, Output, files};
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_misp::contributions::{PublishContribution, RefuseContribution};
+
+use super::text;
+use super::types::ContributionAnswer;
+
+#[derive(Debug, Subcommand)]
+pub enum ContributionCommand {
+    /// List the waiting items, oldest first.
+    List,
+    /// Show a contribution.
+    Show {
+        /// Its number in `cresset contribution list`.
+        id: u64,
+        /// Also save the event to a file, for example to make a plan for approval.
+        #[arg(long, short, value_name = "FILE")]
+        out: Option<PathBuf>,
+    },
+    /// Publish a contribution, under the same rules as `cresset publish`.
+    Publish {
+        /// Its number in `cresset contribution list`.
+        id: u64,
+        /// Sharing groups by name or id, comma-separated.
+        #[arg(long, value_name = "GROUP,..")]
+        group: Option<String>,
+        /// Hubs by country, domain or id, comma-separated.
+        #[arg(long, value_name = "HUB,..")]
+        to: Option<String>,
+        /// Show who would receive what, and send nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Refuse a contribution. Its author sees the reason.
+    Refuse {
+        /// Its number in `cresset contribution list`.
+        id: u64,
+        /// Reason; shown to the author.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
+}
+
+pub fn run(client: &Client, command: &ContributionCommand, output: Output) -> Outcome {
+    match command {
+        ContributionCommand::List => output.finish(&client.get("/v1/contributions")?, text::list),
+        ContributionCommand::Show { id, out } => {
+            let answer: ContributionAnswer = client.get(&format!("/v1/contributions/{id}"))?;
+            if let Some(path) = out {
+                files::write_private(path, answer.native.as_bytes())?;
+            }
+            output.finish(&answer, text::one)
+        }
+        ContributionCommand::Publish { id, group, to, dry_run } => {
+            let request = PublishContribution { id: *id, group: group.clone(), to: to.clone(), dry_run: *dry_run };
+            let answer: PublishAnswer = client.post("/v1/contributions/publish", &request)?;
+            output.print(&answer, publish::text);
+            Ok(if *dry_run { ExitCode::Ok } else { cresset_api::output::publish::exit_code(&answer) })
+        }
+        ContributionCommand::Refuse { id, reason } => {
+            let request = RefuseContribution { id: *id, reason: reason.clone() };
+            output.finish(&client.post("/v1/contributions/refuse", &request)?, text::refused)
+        }
+    }
+}

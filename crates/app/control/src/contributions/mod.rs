@@ -1,0 +1,218 @@
+//! What accounts have submitted for the operators to publish.
+
+pub mod commands;
+pub mod text;
+pub mod types;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{Orders, reason_of};
+use cresset_gateway::accounts::Accounts;
+use cresset_gateway::submissions::{Submission, SubmissionQueue};
+use cresset_hub::catalog::ownership::{Owner, Replaced};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::{Publisher, read_one};
+use cresset_misp::contributions::{
+    ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
+};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::queues::QueueNumber;
+
+use self::types::{ContributedUnit, ContributionAnswer, ReplacedObject};
+use crate::objects::label;
+use crate::review::cases::value;
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Submissions {
+    pub(super) log: Arc<LocalLog>,
+    pub(super) publisher: Arc<Publisher>,
+    /// MISP events.
+    pub(super) contributions: Arc<Contributions>,
+    /// All other formats. No number is in both.
+    pub(super) submissions: Arc<SubmissionQueue>,
+    pub(super) orders: Orders,
+}
+
+type Service = State<(Submissions, Arc<Accounts>)>;
+
+pub(crate) fn routes(submissions: Submissions, accounts: Arc<Accounts>) -> Router {
+    Router::new()
+        .route("/v1/contributions", get(list))
+        .route("/v1/contributions/{id}", get(show))
+        .route("/v1/contributions/publish", post(publish))
+        .route("/v1/contributions/refuse", post(refuse))
+        .with_state((submissions, accounts))
+}
+
+async fn list(State((control, accounts)): Service) -> Answer<ContributionList> {
+    Ok(Json(control.contributions(&accounts)?))
+}
+
+async fn show(State((control, accounts)): Service, Path(id): Path<u64>) -> Answer<ContributionAnswer> {
+    Ok(Json(tokio::task::block_in_place(|| control.contribution(&accounts, id))?))
+}
+
+async fn publish(State((control, _)): Service, caller: Caller, body: Body) -> Answer<PublishAnswer> {
+    Ok(Json(control.publish_contribution(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
+}
+
+async fn refuse(State((control, accounts)): Service, caller: Caller, body: Body) -> Answer<ContributionSummary> {
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(tokio::task::block_in_place(|| control.refuse_contribution(&accounts, caller, request))?))
+}
+
+impl Submissions {
+    /// Everything that waits for an operator.
+    pub fn contributions(&self, accounts: &Accounts) -> Result<ContributionList, ServiceError> {
+        let mut list = self.contributions.waiting(accounts)?;
+        for (number, submission) in self.submissions.waiting()? {
+            list.contributions.push(self.summary(accounts, number, submission)?);
+        }
+        list.contributions.sort_by_key(|one| (one.since, one.id));
+        Ok(list)
+    }
+
+    /// One of them with its document.
+    pub fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionAnswer, ServiceError> {
+        let (mut summary, native) = self.document(accounts, id)?;
+        let replaces = self.replaced_by(accounts, &summary, &native)?;
+        summary.taken |= replaces.iter().any(|replaced| replaced.foreign);
+        let format = self.publisher.format(summary.media_type.as_deref());
+        let object = read_one(&self.publisher, format, &native)?;
+        let units = object.units.iter().enumerate();
+        let units =
+            units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(format.schema(), &unit) });
+        let native = String::from_utf8(native).map_err(ServiceError::integrity)?;
+        Ok(ContributionAnswer { summary, units: units.collect(), native, replaces })
+    }
+
+    /// What one of them would replace now.
+    pub fn replaced(&self, accounts: &Accounts, id: u64) -> Result<Vec<ReplacedObject>, ServiceError> {
+        let (summary, native) = self.document(accounts, id)?;
+        self.replaced_by(accounts, &summary, &native)
+    }
+
+    fn replaced_by(
+        &self,
+        accounts: &Accounts,
+        summary: &ContributionSummary,
+        native: &[u8],
+    ) -> Result<Vec<ReplacedObject>, ServiceError> {
+        let contributor =
+            self.submissions.get(QueueNumber(summary.id))?.map(|one| Owner::Organisation(one.organisation));
+        let accounts = accounts.snapshot();
+        let snapshot = self.log.membership.snapshot();
+        let names: BTreeMap<_, _> = accounts.all().map(|it| (it.organisation.uuid, &it.organisation.name)).collect();
+        let name = |owner| match owner {
+            Owner::Operator => "this hub's operators".to_owned(),
+            Owner::Hub(hub) => snapshot.roster.hub(&hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone()),
+            Owner::Organisation(uuid) => {
+                names.get(&uuid).map_or("a polled source or former account", |name| name.as_str()).to_owned()
+            }
+        };
+        let describe = |one: Replaced| ReplacedObject {
+            object: one.object.hyphenated(),
+            owner: name(one.owner),
+            // A MISP event replaces only itself.
+            foreign: contributor.map_or(summary.taken, |contributor| !contributor.may_change(one.owner)),
+            id: one.id,
+        };
+        Ok(self.publisher.replaced_by(summary.media_type.as_deref(), native)?.into_iter().map(describe).collect())
+    }
+
+    /// One of them with its document, unparsed.
+    pub fn document(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
+        let number = QueueNumber(id);
+        Ok(match self.submissions.get(number)? {
+            Some(submission) => (self.summary(accounts, number, submission)?, self.submissions.document(number)?),
+            None => self.contributions.inspect(accounts, id)?,
+        })
+    }
+
+    /// Publishes one like any other document.
+    pub async fn publish_contribution(
+        &self,
+        caller: Caller,
+        request: PublishContribution,
+    ) -> Result<PublishAnswer, ServiceError> {
+        let PublishContribution { id, group, to, dry_run } = request;
+        let query = PublishQuery { group, to, dry_run, ..PublishQuery::default() };
+        let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
+            self.submissions.publish(caller.uid, QueueNumber(id), query).await?
+        } else {
+            self.contributions.publish(caller.uid, id, query, Vec::new()).await?
+        };
+        self.note_published(caller, id, accepted);
+        Ok(report)
+    }
+
+    /// Publishes one exactly as a plan file says.
+    pub async fn publish_planned(&self, caller: Caller, id: u64, plan: Vec<u8>) -> Result<PublishAnswer, ServiceError> {
+        let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
+            self.submissions.publish_planned(caller.uid, QueueNumber(id), plan).await?
+        } else {
+            self.contributions.publish_planned(caller.uid, id, plan).await?
+        };
+        self.note_published(caller, id, accepted);
+        Ok(report)
+    }
+
+    /// Refuses one. The author of a MISP event reads the reason; any other document is destroyed.
+    pub fn refuse_contribution(
+        &self,
+        accounts: &Accounts,
+        caller: Caller,
+        request: RefuseContribution,
+    ) -> Result<ContributionSummary, ServiceError> {
+        let uid = caller.person()?;
+        let reason = reason_of(request.reason)?;
+        let number = QueueNumber(request.id);
+        let refused = match self.submissions.get(number)? {
+            Some(submission) => {
+                self.submissions.refuse(number)?;
+                self.summary(accounts, number, submission)?
+            }
+            None => self.contributions.refuse(accounts, request.id, reason.clone())?,
+        };
+        self.orders.note(uid, format!("refuse contribution {} ({})", refused.id, refused.event), reason);
+        Ok(refused)
+    }
+
+    fn summary(
+        &self,
+        accounts: &Accounts,
+        number: QueueNumber,
+        one: Submission,
+    ) -> Result<ContributionSummary, ServiceError> {
+        let accounts = accounts.snapshot();
+        let known = accounts.get(&one.account);
+        Ok(ContributionSummary {
+            id: number.0,
+            event: one.object.hyphenated(),
+            version: one.version.0,
+            account: known.map_or_else(|| one.account.to_string(), |known| known.name.clone()),
+            organisation: known.map(|known| known.organisation.name.clone()).unwrap_or_default(),
+            since: one.since.0,
+            taken: self.submissions.is_taken(number, &one)?,
+            title: one.title,
+            media_type: Some(one.media_type),
+        })
+    }
+
+    fn note_published(&self, caller: Caller, id: u64, accepted: Option<ObjectUuid>) {
+        if let Some((uid, event)) = caller.uid.zip(accepted) {
+            self.orders.note(uid, format!("publish contribution {id} ({})", event.hyphenated()), String::new());
+        }
+    }
+}

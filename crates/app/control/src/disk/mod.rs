@@ -1,0 +1,151 @@
+//! Checking the store, and backing it up.
+
+pub mod backup;
+pub mod inspection;
+pub mod text;
+pub mod types;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, absolute, blocking, read_json};
+use cresset_attachments::Attachments;
+use cresset_hub::catalog::unreadable;
+use cresset_hub::log::LocalLog;
+use cresset_provenance::unreadable::Unreadable;
+use cresset_provenance::{DiskTrouble, Store};
+use parking_lot::Mutex;
+
+use self::inspection::{Scope, answer, attachment_finding};
+use self::types::{BackupAnswer, BackupRequest, DiskState, FsckState};
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Disk {
+    pub(super) store: Arc<Store>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) attachments: Arc<Attachments>,
+    /// The look that is under way, or the last one.
+    pub(super) inspection: Arc<Mutex<FsckState>>,
+}
+
+pub(crate) fn routes(disk: Disk) -> Router {
+    Router::new().route("/v1/fsck", get(state).post(begin)).route("/v1/backup", post(backup)).with_state(disk)
+}
+
+/// How far the look through the store is, and what the last one found.
+async fn state(State(control): State<Disk>) -> Json<FsckState> {
+    Json(control.inspection.lock().clone())
+}
+
+/// Begins to look through the store, unless that is under way.
+async fn begin(State(control): State<Disk>) -> Json<FsckState> {
+    let mut state = control.inspection.lock();
+    if !state.running {
+        *state = FsckState { running: true, ..FsckState::default() };
+        let (control, inspection) = (control.clone(), control.inspection.clone());
+        tokio::task::spawn_blocking(move || {
+            let directory = control.log.membership.snapshot().directory.clone();
+            let scope = Scope { directory: &directory, own: control.log.id };
+            let report = scope.look(&control.store, &|progress| {
+                let mut state = inspection.lock();
+                progress.part.clone_into(&mut state.part);
+                (state.done, state.total) = (progress.done, progress.total);
+            });
+            let report = report.map_err(|error| error.to_string()).and_then(|report| {
+                *inspection.lock() =
+                    FsckState { running: true, part: "attachments".to_owned(), ..FsckState::default() };
+                let mut answer = answer(&control.store, &report);
+                // A damaged store must still be reported.
+                match control.attachments.verify() {
+                    Ok(damaged) => answer.findings.extend(damaged.into_iter().map(attachment_finding)),
+                    Err(error) if answer.findings.is_empty() => return Err(error.to_string()),
+                    Err(_) => {}
+                }
+                Ok(answer)
+            });
+            let mut state = inspection.lock();
+            state.running = false;
+            match report {
+                Ok(report) => state.report = Some(report),
+                Err(error) => state.failure = Some(error),
+            }
+        });
+    }
+    Json(state.clone())
+}
+
+/// Writes a backup into a directory on this machine.
+async fn backup(State(Disk { store, log, attachments, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
+    let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let directory = absolute(&request.directory)?;
+    let made =
+        blocking(move || Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now())?));
+    Ok(Json(made.await?))
+}
+
+/// What is said about own attachments whose file is missing, and what to do.
+pub fn missing_attachments(count: u64) -> Option<(String, &'static str)> {
+    let remedy = "`cresset log fsck` names them; copy their files back from attachments/ in a backup directory";
+    (count > 0).then(|| (format!("the content of {count} own attachment(s) is missing"), remedy))
+}
+
+/// Free space below which the disk is worth a warning, and a fault.
+pub const DISK_WARN_BYTES: u64 = 10 << 30;
+pub const DISK_FAIL_BYTES: u64 = 1 << 30;
+
+impl Disk {
+    /// The directory of the embedded database; `None` on PostgreSQL.
+    pub fn database_dir(&self) -> Option<&Path> {
+        (!self.store.is_postgres()).then(|| self.store.path())
+    }
+
+    /// When the last backup was made, in POSIX seconds.
+    pub fn last_backup(&self) -> Option<u64> {
+        backup::last_time(&self.store)
+    }
+
+    /// The disk in words, with what to do.
+    pub fn disk(&self) -> DiskState {
+        let gaps = self.store.logs.gaps().map_or(0, |gaps| gaps.len());
+        DiskState::Faulty(match self.store.trouble() {
+            Some(DiskTrouble::Full) => {
+                "full: nothing is logged until there is room again; what is stored is served".to_owned()
+            }
+            Some(DiskTrouble::Damaged { detail }) => {
+                format!("damaged: stop the node and run `cresset log fsck --repair` ({detail})")
+            }
+            Some(DiskTrouble::Refused { detail }) => {
+                format!(
+                    "refuses writes: look at the disk; the node tries again by itself. If this comes back, stop it and run `cresset log fsck --repair` \
+                     ({detail})"
+                )
+            }
+            None if gaps > 0 => format!("{gaps} damaged ranges are being fetched again from peers"),
+            None => return DiskState::Works,
+        })
+    }
+
+    /// What is stored and cannot be read.
+    pub fn unreadable(&self) -> Unreadable {
+        self.store.unreadable()
+    }
+
+    /// The same in words, with what to do.
+    pub(super) fn unreadable_warning(&self) -> Option<String> {
+        unreadable::summary(self.unreadable()).map(|summary| format!("{summary}: {}", unreadable::REMEDY))
+    }
+
+    /// Trouble with the disk, for metrics.
+    pub(super) fn disk_trouble(&self) -> Option<&'static str> {
+        self.store.trouble().map(|trouble| match trouble {
+            DiskTrouble::Full => "full",
+            DiskTrouble::Damaged { .. } => "damaged",
+            DiskTrouble::Refused { .. } => "refused",
+        })
+    }
+}

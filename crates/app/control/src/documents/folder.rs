@@ -1,0 +1,68 @@
+//! The files that `cresset publish` takes from a folder.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cresset_api::CommandError;
+
+/// Files of one folder. The largest public MISP feeds have a few thousand.
+const FILES_MAX: usize = 200_000;
+/// What a file must end in, before an optional `.gz`.
+const JSON: &[&str] = &[".json", ".jsonl", ".ndjson"];
+const RULES: &[&str] = &[".yml", ".yaml", ".yar", ".yara"];
+const LISTS: &[&str] = &[".csv", ".tsv", ".txt", ".xlsx", ".ods"];
+/// The index of a MISP feed. Its `hashes.csv` is left out by its extension.
+const MANIFEST: &str = "manifest.json";
+
+/// The JSON files directly in a folder, or if there are none its rule files, with those of its subfolders. Lists and signed files
+/// are taken only if `--format` asks for them: any folder may have notes that are meant for nobody.
+pub(crate) fn files_in(folder: &Path, format: Option<&str>) -> Result<Vec<PathBuf>, CommandError> {
+    let choices: &[(&[&str], bool)] = match format.map(str::to_lowercase).as_deref() {
+        None => &[(JSON, false), (RULES, true)],
+        Some("sigma") => &[(&[".yml", ".yaml"], true)],
+        Some("yara") => &[(&[".yar", ".yara"], true)],
+        Some("list") => &[(LISTS, false)],
+        Some("file") => &[(&[""], false)],
+        Some(_) => &[(JSON, false)],
+    };
+    for (endings, with_subfolders) in choices {
+        let files = walk(folder, endings, *with_subfolders)?;
+        if !files.is_empty() {
+            return Ok(files);
+        }
+    }
+    let hint = "name the folder that has the *.json, *.jsonl or *.ndjson files, or the Sigma or YARA rules; for a folder of \
+                lists add `--format list`";
+    Err(CommandError::input(folder, "it has no event files", hint))
+}
+
+fn walk(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<PathBuf>, CommandError> {
+    let mut folders = vec![root.to_owned()];
+    let mut files = Vec::new();
+    while let Some(folder) = folders.pop() {
+        let unreadable = |source| CommandError::file(&folder, source);
+        for entry in fs::read_dir(&folder).map_err(unreadable)? {
+            let entry = entry.map_err(unreadable)?;
+            let name = entry.file_name().to_string_lossy().to_lowercase();
+            let name = name.strip_suffix(".gz").unwrap_or(&name);
+            if name.starts_with('.') || name == MANIFEST {
+                continue;
+            }
+            // Links to folders are not followed: they can form a loop.
+            if with_subfolders && entry.file_type().map_err(unreadable)?.is_dir() {
+                folders.push(entry.path());
+            } else if endings.iter().any(|end| name.ends_with(end)) && !entry.path().is_dir() {
+                files.push(entry.path());
+            }
+            if files.len() > FILES_MAX {
+                return Err(CommandError::input(
+                    root,
+                    format!("it has more than {FILES_MAX} files"),
+                    "publish it in parts",
+                ));
+            }
+        }
+    }
+    files.sort();
+    Ok(files)
+}

@@ -1,0 +1,408 @@
+//! The files and folders that `cresset publish` is given. All of them are checked before any is sent.
+
+pub(crate) mod folder;
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use cresset_api::files::{self, refused};
+use cresset_api::{CommandError, inputs};
+use cresset_hub::inputs::Inputs;
+use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_options};
+use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
+use cresset_interop::extract::CodePage;
+use cresset_interop::files::accept_uninspected;
+use cresset_interop::intake::{Context, IntakeError};
+use cresset_interop::{About, ColumnChoice, Formats, Layout, ListDate, ListOptions, WithLayout, hold_list, misp};
+
+/// Text that is sent in one request, and kept in memory between check and request; a larger file goes alone.
+const BATCH_BYTES: usize = 16 << 20;
+
+/// What the publisher says about the files.
+#[derive(Clone, Debug, Default, Args)]
+pub struct FileOptions {
+    /// Read the files as this format: misp, stix, csaf, intelmq, list, sigma, yara, or file to share them unchanged [default: by content].
+    #[arg(long, value_name = "FORMAT")]
+    pub(crate) format: Option<String>,
+    /// Title of a list, a rule file or a signed file [default: its file name].
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) title: Option<String>,
+    /// Code page of a list that is not Unicode, such as windows-1250 or iso-8859-2 [default: detected].
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    pub(crate) encoding: Option<String>,
+    /// With --format file: release a file that the hub cannot read for labels, such as an archive, a scan or an encrypted document. Read it yourself first.
+    #[arg(long, requires = "format")]
+    pub(crate) not_inspected: bool,
+    /// Say what a column of a list means, by its header or number: indicator, type, comment, label, victim, detection, benign, reference, category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain. Repeatable. Never overrides a sign of restriction.
+    #[arg(long = "column", value_name = "NAME=MEANING", value_parser = column)]
+    pub(crate) columns: Vec<String>,
+    /// When the values of a list were seen, for those without a date (2026-03-04, 2026-03-04T12:00:00Z) [default: now].
+    #[arg(long, value_name = "DATE", value_parser = seen)]
+    pub(crate) seen: Option<String>,
+}
+
+/// Checks `--seen`, and keeps its text for the commands that are suggested.
+fn seen(text: &str) -> Result<String, String> {
+    text.parse::<ListDate>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
+}
+
+/// Checks a `--column`, and keeps its text for the commands that are suggested.
+fn column(text: &str) -> Result<String, String> {
+    text.parse::<ColumnChoice>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
+}
+
+/// Checks an `--encoding`.
+fn encoding(text: &str) -> Result<String, String> {
+    text.parse::<CodePage>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
+}
+
+/// Checked files, those of one format together.
+pub struct Documents {
+    formats: Formats,
+    options: FileOptions,
+    pub(crate) files: Vec<Document>,
+    /// Files that fail alone.
+    pub(crate) failed: Vec<CommandError>,
+}
+
+#[derive(Default)]
+pub struct Document {
+    pub(crate) path: PathBuf,
+    /// As `--format` names it.
+    pub(crate) format: &'static str,
+    /// As a request names it.
+    pub(crate) media_type: Option<&'static str>,
+    pub(crate) objects: usize,
+    /// What of the file is left out.
+    pub(crate) notes: Vec<String>,
+    /// What became of each column and line of a list.
+    pub(crate) layout: Option<Layout>,
+    /// What the list beside it names.
+    inputs: Option<Inputs>,
+    /// Whether it waits for a review because of its unread text.
+    is_held: bool,
+    takes_sequence: bool,
+    bytes: usize,
+    /// Its text, unless it is read again when its turn comes.
+    text: Option<Vec<u8>>,
+}
+
+impl Document {
+    /// Whether it is a list with text that the hub does not understand.
+    pub(crate) fn has_unread_text(&self) -> bool {
+        self.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
+    }
+
+    pub(crate) fn is_misp(&self) -> bool {
+        self.format == "misp"
+    }
+}
+
+impl Documents {
+    /// Reads and checks each file, and each file in a folder. With MISP files one bad file stops all; otherwise it fails alone.
+    pub fn check(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
+        let mut all =
+            Self { formats: Formats::default(), options: options.clone(), files: Vec::new(), failed: Vec::new() };
+        let mut files = Vec::new();
+        for path in paths {
+            if path.is_dir() {
+                files.extend(folder::files_in(path, options.format.as_deref())?)
+            } else {
+                files.push(path.clone())
+            }
+        }
+        inputs::leave_out_lists(&mut files);
+        let mut total = 0;
+        let mut has_misp = false;
+        let mut has_other = false;
+        for path in files {
+            let file = files::read(&path, DOCUMENT_BYTES_MAX)?;
+            let checked = all.import(file, &path).and_then(|imported| {
+                *if imported.0.name == "misp" { &mut has_misp } else { &mut has_other } = true;
+                checked(&path, imported)
+            });
+            match checked {
+                Ok(mut document) => {
+                    document.inputs = inputs::beside(&path)?;
+                    total += document.bytes;
+                    // A pipe cannot be read twice.
+                    let is_kept =
+                        all.files.is_empty() || total <= BATCH_BYTES || !path.is_file() || path == Path::new("-");
+                    document.text = document.text.filter(|_| is_kept);
+                    all.files.push(document);
+                }
+                Err(error) => all.failed.push(refused(&path, &error)),
+            }
+            if has_misp && !all.failed.is_empty() {
+                return Err(all.failed.remove(0));
+            }
+        }
+        if all.files.is_empty() && (all.failed.len() == 1 || (!has_other && !all.failed.is_empty())) {
+            return Err(all.failed.remove(0));
+        }
+        all.files.sort_by_key(|document| document.media_type);
+        Ok(all)
+    }
+
+    fn import(&self, file: Vec<u8>, path: &Path) -> Result<WithLayout<'_>, IntakeError> {
+        let list =
+            ListOptions::parse(self.options.columns.iter().map(String::as_str), self.options.encoding.as_deref())?;
+        let (mut imported, mut layout) = import_with_options(&self.formats, file, about(&self.options, path), &list)?;
+        if self.options.not_inspected {
+            imported.document = accept_uninspected(&imported.document)?;
+        }
+        if let Some(seen) = &self.options.seen {
+            imported.document = apply_date(&imported.document, layout.as_mut(), seen)?;
+        }
+        Ok((imported, layout))
+    }
+
+    /// Makes the lists with text that the hub does not understand wait for a review.
+    pub(crate) fn hold_unread(&mut self) {
+        for document in self.files.iter_mut().filter(|document| document.has_unread_text()) {
+            document.is_held = true;
+            document.notes.push(UNREAD_TEXT_HELD.to_owned());
+        }
+    }
+
+    /// All files as the one request that a plan covers.
+    pub(crate) fn one_batch(&mut self) -> Result<Range<usize>, CommandError> {
+        if !self.failed.is_empty() {
+            return Err(self.failed.remove(0));
+        }
+        match self
+            .files
+            .windows(2)
+            .find_map(|pair| pair.get(1).filter(|next| !pair.first().is_some_and(|it| joins(it, next))))
+        {
+            Some(other) => Err(CommandError::input(
+                &other.path,
+                "it cannot be in one plan with the other files",
+                "plan it by itself",
+            )),
+            None => Ok(0..self.files.len()),
+        }
+    }
+
+    /// The files of each request.
+    pub(crate) fn batches(&self) -> Vec<Range<usize>> {
+        let mut batches = Vec::<Range<usize>>::new();
+        let mut bytes = 0;
+        for (at, document) in self.files.iter().enumerate() {
+            bytes += document.bytes;
+            match batches.last_mut() {
+                Some(batch)
+                    if bytes <= BATCH_BYTES && self.files.get(batch.start).is_some_and(|it| joins(it, document)) =>
+                {
+                    batch.end += 1;
+                }
+                _ => {
+                    batches.push(at..at + 1);
+                    bytes = document.bytes;
+                }
+            }
+        }
+        batches
+    }
+
+    /// Appends some files to the beginning of a request, as a sequence of JSON texts.
+    pub fn body(&self, mut body: Vec<u8>, batch: Range<usize>) -> Result<Vec<u8>, CommandError> {
+        let start = body.len();
+        for document in self.files.get(batch).unwrap_or_default() {
+            let path = &document.path;
+            body.extend((body.len() > start).then_some(b'\n'));
+            if body.len() - start + document.bytes > DOCUMENT_BYTES_MAX {
+                let cause = format!("with this file the plan would cover more than {DOCUMENT_BYTES_MAX} bytes");
+                return Err(CommandError::input(path, cause, "plan fewer files at a time"));
+            }
+            let text = match &document.text {
+                Some(text) => Cow::Borrowed(text),
+                None => {
+                    let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
+                    let (imported, layout) = imported.map_err(|error| refused(path, &error))?;
+                    // The publisher has decided about the text of the first reading.
+                    if layout != document.layout {
+                        return Err(CommandError::input(
+                            path,
+                            "it changed while it was being published",
+                            "publish it again",
+                        ));
+                    }
+                    Cow::Owned(imported.document)
+                }
+            };
+            if document.is_held {
+                body.extend(hold_list(&text).map_err(|error| refused(path, &error))?);
+            } else {
+                body.extend_from_slice(&text);
+            }
+        }
+        Ok(body)
+    }
+
+    pub fn path(&self, file: usize) -> &Path {
+        self.files.get(file).map_or(Path::new(""), |document| &document.path)
+    }
+
+    /// The media type of a request that begins with this file.
+    pub(crate) fn media_type(&self, file: usize) -> Option<&'static str> {
+        self.files.get(file)?.media_type
+    }
+
+    /// The inputs that are listed beside a file. The files of one request have the same.
+    pub(crate) fn inputs(&self, file: usize) -> Option<&Inputs> {
+        self.files.get(file)?.inputs.as_ref()
+    }
+}
+
+fn joins(one: &Document, other: &Document) -> bool {
+    one.takes_sequence && one.media_type == other.media_type && one.inputs == other.inputs
+}
+
+fn about<'a>(options: &'a FileOptions, path: &'a Path) -> About<'a> {
+    let file_name = path.file_name().and_then(|name| name.to_str()).filter(|name| *name != "-");
+    About { format: options.format.as_deref(), title: options.title.as_deref(), file_name }
+}
+
+/// Passes a document through its format's intake, as the hub will.
+fn checked(path: &Path, (imported, layout): WithLayout<'_>) -> Result<Document, IntakeError> {
+    let media_type = imported.stated_media_type();
+    let format = imported.format;
+    let objects = match media_type {
+        None => misp::intake::check(&imported.document)?,
+        Some(_) => {
+            let normalised = format.normalise(imported.document.clone(), &Context { secret: &[0; 32], groups: &[] })?;
+            format.summarise(&normalised.document)?.len()
+        }
+    };
+    Ok(Document {
+        path: path.to_owned(),
+        format: imported.name,
+        media_type,
+        objects,
+        notes: imported.notes,
+        layout,
+        inputs: None,
+        is_held: false,
+        takes_sequence: format.takes_sequence(),
+        bytes: imported.document.len(),
+        text: Some(imported.document),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn check(folder: &tempfile::TempDir, format: Option<&str>) -> Result<Documents, CommandError> {
+        Documents::check(
+            &[folder.path().to_owned()],
+            &FileOptions { format: format.map(str::to_owned), ..FileOptions::default() },
+        )
+    }
+
+    fn names(documents: &Documents) -> Vec<(&str, usize)> {
+        documents.files.iter().map(|it| (it.path.file_name().unwrap().to_str().unwrap(), it.objects)).collect()
+    }
+
+    fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        files.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
+        folder
+    }
+
+    #[test]
+    fn a_feed_folder_gives_its_events_and_not_its_index() {
+        let feed = folder(&[
+            ("b.JSON", "\u{feff}{\"info\":\"b\"}"),
+            ("a.jsonl", "{\"info\":\"a1\"}\r\n{\"info\":\"a2\"}\r\n"),
+            ("manifest.json", "{}"),
+            ("rule.yar", "rule a { condition: true }"),
+            ("hashes.csv", "x,y"),
+            ("._b.json", "\0\0"),
+        ]);
+        let documents = check(&feed, None).unwrap();
+        assert_eq!(names(&documents), [("a.jsonl", 2), ("b.JSON", 1)]);
+        assert_eq!(
+            (documents.batches().len(), misp::intake::check(&documents.body(Vec::new(), 0..2).unwrap())),
+            (1, Ok(3))
+        );
+    }
+
+    #[test]
+    fn one_bad_file_stops_all_and_is_named_with_line_and_column() {
+        let feed = folder(&[("a.json", "{\"info\":\"a\"}"), ("b.json", "{\n \"info\": \"b\",\n}")]);
+        let error = check(&feed, None).err().unwrap().to_string();
+        assert!(error.ends_with("b.json`: invalid JSON: unexpected `}` (line 3, column 1)"), "{error}");
+        let empty = folder(&[("notes.txt", "")]);
+        assert!(check(&empty, None).err().unwrap().to_string().contains("no event files"));
+    }
+
+    #[test]
+    fn a_bad_rule_file_fails_alone_and_formats_go_in_requests_of_their_own() {
+        let sigma = "title: T\nlogsource: {product: p}\ndetection: {a: [x], condition: a}\n";
+        let yara = "rule a { condition: true }";
+        let rules = folder(&[
+            ("a.yar", yara),
+            ("b.yml", sigma),
+            ("c.yar", "rule c {\n}"),
+            ("d.yar", yara),
+            ("e.txt", "a.example"),
+        ]);
+        let mut documents = check(&rules, None).unwrap();
+        assert_eq!(
+            (names(&documents), documents.batches()),
+            (vec![("b.yml", 1), ("a.yar", 1), ("d.yar", 1)], vec![0..1, 1..3])
+        );
+        let error = documents.one_batch().unwrap_err().to_string();
+        assert!(error.ends_with("c.yar`: invalid YARA: syntax error (line 2, column 1)"), "{error}");
+        assert_eq!(names(&check(&rules, Some("list")).unwrap()), [("e.txt", 1)]);
+    }
+
+    #[test]
+    fn a_classification_mark_in_a_comment_refuses_a_list() {
+        let lists = folder(&[("a.txt", "# RESTREINT UE/EU RESTRICTED\na.example\n")]);
+        assert!(check(&lists, Some("list")).err().unwrap().to_string().contains("classification mark"));
+    }
+
+    #[test]
+    fn not_inspected_is_recorded_in_signed_files_only() {
+        let files = folder(&[("a.yar", "rule a { condition: true }")]);
+        let check = |format: &str| {
+            let options =
+                FileOptions { format: Some(format.to_owned()), not_inspected: true, ..FileOptions::default() };
+            Documents::check(&[files.path().to_owned()], &options)
+        };
+        let body = check("file").unwrap().body(Vec::new(), 0..1).unwrap();
+        assert!(String::from_utf8(body).unwrap().contains(r#""not_inspected":true"#));
+        assert!(check("yara").err().unwrap().to_string().contains("only a signed file"));
+    }
+
+    #[test]
+    fn a_file_goes_alone_with_the_inputs_beside_it_and_their_list_is_never_sent() {
+        let input = "7d0c1b52-3f0e-4b8b-9d5e-000000000001@5";
+        let event = "{\"info\":\"a\"}";
+        let events = folder(&[("a.json", event), ("a.json.inputs", input), ("b.json", event), ("c.json", event)]);
+        let documents = check(&events, None).unwrap();
+        assert_eq!(documents.batches(), [0..1, 1..3]);
+        assert_eq!((documents.inputs(0).unwrap().to_string(), documents.inputs(1)), (input.to_owned(), None));
+        assert_eq!(check(&events, Some("file")).unwrap().files.len(), 3);
+
+        fs::write(events.path().join("b.json.inputs"), "\n17").unwrap();
+        let error = check(&events, None).err().unwrap().to_string();
+        assert!(error.ends_with("b.json.inputs`: `17` is neither UUID nor UUID@VERSION (line 2)"), "{error}");
+    }
+
+    #[test]
+    fn batches_are_bounded_and_a_large_file_goes_alone() {
+        let document = |bytes| Document { bytes, takes_sequence: true, ..Document::default() };
+        let files = [1, BATCH_BYTES - 1, 1, 3 * BATCH_BYTES, 1, 1].map(document).into();
+        let documents =
+            Documents { formats: Formats::default(), options: FileOptions::default(), files, failed: Vec::new() };
+        assert_eq!(documents.batches(), [0..2, 2..3, 3..4, 4..6]);
+    }
+}

@@ -1,0 +1,69 @@
+//! Why a hub gets what it gets of an object.
+
+pub(crate) mod reasons;
+pub mod text;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, Refusal, Uploads, asked, read};
+use cresset_hub::log::LocalLog;
+use cresset_hub::policy::Policy;
+use cresset_hub::publish::Publisher;
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_provenance::Store;
+
+use self::types::{ExplainAnswer, ExplainQuery};
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Explainer {
+    pub(super) store: Arc<Store>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) policy: Arc<Policy>,
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) uploads: Uploads,
+}
+
+pub(crate) fn routes(explainer: Explainer) -> Router {
+    Router::new()
+        .route("/v1/explain", get(explain).post(explain_document))
+        .route("/v1/why-not", get(why_not).post(why_not_document))
+        .with_state(explainer)
+}
+
+async fn explain(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
+    Ok(Json(control.explain(asked(query)?, None).await?))
+}
+
+async fn explain_document(
+    State(control): State<Explainer>,
+    query: Asked<ExplainQuery>,
+    body: Body,
+) -> Answer<ExplainAnswer> {
+    let query = asked(query)?;
+    let _permit = control.uploads.permit()?;
+    Ok(Json(control.explain(query, Some(document(body).await?)).await?))
+}
+
+async fn why_not(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
+    Ok(Json(control.why_not(asked(query)?, None).await?))
+}
+
+async fn why_not_document(
+    State(control): State<Explainer>,
+    query: Asked<ExplainQuery>,
+    body: Body,
+) -> Answer<ExplainAnswer> {
+    let query = asked(query)?;
+    let _permit = control.uploads.permit()?;
+    Ok(Json(control.why_not(query, Some(document(body).await?)).await?))
+}
+
+async fn document(body: Body) -> Result<Vec<u8>, Refusal> {
+    read(body, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX)).await
+}

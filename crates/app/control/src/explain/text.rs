@@ -1,0 +1,101 @@
+//! Decisions in words: by which rule a hub gets something or not, and what would change that.
+
+use std::collections::BTreeMap;
+
+use cresset_api::Table;
+use cresset_api::output::publish::{alike, short_tlp};
+use cresset_api::output::table::ranges;
+use cresset_hub::text::{clean, time};
+use serde_json::Value;
+
+use super::types::{ExplainAnswer, ExplainedObject, ExplainedRule, ExplainedUnits};
+
+/// Each answer with its rule and the inputs that decided.
+pub fn reasons(answer: &ExplainAnswer) -> String {
+    let objects = answer.objects.iter().map(|object| {
+        let mut text = heading(answer, object);
+        for one in &object.answers {
+            text.push_str(if one.released { "\n  goes  " } else { "\n  held  " });
+            text.push_str(&format!("{}\n", units(one)));
+            text.push_str(&why(one));
+        }
+        text
+    });
+    objects.collect::<Vec<_>>().join("\n")
+}
+
+/// What the hub does not get, and what would have to be different.
+pub(crate) fn ways(answer: &ExplainAnswer) -> String {
+    let objects = answer.objects.iter().map(|object| {
+        let mut text = heading(answer, object);
+        for one in object.answers.iter().filter(|one| !one.released) {
+            text.push_str(&format!("\n  held  {}\n", units(one)));
+            let mut table = Table::new(8);
+            for (number, way) in one.ways.iter().enumerate() {
+                table.row([if number == 0 { "goes if" } else { "or if" }, &way.join(", and ")]);
+            }
+            if let (true, Some(rule)) = (one.ways.is_empty(), one.reasons.first()) {
+                table.row(["stays", &format!("{}: {}", rule.id, rule.words)]);
+            }
+            text.push_str(&table.render());
+        }
+        text
+    });
+    let mut text = objects.collect::<Vec<_>>().join("\n");
+    if answer.cut_short {
+        text.push_str(
+            "\nThat was much to ask: not every way was tried. Name one object, or one with fewer markings.\n",
+        );
+    }
+    text
+}
+
+fn heading(answer: &ExplainAnswer, object: &ExplainedObject) -> String {
+    let verb = if object.published { "got" } else { "would get" };
+    let hub = format!("{} {}", clean(&answer.country), clean(&answer.domain));
+    let uuid = clean(&object.uuid);
+    let version = object.version;
+    format!("{hub} {verb} {} of {} units of {uuid} version {version}\n", object.released, object.units)
+}
+
+/// `#0 container event, #1-3 attribute ip-dst; TLP:GREEN`.
+fn units(one: &ExplainedUnits) -> String {
+    let by_label = alike(one.units.iter().map(|unit| (unit.label.as_str(), unit.position)));
+    let labels: Vec<String> =
+        by_label.iter().map(|(label, positions)| format!("{} {}", ranges(positions), clean(label))).collect();
+    let tlp = one.units.first().map(|unit| short_tlp(&unit.tlp)).unwrap_or_default();
+    format!("{}; {tlp}", labels.join(", "))
+}
+
+/// The rule that speaks first in full, the others by name.
+fn why(one: &ExplainedUnits) -> String {
+    let mut table = Table::new(8);
+    let mut reasons = one.reasons.iter();
+    if let Some(rule) = reasons.next() {
+        let clause = rule.clause.as_ref().map(|clause| format!(", clause {clause}")).unwrap_or_default();
+        table.row(["rule", &format!("{} ({}{clause}): {}", rule.id, rule.layer, rule.words)]);
+        if !rule.inputs.is_empty() {
+            table.row(["because", &inputs(&rule.inputs)]);
+        }
+    }
+    if let Some(at) = one.decided_at {
+        table.row(["decided", &time(at)]);
+    }
+    let others: Vec<&str> = reasons.map(|rule: &ExplainedRule| rule.id.as_str()).collect();
+    if !others.is_empty() {
+        table.row(["also", &others.join(", ")]);
+    }
+    if !one.obligations.is_empty() {
+        table.row(["after", &one.obligations.join(", ")]);
+    }
+    table.render()
+}
+
+/// As a case of `cresset policy test` writes them.
+pub(crate) fn inputs(inputs: &BTreeMap<String, Value>) -> String {
+    let one = |(name, value): (&String, &Value)| match value {
+        Value::Null => format!("no {name}"),
+        value => format!("{name} = {value}"),
+    };
+    inputs.iter().map(one).collect::<Vec<_>>().join(", ")
+}

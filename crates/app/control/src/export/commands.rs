@@ -1,0 +1,68 @@
+//! `cresset export`: an audit bundle.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_api::client::{Client, ClientError};
+use cresset_api::{Outcome, Output, files};
+use cresset_cli::period;
+use cresset_hub::duration;
+use cresset_hub::text::span;
+use cresset_protocol::ids::UnixSeconds;
+
+use super::text;
+use super::types::{ExportRequest, Titles};
+
+/// Hubs confirm a leaf a little over a minute after they get it.
+const WAIT_S: u64 = 120;
+
+#[derive(Debug, Args)]
+pub struct ExportArguments {
+    /// A new signed archive, if the name ends in `.tar`, else a new directory, which 0.1.0 can also audit. The running hub writes it, so it must be allowed to.
+    #[arg(value_name = "PATH")]
+    pub(crate) directory: PathBuf,
+    /// Export the private records of this earlier generation of the hub's log instead of the current one.
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) generation: Option<u32>,
+    /// Leave out private records before this time: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
+    #[arg(long, value_name = "TIME", value_parser = period::start)]
+    pub(crate) since: Option<UnixSeconds>,
+    /// Leave out private records after this time. A year, month or day counts in full.
+    #[arg(long, value_name = "TIME", value_parser = period::end)]
+    pub(crate) until: Option<UnixSeconds>,
+    /// Export only the private records that concern this hub: releases to it and receipts of its objects. Repeatable.
+    #[arg(long, value_name = "HUB", visible_alias = "concerning")]
+    pub(crate) hub: Vec<String>,
+    /// First wait up to this long, at most 5m, for connected hubs to confirm the newest leaves [default: 2m; 0 with --json].
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    pub(crate) wait: Option<u64>,
+    /// Add the titles of the released objects, except TLP:RED ones. The auditor sees them as this hub's unverified word.
+    #[arg(long)]
+    pub(crate) titles: bool,
+    /// Also add titles that are TLP:RED.
+    #[arg(long, requires = "titles")]
+    pub(crate) red_titles: bool,
+}
+
+pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {
+    let directory = &arguments.directory;
+    // A script gets its bundle at once, and reads `confirmation`.
+    let wait_s = arguments.wait.or((!output.json).then_some(WAIT_S)).filter(|seconds| *seconds > 0);
+    let request = ExportRequest {
+        directory: files::absolute(directory)?.to_string_lossy().into_owned(),
+        generation: arguments.generation,
+        archive: directory.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")),
+        since: arguments.since.map(|time| time.0),
+        until: arguments.until.map(|time| time.0),
+        hubs: arguments.hub.clone(),
+        wait_s,
+        titles: arguments.titles.then_some(if arguments.red_titles { Titles::WithRed } else { Titles::WithoutRed }),
+    };
+    if let Some(seconds) = wait_s.filter(|_| !output.json) {
+        eprintln!(
+            "If the newest leaves are not confirmed yet, this waits up to {}. `--wait 0` does not.",
+            span(seconds)
+        );
+    }
+    output.finish(&client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?, text::export)
+}

@@ -1,0 +1,168 @@
+//! How far a log is confirmed, by the rule that `cresset-audit` applies.
+
+use std::collections::BTreeSet;
+
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::anchoring::Confirmations;
+use cresset_hub::text::time;
+use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::log::kinds::RecordKind;
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+
+/// How far other Member States have confirmed a log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogConfirmation {
+    /// Other Member States with an active hub.
+    pub of: usize,
+    /// How many of them are a majority. Absent if there are fewer than three; one confirmation then counts.
+    pub majority: Option<usize>,
+    /// The leaves before this index are confirmed.
+    pub confirmed_size: u64,
+    /// POSIX seconds up to which everything that was logged is confirmed; absent if no leaf is.
+    pub confirmed_until: Option<u64>,
+    /// The first leaf that needs a confirmation and lacks it. The hubs' periodic leaves need none.
+    pub first_unconfirmed: Option<u64>,
+    /// The Member States that have not confirmed that leaf.
+    pub missing: Vec<String>,
+}
+
+impl LogConfirmation {
+    /// The confirmations that a leaf needs.
+    pub fn needed(&self) -> usize {
+        self.majority.unwrap_or(1)
+    }
+
+    /// The rule, how far it is met, and what to do, as sentences with options in backticks.
+    pub fn explanation(&self) -> Vec<String> {
+        let of = self.of;
+        let rule = match self.majority {
+            Some(majority) => format!(
+                "A leaf is confirmed once a majority of the other Member States, {majority} of {of}, have recorded it in \
+                 their own logs."
+            ),
+            None if of == 0 => {
+                let alone = "No other Member State has an active hub, so nobody can confirm the log, and an audit gives \
+                             SIGNED-ONLY.";
+                return vec![alone.to_owned()];
+            }
+            None => format!(
+                "A leaf is confirmed once another Member State has recorded it in its own log. A majority needs at \
+                 least three others, and this consortium has {of}, so an audit gives SIGNED-ONLY unless it is run \
+                 with `--confirmed-by any`."
+            ),
+        };
+        let until = self.confirmed_until.map(time);
+        let extent = match (self.confirmed_size.checked_sub(1), &until) {
+            (Some(last), Some(until)) => {
+                format!("The log is confirmed up to leaf {last}, and for everything logged until {until}.")
+            }
+            _ => "No leaf is confirmed yet.".to_owned(),
+        };
+        let Some(first) = self.first_unconfirmed else {
+            return vec![rule, format!("{extent} That covers every record that an audit asks about.")];
+        };
+        let earlier = until.map(|until| format!(", or end the audit with `--until {until}`")).unwrap_or_default();
+        let remedy = format!(
+            "Leaf {first} still waits for {}, so an audit gives SIGNED-ONLY. Hubs that are connected confirm within two \
+             minutes. Export after that{earlier}.",
+            self.missing.join(", ")
+        );
+        vec![rule, extent, remedy]
+    }
+}
+
+/// Unconfirmed leaves that are looked at. Those beyond count as waiting for a confirmation.
+const LEAVES_MAX: u64 = 1_024;
+
+/// The confirmations of one log at one moment.
+pub struct Votes<'l> {
+    local: &'l LocalLog,
+    log: LogId,
+    confirmations: Confirmations,
+}
+
+impl<'l> Votes<'l> {
+    /// As this hub knows them now.
+    pub fn of(local: &'l LocalLog, log: &LogId) -> Result<Self, StoreError> {
+        let confirmations = local.logs().confirmations(&local.membership.snapshot(), log)?;
+        Ok(Self { local, log: *log, confirmations })
+    }
+
+    /// How far they confirm the first `size` leaves. Leaves that are dated after `until` need no confirmation.
+    pub fn extent(&self, size: u64, until: Option<UnixSeconds>) -> Result<LogConfirmation, StoreError> {
+        let majority = self.confirmations.majority();
+        let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);
+        // The last confirmed leaf gives the time if no other follows it.
+        let start = confirmed_size.saturating_sub(1);
+        let end = size.min(confirmed_size + LEAVES_MAX);
+        let entries = self.local.logs().entries(&self.log, start..end)?;
+        let last_time = entries.last().map(|entry| entry.leaf.time);
+        let leaves = (start..).zip(entries.iter().map(|entry| &entry.leaf));
+        let later: Vec<(u64, &Leaf)> =
+            leaves.filter(|(index, leaf)| *index >= confirmed_size && leaf.kind != LeafKind::Heads).collect();
+
+        let is_in_period = |time: UnixSeconds| until.is_none_or(|until| time <= until);
+        let mut first_unconfirmed = (end < size && last_time.is_some_and(is_in_period)).then_some(end);
+        for (index, leaf) in &later {
+            if is_in_period(leaf.time) && !self.may_be_slot(*index, leaf)? {
+                first_unconfirmed = Some(*index);
+                break;
+            }
+        }
+        let before_later = later.iter().map(|(_, leaf)| leaf.time.0.saturating_sub(1)).min();
+        Ok(LogConfirmation {
+            of: self.confirmations.others,
+            majority,
+            confirmed_size,
+            confirmed_until: before_later.or(last_time.map(|time| time.0)).filter(|_| confirmed_size > 0),
+            first_unconfirmed,
+            missing: first_unconfirmed.map(|index| self.missing(LeafIndex(index))).unwrap_or_default(),
+        })
+    }
+
+    /// Without its opening, as in another hub's log, any PRIVATE leaf may be one.
+    fn may_be_slot(&self, index: u64, leaf: &Leaf) -> Result<bool, StoreError> {
+        if leaf.kind != LeafKind::Private {
+            return Ok(false);
+        }
+        let opening = self.local.logs().opening(&self.log, LeafIndex(index))?;
+        Ok(opening.is_none_or(|opening| RecordKind::of_share(&opening.share) == Some(RecordKind::Slot)))
+    }
+
+    /// The other Member States that have not confirmed a leaf.
+    fn missing(&self, index: LeafIndex) -> Vec<String> {
+        let snapshot = self.local.membership.snapshot();
+        let mut states: BTreeSet<_> = snapshot.active().iter().map(|hub| hub.country).collect();
+        let owner = snapshot.roster.hub_by_log(&self.log).map(|hub| hub.country);
+        for country in self.confirmations.states(index).chain(owner) {
+            states.remove(&country);
+        }
+        states.iter().map(ToString::to_string).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_explanation_has_the_rule_the_extent_and_the_remedy() {
+        let waiting = LogConfirmation {
+            of: 3,
+            majority: Some(2),
+            confirmed_size: 8,
+            confirmed_until: Some(1_790_000_000),
+            first_unconfirmed: Some(9),
+            missing: vec!["EE".into(), "LU".into()],
+        };
+        let text = waiting.explanation().join(" ");
+        for part in ["2 of 3", "up to leaf 7", "Leaf 9 still waits for EE, LU", "`--until 2026-09-21T14:13:20Z`"] {
+            assert!(text.contains(part), "{text}");
+        }
+        let small = LogConfirmation { of: 2, majority: None, first_unconfirmed: None, ..waiting };
+        let text = small.explanation().join(" ");
+        assert!(text.contains("`--confirmed-by any`") && !text.contains("waits"), "{text}");
+    }
+}

@@ -1,0 +1,25 @@
+//! The result of an export as text.
+
+use cresset_api::output::COLUMNS;
+use cresset_api::output::table::wrap;
+use cresset_hub::text::clean;
+
+use super::confirmation::LogConfirmation;
+use super::types::ExportAnswer;
+
+/// A written bundle.
+pub fn export(answer: &ExportAnswer) -> String {
+    let directory = clean(&answer.directory);
+    let signed = match (answer.signed, answer.warnings.is_empty()) {
+        (true, _) => ", signed by this hub",
+        (false, true) => "; a name that ends in .tar gives one signed archive",
+        (false, false) => "",
+    };
+    let warnings = cresset_api::output::warnings(&answer.warnings);
+    let mut notes: Vec<String> = answer.confirmation.iter().flat_map(LogConfirmation::explanation).collect();
+    notes.extend(answer.titles.map(|count| {
+        format!("Titles in the bundle: {count}. Protect it like their markings; a later erasure does not reach it.")
+    }));
+    let notes: String = notes.iter().flat_map(|note| wrap(note, COLUMNS)).map(|line| line + "\n").collect();
+    format!("Wrote {} leaves in {} files to {directory}{signed}\n{notes}{warnings}", answer.leaves, answer.files)
+}

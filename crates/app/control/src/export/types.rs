@@ -1,0 +1,70 @@
+//! Exporting an audit bundle.
+
+use serde::{Deserialize, Serialize};
+
+use super::confirmation::LogConfirmation;
+
+/// Longest wait for confirmations, in seconds. The export itself must still end before its client gives up.
+pub const WAIT_S_MAX: u64 = 300;
+
+cresset_hub::states! {
+    /// Which titles go into a bundle.
+    Titles {
+        /// All but those that are TLP:RED.
+        WithoutRed = "without-red",
+        /// Those as well.
+        WithRed = "with-red",
+    }
+}
+
+/// `POST /v1/export` writes an audit bundle on the hub's machine.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExportRequest {
+    /// Absolute path of a directory, or with `archive` a file, that does not exist yet.
+    pub directory: String,
+    /// Generation of the own log whose private records are exported; the current one if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<u32>,
+    /// Write one tar file with a README.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub archive: bool,
+    /// Leave out private records before this Unix time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<u64>,
+    /// Leave out private records after this Unix time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<u64>,
+    /// Leave out private records that concern none of these hubs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hubs: Vec<String>,
+    /// First wait up to so many seconds until the log is confirmed as far as it reaches now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_s: Option<u64>,
+    /// Add the titles of the objects whose releases the bundle shows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub titles: Option<Titles>,
+}
+
+/// What was exported.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExportAnswer {
+    /// The directory or archive.
+    pub directory: String,
+    /// Files written.
+    pub files: u64,
+    /// Leaves, own and mirrored.
+    pub leaves: u64,
+    /// Whether the hub signed the bundle.
+    #[serde(default)]
+    pub signed: bool,
+    /// What the bundle lacks, and why.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// How far the bundle shows the exported log as confirmed.
+    #[serde(default)]
+    pub confirmation: Option<LogConfirmation>,
+    /// Titles in the bundle; absent if none were asked for.
+    #[serde(default)]
+    pub titles: Option<u64>,
+}

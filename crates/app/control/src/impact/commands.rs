@@ -1,0 +1,75 @@
+//! `cresset impact`.
+
+use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::{CommandError, Outcome, Output, Table};
+use cresset_cli::period;
+use cresset_hub::text::time;
+use cresset_protocol::ids::UnixSeconds;
+
+use super::types::ImpactAnswer;
+
+/// Releases that text shows; `--json` has all.
+const RELEASES_SHOWN: usize = 20;
+
+#[derive(Debug, Args)]
+pub struct ImpactArguments {
+    /// Country, domain or hub id.
+    pub(crate) hub: String,
+    /// Only releases since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
+    #[arg(long, value_name = "DATE", value_parser = period::start)]
+    pub(crate) since: Option<UnixSeconds>,
+}
+
+pub fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
+    output.finish(&ask(client, arguments)?, text)
+}
+
+/// What a hub was given since a moment.
+pub fn ask(client: &Client, arguments: &ImpactArguments) -> Result<ImpactAnswer, CommandError> {
+    let query = Query::default().with("hub", Some(&arguments.hub)).with("since", arguments.since.map(|time| time.0));
+    Ok(client.get_with("/v1/impact", query)?)
+}
+
+fn text(answer: &ImpactAnswer) -> String {
+    let name = format!("{} {}", answer.country, answer.domain);
+    let since = time(answer.since);
+    let mut text = if answer.releases.is_empty() {
+        format!("No release to {name} since {since} is on record here.\n")
+    } else {
+        let mut classes = Table::headed(0, &["marking", "personal data of", "units", "releases"]);
+        for class in &answer.classes {
+            classes.row([&class.tlp, &class.personal, &class.units.to_string(), &class.releases.to_string()]);
+        }
+        let mut releases = Table::headed(0, &["when", "object", "version", "units", "strictest", "personal data of"]);
+        for one in answer.releases.iter().rev().take(RELEASES_SHOWN) {
+            let version = one.version.to_string();
+            let units = one.units.to_string();
+            releases.row([&time(one.at), &one.uuid, &version, &units, &one.tlp, &one.personal]);
+        }
+        format!(
+            "This hub released to {name} since {since}:\n{}\nThe newest of {} releases:\n{}",
+            classes.render(),
+            answer.releases.len(),
+            releases.render()
+        )
+    };
+    text.push_str(&gaps(answer));
+    text.push_str("What other hubs released to it, each of them can tell.\n");
+    text
+}
+
+/// What the figures leave open.
+pub(crate) fn gaps(answer: &ImpactAnswer) -> String {
+    let mut text = String::new();
+    if answer.waiting > 0 {
+        text.push_str(&format!(
+            "{} deliveries still wait for it; `cresset peer block {}` keeps them here.\n",
+            answer.waiting, answer.country
+        ));
+    }
+    if answer.unreadable > 0 {
+        text.push_str(&format!("NOT COMPLETE: {} records are not here, each of which may have released more; `cresset recover` brings them back.\n", answer.unreadable));
+    }
+    text
+}

@@ -1,0 +1,122 @@
+//! `cresset leave`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use cresset_api::client::{Client, ClientError};
+use cresset_api::{Outcome, Output, Table, files};
+use cresset_hub::text::clean;
+
+use super::types::{Hold, LeavingAnswer, LeavingRequest};
+
+/// How often the daemon is asked how far it is.
+const LOOK_PERIOD: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub struct LeaveArguments {
+    /// Show what would happen, and change nothing.
+    #[arg(long, required_unless_present = "confirm", conflicts_with = "confirm")]
+    pub(crate) dry_run: bool,
+    /// Leave now. Give this hub's domain to confirm; this cannot be undone.
+    #[arg(long, value_name = "DOMAIN", requires = "reason")]
+    pub(crate) confirm: Option<String>,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: Option<String>,
+    /// Keep another hub's object on a legal ground, which is recorded in the log; repeatable.
+    #[arg(long, value_name = "UUID=GROUND", value_parser = hold)]
+    pub(crate) hold: Vec<Hold>,
+    /// Where to write the proof for the officers.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+}
+
+fn hold(text: &str) -> Result<Hold, &'static str> {
+    let (object, ground) = text.split_once('=').ok_or("expected UUID=GROUND")?;
+    Ok(Hold { object: object.to_owned(), ground: ground.to_owned() })
+}
+
+pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outcome {
+    let Some(confirm) = arguments.confirm.as_ref().filter(|_| !arguments.dry_run) else {
+        let answer: LeavingAnswer = client.get("/v1/leaving")?;
+        return output.finish(&answer, |answer| plan(answer, &arguments.hold));
+    };
+    let request = LeavingRequest {
+        confirm: confirm.clone(),
+        reason: arguments.reason.clone().unwrap_or_default(),
+        holds: arguments.hold.clone(),
+    };
+    let answer = follow(client, &request)?;
+    if let (Some(closed), Some(out)) = (&answer.closed, &arguments.out) {
+        files::write_hex(out, &closed.departure)?;
+    }
+    output.finish(&answer, |answer| farewell(answer, arguments))
+}
+
+/// Gives the order and waits for the end. Interrupted, it goes on in the daemon; the same command follows it again.
+fn follow(client: &Client, order: &LeavingRequest) -> Result<LeavingAnswer, ClientError> {
+    let mut answer: LeavingAnswer = client.post("/v1/leaving", order)?;
+    let mut said = String::new();
+    while answer.closed.is_none() {
+        let left: u64 = answer.objects.iter().map(|held| held.objects).sum();
+        let now = match &answer.trouble {
+            Some(trouble) => format!("waiting: {}", clean(trouble)),
+            None => format!("destroying what is held of others: {left} objects, {} envelopes", answer.envelopes),
+        };
+        if now != said {
+            eprintln!("{now}");
+            said = now;
+        }
+        std::thread::sleep(LOOK_PERIOD);
+        answer = client.get("/v1/leaving")?;
+    }
+    Ok(answer)
+}
+
+fn plan(answer: &LeavingAnswer, holds: &[Hold]) -> String {
+    if let Some(word) = &answer.ordered {
+        let so_far = if answer.closed.is_some() { "has left" } else { "is leaving" };
+        return format!("{} {so_far}, by order of user {}: {}\n", answer.domain, word.uid, clean(&word.reason));
+    }
+    let mut table = Table::new(2);
+    for held in &answer.objects {
+        table.row([&held.objects.to_string(), &format!("objects of {}", held.hub)]);
+    }
+    table.row([&answer.envelopes.to_string(), "encrypted envelopes that it keeps for others to fetch"]);
+    table.row([&answer.backups.to_string(), "encrypted backups that it keeps for other hubs"]);
+    table.row([&answer.contacts.to_string(), "hubs' names and contacts of people"]);
+    table.row([&answer.audience_keys.to_string(), "keys of other hubs' audiences"]);
+    table.row([&answer.encryption_keys.to_string(), "encryption keys of its own, with which others reach it"]);
+    let kept: String = holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, clean(&hold.ground))).collect();
+    let kept =
+        if kept.is_empty() { "  nothing: name what the law makes you keep with --hold\n".to_owned() } else { kept };
+    let waiting = match answer.deliveries {
+        0 => String::new(),
+        some => {
+            format!("{some} deliveries of this hub have not arrived; they go on until the officers list it as gone.\n")
+        }
+    };
+    format!(
+        "{domain} would leave the consortium for good. Nothing has changed yet.\n\nDestroyed, and stated in its log object by object:\n{}\nKept on \
+         legal grounds, and stated:\n{kept}\nThen its log ends with CLOSE: it publishes and receives nothing more. Its own objects and its log stay here, \
+         and its log at every other hub.\n{waiting}\nTo leave: cresset leave --confirm {domain} --reason TEXT --out FILE\n",
+        table.render(),
+        domain = answer.domain,
+    )
+}
+
+fn farewell(answer: &LeavingAnswer, arguments: &LeaveArguments) -> String {
+    let file = arguments.out.as_ref().map_or("the file that --out writes".to_owned(), |out| out.display().to_string());
+    let last = answer.closed.as_ref().map_or(0, |closed| closed.index);
+    let kept = match answer.holds.len() {
+        0 => "Nothing of other hubs is left here.".to_owned(),
+        some => format!("Of other hubs only {some} objects are left here, on the legal grounds that its log names."),
+    };
+    format!(
+        "{} has left; leaf {last} ends its log. {kept}\n\nNext:\n  1. Send {file} to the officers: `cresset-pki roster next --left FILE`.\n  2. Let this \
+         node run until they have listed the hub as gone: others may still lack the end of its log.\n  3. Destroy its backups, the recovery file and \
+         every supplement to it: they hold keys that this node has destroyed.\n",
+        answer.domain
+    )
+}

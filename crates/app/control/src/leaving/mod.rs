@@ -1,0 +1,145 @@
+//! Leaving the consortium.
+
+pub mod commands;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, blocking, read_json};
+use cresset_api::orders::{OrderRecord, Orders, reason_of, word};
+use cresset_hub::error::ServiceError;
+use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::leaving::{closed_at, own_logs};
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::status::{self, LogStatus};
+use cresset_hub::state::data_dir::LEGAL_HOLDS_MAX;
+use cresset_hub::state::orders::{LeavingOrder, LegalHold, Order};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_protocol::membership::departure::Departure;
+use cresset_provenance::Store;
+use data_encoding::HEXLOWER;
+
+use self::types::{ClosedLog, HeldOf, Hold, LeavingAnswer, LeavingRequest};
+use crate::limits::COUNTED_MAX;
+use crate::log::Logs;
+
+/// An order with a ground for every hold that there may be.
+const ORDER_BYTES_MAX: usize = 16 << 20;
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Leave {
+    pub(super) store: Arc<Store>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) orders: Orders,
+    pub(super) logs: Logs,
+}
+
+pub(crate) fn routes(service: Leave) -> Router {
+    Router::new().route("/v1/leaving", get(how_far).post(leave)).with_state(service)
+}
+
+async fn how_far(State(control): State<Leave>) -> Answer<LeavingAnswer> {
+    Ok(Json(control.leaving().await?))
+}
+
+/// Orders this hub to leave. Repeating it changes nothing.
+async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answer<LeavingAnswer> {
+    let request: LeavingRequest = read_json(body, ORDER_BYTES_MAX).await?;
+    let uid = caller.uid.ok_or_else(|| ServiceError::usage("the system does not say who asks"))?;
+    if control.log.leaving.is_ordered() {
+        return Ok(Json(control.leaving().await?));
+    }
+    let domain = control.log.origin.domain();
+    if request.confirm != domain {
+        return Err(
+            ServiceError::usage(format!("this hub is `{domain}`, and `{}` was confirmed", request.confirm)).into()
+        );
+    }
+    control.can_leave()?;
+    let reason = reason_of(request.reason)?;
+    let holds = control.legal_holds(request.holds)?;
+    let order = Order { uid, at: control.log.now(), reason };
+    control.orders.record(OrderRecord { order: "leave the consortium".to_owned(), by: word(&order) });
+    let leaving = LeavingOrder { order, holds };
+    control.log.data_dir.set_leaving(&leaving).map_err(ServiceError::internal)?;
+    control.log.leaving.begin(leaving);
+    Ok(Json(control.leaving().await?))
+}
+
+impl Leave {
+    /// The others have to hear of it, and only a hub that signs can say anything.
+    fn can_leave(&self) -> Result<(), ServiceError> {
+        let writes = self.log.state.standing() == LogStatus::Writer && self.log.writer.status().gate_open;
+        if !writes {
+            let why = status::signing(&self.log);
+            return Err(ServiceError::usage(format!("this hub cannot end its log now; it is {why}"))
+                .hint("where that does not end, ask the officers to remove the hub"));
+        }
+        if !self.log.membership.snapshot().may_receive(&self.log.me) {
+            return Err(ServiceError::usage("this hub is suspended: no other hub would take its last word")
+                .hint("ask the officers to reinstate or to remove it"));
+        }
+        Ok(())
+    }
+
+    fn legal_holds(&self, holds: Vec<Hold>) -> Result<Vec<LegalHold>, ServiceError> {
+        if holds.len() > LEGAL_HOLDS_MAX {
+            return Err(ServiceError::usage(format!("at most {LEGAL_HOLDS_MAX} objects can be kept")));
+        }
+        let checked = holds.into_iter().map(|hold| {
+            let object = ObjectUuid::parse_hyphenated(&hold.object)
+                .map_err(|_| ServiceError::usage(format!("`{}` is not a UUID", hold.object)))?;
+            let versions = self.store.objects.object_versions(&object)?;
+            if !versions.iter().any(|record| record.origin != self.log.me && record.data_key.is_some()) {
+                return Err(ServiceError::not_found(&format!("an object `{}` of another hub", hold.object)));
+            }
+            Ok(LegalHold { object, ground: reason_of(hold.ground)? })
+        });
+        checked.collect()
+    }
+
+    /// What this hub holds of others, and how far it is with leaving.
+    pub async fn leaving(&self) -> Result<LeavingAnswer, ServiceError> {
+        let control = self.clone();
+        let held =
+            blocking(move || Ok(control.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
+                .await?;
+        let roster = self.log.membership.snapshot().roster.clone();
+        let name = |hub| roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
+        let leaving = self.log.leaving.order();
+        let holds = leaving.iter().flat_map(|leaving| &leaving.holds);
+        let closed = if leaving.is_some() { closed_at(&self.lifecycle)? } else { None };
+        Ok(LeavingAnswer {
+            domain: self.log.origin.domain().to_owned(),
+            ordered: leaving.as_ref().map(|leaving| word(&leaving.order)),
+            objects: held.objects.iter().map(|(hub, objects)| HeldOf { hub: name(hub), objects: *objects }).collect(),
+            holds: holds.map(|hold| Hold { object: hold.object.hyphenated(), ground: hold.ground.clone() }).collect(),
+            envelopes: held.envelopes,
+            backups: held.backups,
+            contacts: self.store.contacts()?.iter().filter(|held| held.hub != self.log.me).count() as u64,
+            audience_keys: held.audience_keys,
+            encryption_keys: self.log.membership.encryption_keys().len() as u64,
+            deliveries: self.store.queues.deliveries(COUNTED_MAX)?.len() as u64,
+            trouble: self.log.leaving.trouble(),
+            closed: closed.map(|index| self.closed(index)).transpose()?,
+        })
+    }
+
+    fn closed(&self, index: LeafIndex) -> Result<ClosedLog, ServiceError> {
+        let (opening, proof) = self.logs.proven(index)?;
+        let departure = Departure { log: self.log.id, opening, proof };
+        Ok(ClosedLog {
+            index: index.0,
+            confirmed_by: self.logs.anchoring(&self.log.id, index)?.confirmed_by,
+            departure: HEXLOWER.encode(&codec::encode(&departure)),
+        })
+    }
+}

@@ -1,0 +1,242 @@
+//! `cresset list`: what arrived and what this hub published.
+
+use std::io::{self, Write};
+
+use clap::Args;
+use cresset_api::client::{Client, Query};
+use cresset_api::{CommandError, ExitCode, Outcome, Output};
+use cresset_cli::period;
+use cresset_hub::text::{clean, mark_exercise, time};
+use jiff::Timestamp;
+
+use super::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
+
+/// How long one request of `--follow` waits for a change. A hub that stops lets it finish.
+const FOLLOW_WAIT_S: u64 = 2;
+
+#[derive(Debug, Args)]
+pub struct ListArguments {
+    /// Only objects stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
+    #[arg(long, value_name = "WHEN", value_parser = since)]
+    since: Option<u64>,
+    /// Only objects from this hub: a country code, a hub's domain, `self`, or `others`.
+    #[arg(long, value_name = "HUB")]
+    from: Option<String>,
+    /// Only objects whose strictest label is one of these, such as `amber,red`.
+    #[arg(long, value_name = "TLP", value_parser = tlps)]
+    tlp: Option<String>,
+    /// Only objects with this tag, on the object or on anything in it. Case is ignored.
+    #[arg(long)]
+    tag: Option<String>,
+    /// Only objects of this format: `misp`, `alert`, `sightings` or a media type. Messages are listed only with `message`.
+    #[arg(long)]
+    format: Option<String>,
+    /// Objects on a page.
+    #[arg(long, default_value_t = LIMIT as u64, value_parser = clap::value_parser!(u64).range(1..=LIMIT_MAX as u64))]
+    limit: u64,
+    /// Continue at a cursor that an earlier call printed: with older objects, or under --follow with newer ones.
+    #[arg(long)]
+    cursor: Option<String>,
+    /// Print the newest objects, then each change as it happens. With --json, one JSON object on each line.
+    #[arg(long, short)]
+    follow: bool,
+}
+
+pub fn run(client: &Client, arguments: &ListArguments, output: Output) -> Outcome {
+    if arguments.follow {
+        return follow(client, arguments, output);
+    }
+    let page = fetch(client, arguments.query().with("cursor", arguments.cursor.as_ref()))?;
+    output.finish(&page, |page| text(page, arguments))
+}
+
+fn follow(client: &Client, arguments: &ListArguments, output: Output) -> Outcome {
+    let (mut objects, mut after) = match &arguments.cursor {
+        Some(cursor) => (Vec::new(), cursor.clone()),
+        None => {
+            let page = fetch(client, arguments.query())?;
+            if page.next.is_some() {
+                eprintln!("Older objects are left out; `cresset list` pages through them.");
+            }
+            (page.objects.into_iter().rev().collect(), page.latest)
+        }
+    };
+    let mut lines = if output.json { String::new() } else { heading() };
+    // The first request does not wait, so that an invalid cursor fails before anything is printed.
+    let mut wait_s = 0;
+    loop {
+        let page = fetch(client, arguments.query().with("after", Some(&after)).with("wait_s", Some(wait_s)))?;
+        objects.extend(page.objects);
+        for object in objects.drain(..) {
+            lines += &match output.json {
+                true => serde_json::to_string(&object).map_err(CommandError::Json)? + "\n",
+                false => row(&object),
+            };
+        }
+        let mut out = io::stdout().lock();
+        if out.write_all(std::mem::take(&mut lines).as_bytes()).and_then(|()| out.flush()).is_err() {
+            // The reader has gone, as `head` does.
+            return Ok(ExitCode::Ok);
+        }
+        (after, wait_s) = (page.next.unwrap_or(page.latest), FOLLOW_WAIT_S);
+    }
+}
+
+fn fetch(client: &Client, query: Query) -> Result<ListResponse, CommandError> {
+    Ok(client.get_with("/v1/objects", query)?)
+}
+
+impl ListArguments {
+    fn query(&self) -> Query {
+        let query = Query::default().with("since", self.since).with("limit", Some(self.limit));
+        self.filters().into_iter().fold(query, |query, (name, value)| query.with(name, value))
+    }
+
+    fn filters(&self) -> [(&'static str, Option<&String>); 4] {
+        [("from", &self.from), ("tlp", &self.tlp), ("tag", &self.tag), ("format", &self.format)]
+            .map(|(name, value)| (name, value.as_ref()))
+    }
+}
+
+fn since(text: &str) -> Result<u64, String> {
+    period::start(text).map(|time| time.0)
+}
+
+fn tlps(text: &str) -> Result<String, String> {
+    parse_tlps(text).map(|_| text.to_owned())
+}
+
+fn text(page: &ListResponse, arguments: &ListArguments) -> String {
+    let mut text = match page.objects.as_slice() {
+        [] => nothing(arguments),
+        objects => heading() + &objects.iter().map(row).collect::<String>(),
+    };
+    if let Some(cursor) = &page.next {
+        text += &format!("\nFor older objects, repeat the command with --cursor {}\n", clean(cursor));
+    }
+    text
+}
+
+fn nothing(arguments: &ListArguments) -> String {
+    let given = arguments.filters().into_iter().filter_map(|(name, value)| Some(format!("--{name} {}", clean(value?))));
+    let since = arguments.since.map(|since| format!("--since {}", time(since)));
+    let filters = since.into_iter().chain(given).collect::<Vec<_>>().join(" ");
+    let held = "Objects that wait for review are not listed here: see `cresset held`.";
+    match (&arguments.cursor, filters.is_empty()) {
+        (Some(_), _) => "No older objects.\n".to_owned(),
+        (None, false) => format!("No object matches {filters}.\n{held}\n"),
+        (None, true) => format!(
+            "This hub has no objects yet. `cresset publish FILE` publishes one; `cresset peers` shows whether other hubs are \
+             connected.\n{held}\n"
+        ),
+    }
+}
+
+pub(crate) fn heading() -> String {
+    columns(["STORED (UTC)", "FROM", "TLP", "OBJECT", "TITLE"])
+}
+
+/// One line for each object, however long its title, so that `grep` and `--follow` work on lines.
+fn row(object: &ListedObject) -> String {
+    let stored = minute(object.stored_at);
+    let title = match (object.change, object.title.as_deref()) {
+        (ObjectChange::Withdrawn, _) => "(withdrawn)".to_owned(),
+        (ObjectChange::Erased, _) => "(erased)".to_owned(),
+        (ObjectChange::Stored, None) => "(unreadable: see `cresset doctor`)".to_owned(),
+        (ObjectChange::Stored, Some("")) => format!("({}, no title)", object.format),
+        (ObjectChange::Stored, Some(title)) if object.format == "misp" => title.to_owned(),
+        (ObjectChange::Stored, Some(title)) => format!("{title} ({})", object.format),
+    };
+    let from = if object.own { "self" } else { &object.country };
+    let (from, title) = marked(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
+    columns([&stored, &from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])
+}
+
+/// The cells FROM and TITLE. An origin does not fit into FROM, which only gets a mark.
+pub(crate) fn marked(from: &str, imported_from: Option<&str>, title: &str) -> (String, String) {
+    match imported_from {
+        Some(origin) => (format!("{from}*"), format!("[from {origin}] {title}")),
+        None => (from.to_owned(), title.to_owned()),
+    }
+}
+
+/// POSIX seconds to the minute, in UTC.
+pub(crate) fn minute(seconds: u64) -> String {
+    let time = i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
+    time.unwrap_or_default().strftime("%Y-%m-%d %H:%M").to_string()
+}
+
+/// The widths are fixed, since `--follow` cannot know the rows to come.
+pub(crate) fn columns(cells: [&str; 5]) -> String {
+    let [stored, from, tlp, uuid, title] = cells.map(clean);
+    format!("{stored:<16}  {from:<4}  {tlp:<12}  {uuid:<36}  {title}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use serde_json::json;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct List {
+        #[command(flatten)]
+        arguments: ListArguments,
+    }
+
+    fn parse(arguments: &[&str]) -> Result<ListArguments, String> {
+        List::try_parse_from(["list"].iter().chain(arguments)).map(|list| list.arguments).map_err(|e| e.to_string())
+    }
+
+    fn page(objects: serde_json::Value, next: Option<&str>) -> ListResponse {
+        serde_json::from_value(json!({ "objects": objects, "next": next, "latest": "l" })).unwrap()
+    }
+
+    #[test]
+    fn a_title_stays_one_line_of_text() {
+        let object = json!({
+            "change": "stored", "cursor": "c", "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e", "version": 3, "own": false,
+            "country": "LU", "domain": "lu.hub.example", "tlp": "TLP:AMBER+STRICT", "format": "misp", "media_type": "m",
+            "stored_at": 1_790_000_000, "units": 4, "title": "Bea\u{1b}[2J\ncons\u{202e}", "source": "", "tags": [],
+        });
+        let expected = "\
+STORED (UTC)      FROM  TLP           OBJECT                                TITLE
+2026-09-21 14:13  LU    AMBER+STRICT  5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e  Bea\\u{1b}[2J\\u{a}cons\\u{202e}
+
+For older objects, repeat the command with --cursor abc
+";
+        assert_eq!(text(&page(json!([object]), Some("abc")), &parse(&[]).unwrap()), expected);
+    }
+
+    #[test]
+    fn an_import_is_marked_and_names_its_origin() {
+        let object = json!({
+            "change": "stored", "cursor": "c", "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e", "version": 3, "own": false,
+            "country": "LU", "domain": "lu.hub.example", "imported_from": "FI in north", "tlp": "TLP:GREEN", "format": "misp",
+            "media_type": "m", "stored_at": 1_790_000_000, "units": 4, "title": "Beacons", "source": "", "tags": [],
+        });
+        assert_eq!(
+            row(&serde_json::from_value(object).unwrap()),
+            "2026-09-21 14:13  LU*   GREEN         5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e  [from FI in north] Beacons\n"
+        );
+    }
+
+    #[test]
+    fn an_empty_list_says_why_and_what_to_try() {
+        let empty = |arguments: &[&str]| text(&page(json!([]), None), &parse(arguments).unwrap());
+        assert!(empty(&[]).contains("`cresset publish FILE`"));
+        let filtered = empty(&["--tlp", "red", "--since", "2026-12-01"]);
+        assert!(filtered.starts_with("No object matches --since 2026-12-01T00:00:00Z --tlp red.\n"), "{filtered}");
+    }
+
+    #[test]
+    fn since_takes_durations_and_dates_and_errors_name_what_is_expected() {
+        let [day, week] = ["24h", "7d"].map(|text| since(text).unwrap());
+        assert_eq!((day + 30 - week) / 3_600, 6 * 24);
+        assert_eq!(since("2026-09-21T14:13:20Z"), Ok(1_790_000_000));
+        assert!(parse(&["--since", "yesterday"]).unwrap_err().contains("expected a duration (24h, 7d)"));
+        assert!(parse(&["--tlp", "purple"]).unwrap_err().contains("amber+strict"));
+        assert!(parse(&["--limit", "0"]).is_err());
+    }
+}

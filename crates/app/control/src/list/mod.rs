@@ -1,0 +1,305 @@
+//! `GET /v1/objects`: the objects that this hub holds, in the order in which it stored them.
+
+pub mod commands;
+pub mod types;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, asked};
+use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
+use cresset_hub::error::ServiceError;
+use cresset_hub::membership::Membership;
+use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
+use cresset_interop::{Category, short_name};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_provenance::objects::ObjectRecord;
+use serde::Deserialize;
+
+use self::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
+
+/// Longest wait for a change.
+const WAIT_S_MAX: u64 = 300;
+/// Rows of the change feed that are read at a time.
+const FEED_PAGE: usize = 256;
+
+/// The parameters of `GET /v1/objects`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ListQuery {
+    /// POSIX seconds.
+    since: Option<u64>,
+    from: Option<String>,
+    tlp: Option<String>,
+    tag: Option<String>,
+    format: Option<String>,
+    limit: Option<usize>,
+    /// Continue with older objects.
+    cursor: Option<String>,
+    /// List the changes after this cursor instead, oldest first.
+    after: Option<String>,
+    /// With `after`: wait this long for the first of them.
+    wait_s: Option<u64>,
+}
+
+/// Lists objects for the operator, to whom no reading policy applies.
+#[derive(Clone)]
+pub struct ObjectList {
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) membership: Arc<Membership>,
+}
+
+/// A request with its names resolved.
+struct Filter {
+    since: u64,
+    origins: Option<Origins>,
+    tlps: Option<Vec<Tlp>>,
+    /// In lower case.
+    tag: Option<String>,
+    media_type: Option<String>,
+    limit: usize,
+}
+
+enum Origins {
+    Only(Vec<HubId>),
+    Others,
+}
+
+pub(crate) fn routes(service: ObjectList) -> Router {
+    Router::new().route("/v1/objects", get(objects)).with_state(service)
+}
+
+async fn objects(State(list): State<ObjectList>, query: Asked<ListQuery>) -> Answer<ListResponse> {
+    Ok(Json(list.page(asked(query)?).await?))
+}
+
+impl ObjectList {
+    async fn page(&self, query: ListQuery) -> Result<ListResponse, ServiceError> {
+        let filter = self.filter(&query)?;
+        let mut after = match (&query.cursor, &query.after, query.wait_s) {
+            (None, Some(after), _) => self.cursor(after)?,
+            (cursor, None, None) => {
+                let cursor = cursor.as_deref().map(|text| self.cursor(text)).transpose()?;
+                return tokio::task::block_in_place(|| self.older(&filter, cursor));
+            }
+            _ => {
+                return Err(ServiceError::usage(
+                    "use `cursor` for older objects, or `after` and `wait_s` for newer ones",
+                ));
+            }
+        };
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
+        let mut changes = self.catalog.subscribe();
+        loop {
+            let page = tokio::task::block_in_place(|| self.newer(&filter, &mut after))?;
+            let is_over = !page.objects.is_empty() || tokio::time::Instant::now() >= deadline;
+            if is_over || !matches!(tokio::time::timeout_at(deadline, changes.changed()).await, Ok(Ok(()))) {
+                return Ok(page);
+            }
+        }
+    }
+
+    /// Current versions from a position back, or from the newest.
+    fn older(&self, filter: &Filter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
+        let head = self.catalog.head()?;
+        let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
+        let mut tagged = self.tagged(filter)?;
+        let mut objects = Vec::new();
+        let mut before = Some(from.unwrap_or(head));
+        let mut next = None;
+        // Once every object with the tag has been seen, the rest of the feed has nothing.
+        while let Some(position) = before.filter(|_| tagged.as_ref().is_none_or(|tagged| !tagged.is_empty())) {
+            let page = self.catalog.feed(position, FEED_PAGE).backwards().next_page()?;
+            before = (page.more && page.next > oldest).then_some(page.next);
+            for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored) {
+                let uuid = &change.record.object.uuid;
+                if tagged.as_ref().is_some_and(|tagged| !tagged.contains(uuid)) {
+                    continue;
+                }
+                let Some(object) = self.listed(filter, change)? else { continue };
+                if objects.len() == filter.limit {
+                    (before, next) = (None, Some(object.cursor));
+                    break;
+                }
+                if let Some(tagged) = &mut tagged {
+                    tagged.remove(uuid);
+                }
+                objects.push(object);
+            }
+        }
+        Ok(ListResponse { objects, next, latest: self.catalog.encode_cursor(head)? })
+    }
+
+    /// Changes after a position, which moves past them.
+    fn newer(&self, filter: &Filter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
+        let mut objects = Vec::new();
+        let mut more = true;
+        while more && objects.len() < filter.limit {
+            let page = self.catalog.feed(*after, FEED_PAGE.min(filter.limit - objects.len())).next_page()?;
+            for change in &page.items {
+                objects.extend(self.listed(filter, change)?);
+            }
+            (*after, more) = (page.next, page.more);
+        }
+        let latest = self.catalog.encode_cursor(*after)?;
+        Ok(ListResponse { objects, next: more.then(|| latest.clone()), latest })
+    }
+
+    /// `None` if the filter rejects the change, or a later one has overtaken it.
+    fn listed(&self, filter: &Filter, change: &Change) -> Result<Option<ListedObject>, ServiceError> {
+        let record = &change.record;
+        let tlp = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok().map(|marking| marking.tlp);
+        let is_stored = change.kind == ChangeKind::Stored;
+        let is_wanted = filter.accepts(record, &self.catalog)
+            // Label and tags go with an erased object: whoever follows a list hears of every removal that may concern it.
+            && (!is_stored || filter.tlps.as_ref().is_none_or(|tlps| tlp.is_some_and(|tlp| tlps.contains(&tlp))));
+        if !is_wanted {
+            return Ok(None);
+        }
+        let (change_kind, summary) = match (self.catalog.current(&record.object.uuid)?, change.kind) {
+            (Current::Live(live), ChangeKind::Stored) if live.object == record.object => {
+                (ObjectChange::Stored, self.catalog.summary(record)?)
+            }
+            (Current::Withdrawn(gone), ChangeKind::Withdrawn) if gone.object == record.object => {
+                (ObjectChange::Withdrawn, None)
+            }
+            (Current::Withdrawn(gone), ChangeKind::Erased) if gone.object == record.object => {
+                (ObjectChange::Erased, None)
+            }
+            _ => return Ok(None),
+        };
+        if let Some(tag) = filter.tag.as_ref().filter(|_| is_stored) {
+            let has_tag = match &summary {
+                Some(summary) if summary.tags.iter().any(|one| one.name.trim().to_lowercase() == *tag) => true,
+                Some(summary) if summary.more_tags => self.is_indexed_under(record, tag)?,
+                _ => false,
+            };
+            if !has_tag {
+                return Ok(None);
+            }
+        }
+        let snapshot = self.membership.snapshot();
+        let origin = snapshot.roster.hub(&record.origin);
+        let tags = summary.iter().flat_map(|summary| &summary.tags).filter(|tag| tag.on_container);
+        Ok(Some(ListedObject {
+            change: change_kind,
+            cursor: self.catalog.encode_cursor(change.cursor)?,
+            uuid: record.object.uuid.hyphenated(),
+            version: record.object.version.0,
+            own: record.origin == self.catalog.me && !self.catalog.is_imported(&record.object.uuid)?,
+            country: origin.map(|hub| hub.country.to_string()).unwrap_or_default(),
+            domain: origin.map(|hub| hub.domain.clone()).unwrap_or_default(),
+            imported_from: self.catalog.imported_from(&snapshot, record)?,
+            tlp: tlp.map(|tlp| tlp.to_string()).unwrap_or_default(),
+            format: short_name(&record.format).to_owned(),
+            media_type: record.format.clone(),
+            stored_at: record.stored.0,
+            units: record.units,
+            tags: tags.map(|tag| tag.name.clone()).collect(),
+            source: summary.as_ref().map(|summary| summary.source_name.clone()).unwrap_or_default(),
+            exercise: summary.iter().flat_map(|summary| &summary.classes).any(|class| class.exercise),
+            title: summary.map(|summary| summary.title),
+        }))
+    }
+
+    /// The objects that may have the filter's tag; `None` for any.
+    fn tagged(&self, filter: &Filter) -> Result<Option<BTreeSet<ObjectUuid>>, ServiceError> {
+        let Some(tag) = &filter.tag else { return Ok(None) };
+        Ok(self.catalog.candidates_each(&[Term::Tag(tag.clone())])?.pop().flatten())
+    }
+
+    /// For an object with more tags than its summary has.
+    fn is_indexed_under(&self, record: &ObjectRecord, tag: &str) -> Result<bool, ServiceError> {
+        let uuid = record.object.uuid;
+        let terms = vec![vec![Term::Tag(tag.to_owned())]];
+        let query = cresset_hub::catalog::Query { uuids: uuid..=uuid, terms, ..Default::default() };
+        Ok(self.catalog.scan(&query).next().transpose()?.is_some())
+    }
+
+    fn filter(&self, query: &ListQuery) -> Result<Filter, ServiceError> {
+        let limit = query.limit.unwrap_or(LIMIT);
+        if !(1..=LIMIT_MAX).contains(&limit) {
+            return Err(ServiceError::usage(format!("invalid limit {limit}: expected 1 to {LIMIT_MAX}")));
+        }
+        Ok(Filter {
+            since: query.since.unwrap_or(0),
+            origins: query.from.as_deref().map(|name| self.origins(name)).transpose()?,
+            tlps: query.tlp.as_deref().map(parse_tlps).transpose().map_err(ServiceError::usage)?,
+            tag: query.tag.as_ref().map(|tag| tag.trim().to_lowercase()),
+            media_type: query.format.as_deref().map(|name| self.media_type(name)).transpose()?,
+            limit,
+        })
+    }
+
+    fn origins(&self, name: &str) -> Result<Origins, ServiceError> {
+        let snapshot = self.membership.snapshot();
+        let hubs = &snapshot.roster.body().hubs;
+        let is_named = |texts: [String; 3]| texts.iter().any(|text| text.eq_ignore_ascii_case(name));
+        let named =
+            hubs.iter().filter(|hub| is_named([hub.country.to_string(), hub.domain.clone(), hub.id.to_string()]));
+        match (name, named.map(|hub| hub.id).collect::<Vec<_>>()) {
+            ("self", _) => Ok(Origins::Only(vec![self.catalog.me])),
+            ("others", _) => Ok(Origins::Others),
+            (_, named) if !named.is_empty() => Ok(Origins::Only(named)),
+            _ => {
+                let countries: BTreeSet<String> = hubs.iter().map(|hub| hub.country.to_string()).collect();
+                let countries = Vec::from_iter(countries).join(", ");
+                let error = ServiceError::usage(format!("no hub in the roster is called `{name}`"));
+                Err(error.hint(format!("use `self`, `others`, a hub's domain, or one of {countries}")))
+            }
+        }
+    }
+
+    fn media_type(&self, name: &str) -> Result<String, ServiceError> {
+        let is_named =
+            |media_type: &&str| [*media_type, short_name(media_type)].iter().any(|it| it.eq_ignore_ascii_case(name));
+        match self.catalog.formats.media_types().find(is_named) {
+            Some(media_type) => Ok(media_type.to_owned()),
+            // Other hubs may publish formats that this one does not know.
+            None if name.contains('/') => Ok(name.to_owned()),
+            None => {
+                let known: Vec<&str> = self.catalog.formats.names().collect();
+                let error = ServiceError::usage(format!("unknown format `{name}`"));
+                Err(error.hint(format!("use a media type, or one of {}", known.join(", "))))
+            }
+        }
+    }
+
+    fn cursor(&self, text: &str) -> Result<Cursor, ServiceError> {
+        self.catalog.decode_cursor(text)?.ok_or_else(|| {
+            let error =
+                ServiceError::usage("invalid cursor: it is incomplete, another hub's, or from before a restore");
+            error.hint("list again without a cursor")
+        })
+    }
+}
+
+impl Filter {
+    /// Time, origin and format: what a record keeps when it is erased.
+    fn accepts(&self, record: &ObjectRecord, catalog: &Catalog) -> bool {
+        let is_from = |origins: &Origins| match origins {
+            Origins::Only(hubs) => hubs.contains(&record.origin),
+            Origins::Others => record.origin != catalog.me,
+        };
+        record.stored.0 >= self.since
+            && self.origins.as_ref().is_none_or(is_from)
+            && match &self.media_type {
+                Some(media_type) => record.format.eq_ignore_ascii_case(media_type),
+                // Every hub answers an alert twice, which would bury everything else.
+                None => {
+                    record.format != MESSAGE_MEDIA_TYPE
+                        && catalog.formats.category(&record.format) != Category::Internal
+                }
+            }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,53 @@
+//! `cresset log`.
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::{Outcome, Output};
+
+use super::static_log::{ExportTilesArguments, ProveArguments};
+use super::text;
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct LogArguments {
+    #[command(subcommand)]
+    pub command: Option<LogCommand>,
+    /// Country, domain or origin of the log [default: this hub's log].
+    pub(crate) origin: Option<String>,
+    /// Index of the first entry [default: show the newest entries].
+    #[arg(long, value_name = "N")]
+    pub(crate) from: Option<u64>,
+    /// Show at most this many entries.
+    #[arg(long, value_name = "N")]
+    pub(crate) limit: Option<u64>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum LogCommand {
+    /// Check all stored data for damage.
+    Fsck(FsckArguments),
+    /// Export a log as static files for a web server.
+    ///
+    /// The layout is C2SP tlog-tiles, without an Ed25519 signature. Use one directory per log; running it again adds the new entries.
+    ExportTiles(ExportTilesArguments),
+    /// Write an inclusion proof for one log entry (C2SP tlog-proof, without an Ed25519 signature).
+    Prove(ProveArguments),
+}
+
+pub fn log(client: &Client, arguments: &LogArguments, output: Output) -> Outcome {
+    let query = Query::default()
+        .with("origin", arguments.origin.as_ref())
+        .with("from", arguments.from)
+        .with("limit", arguments.limit);
+    output.finish(&client.get_with("/v1/log", query)?, text::log)
+}
+
+#[derive(Debug, Args)]
+pub struct FsckArguments {
+    /// Repair damage; the hub must be stopped. It fetches missing data from other hubs at its next start. Data that only a backup has is listed.
+    #[arg(long)]
+    pub repair: bool,
+    /// Discard objects and drafts that cannot be decrypted. Try restoring a backup first.
+    #[arg(long, requires = "repair")]
+    pub discard_unreadable: bool,
+}

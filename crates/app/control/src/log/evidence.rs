@@ -1,0 +1,58 @@
+//! `cresset evidence`: which logs signed two histories, and the proof as files.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_api::client::Client;
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+use data_encoding::BASE64;
+
+use super::text;
+use super::types::{EvidenceAnswer, EvidenceItem};
+
+#[derive(Debug, Args)]
+pub struct EvidenceArguments {
+    /// Write the proofs to this directory, for `cresset-audit evidence verify`.
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) write: Option<PathBuf>,
+}
+
+pub fn run(client: &Client, arguments: &EvidenceArguments, output: Output) -> Outcome {
+    let answer: EvidenceAnswer = client.get("/v1/evidence")?;
+    output.print(&answer, text::evidence);
+    if let Some(directory) = &arguments.write {
+        std::fs::create_dir_all(directory).map_err(|source| CommandError::file(directory, source))?;
+        for item in &answer.evidence {
+            let path = directory.join(file_name(item));
+            let bytes = BASE64.decode(item.file.as_bytes()).unwrap_or_default();
+            files::write(&path, &bytes)?;
+            eprintln!("wrote {}", path.display());
+        }
+    }
+    Ok(ExitCode::Ok)
+}
+
+/// Origin and sizes, with nothing in it that a file system or a shell would take for something else.
+fn file_name(item: &EvidenceItem) -> String {
+    let [older, newer] = item.sizes;
+    let plain = |character: char| character.is_ascii_alphanumeric() || ".-".contains(character);
+    let origin: String = item.origin.chars().map(|one| if plain(one) { one } else { '-' }).collect();
+    format!("{origin}-{older}-{newer}.cbor")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_name_stays_in_its_directory() {
+        let item = EvidenceItem {
+            origin: "at.hub.example/prov/1".into(),
+            log_id: String::new(),
+            common: None,
+            sizes: [7, 9],
+            file: String::new(),
+        };
+        assert_eq!(file_name(&item), "at.hub.example-prov-1-7-9.cbor");
+    }
+}

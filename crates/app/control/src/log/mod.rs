@@ -1,0 +1,203 @@
+//! Reading logs: leaves, proofs, static tiles and fork evidence.
+
+pub mod commands;
+pub mod evidence;
+pub mod static_log;
+pub mod text;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, absolute, asked, blocking, read_json};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::anchoring::Confirmations;
+use cresset_hub::publish::response::{LeafPosition, LeafState};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LeafIndex, LogId};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::evidence::EvidenceShare;
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
+use cresset_protocol::log::proof_file::ProofFile;
+use cresset_protocol::log::record::Opening;
+use cresset_provenance::Store;
+use data_encoding::BASE64;
+
+use self::types::{
+    Anchoring, EvidenceAnswer, EvidenceItem, LeafAnswer, LogAnswer, LogQuery, ProofAnswer, ProofQuery, TilesAnswer,
+    TilesRequest,
+};
+
+/// Leaves of one log answer.
+const LOG_LEAVES_MAX: u64 = 1_000;
+
+const LOG_LEAVES: u64 = 20;
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Logs {
+    pub(super) store: Arc<Store>,
+    pub(super) log: Arc<LocalLog>,
+}
+
+pub(crate) fn routes(logs: Logs) -> Router {
+    Router::new()
+        .route("/v1/log", get(log))
+        .route("/v1/evidence", get(evidence))
+        .route("/v1/tiles", post(tiles))
+        .route("/v1/proof", get(proof))
+        .with_state(logs)
+}
+
+async fn log(State(control): State<Logs>, query: Asked<LogQuery>) -> Answer<LogAnswer> {
+    let LogQuery { origin, from, limit } = asked(query)?;
+    Ok(Json(control.stretch(&control.log_or_own(origin.as_deref())?, from, limit.unwrap_or(LOG_LEAVES))?))
+}
+
+/// Logs that signed two histories, with the proof.
+async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
+    let directory = control.log.membership.snapshot().directory.clone();
+    let mut evidence = Vec::new();
+    for (log, _, bytes) in control.store.logs.all_evidence()? {
+        let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
+        let size = |note: &str| SignedCheckpoint::claims(note).map_or(0, |(checkpoint, _)| checkpoint.size.0);
+        evidence.push(EvidenceItem {
+            origin: directory.log(&log).map(|known| known.origin.clone()).unwrap_or_default(),
+            log_id: log.to_string(),
+            common: share.fork.as_ref().map(|fork| fork.index.0),
+            sizes: [size(&share.older), size(&share.newer)],
+            file: BASE64.encode(&bytes),
+        });
+    }
+    Ok(Json(EvidenceAnswer { evidence }))
+}
+
+/// Writes a log in the layout of C2SP tlog-tiles.
+async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswer> {
+    let request: TilesRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let directory = absolute(&request.directory)?;
+    let log = control.log_or_own(request.origin.as_deref())?;
+    let store = control.store.clone();
+    let export = blocking(move || Ok(store.write_tiles(&log, &directory)?)).await?;
+    Ok(Json(TilesAnswer {
+        directory: request.directory,
+        origin: control.store.logs.log(&log)?.origin,
+        size: export.size.0,
+        written: export.written,
+        kept: export.kept,
+    }))
+}
+
+async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Answer<ProofAnswer> {
+    Ok(Json(control.proof(asked(query)?)?))
+}
+
+impl Logs {
+    /// Up to `limit` leaves of a log from an index, or its last ones.
+    pub fn stretch(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogAnswer, ServiceError> {
+        let record = self.store.logs.log(log)?;
+        let frontier = self.store.logs.frontier(log)?;
+        let size = frontier.size().0;
+        let limit = limit.min(LOG_LEAVES_MAX);
+        let from = from.unwrap_or_else(|| size.saturating_sub(limit)).min(size);
+        let to = from.saturating_add(limit).min(size);
+        let mut leaves = Vec::new();
+        for (index, entry) in (from..).zip(self.store.logs.entries(log, from..to)?) {
+            leaves.push(LeafAnswer {
+                index,
+                kind: entry.leaf.kind.name().to_owned(),
+                time: entry.leaf.time.0,
+                urgent: entry.leaf.flags.urgent,
+                leaf_hash: entry.leaf.hash().to_string(),
+                summary: self.leaf_summary(log, LeafIndex(index), entry.leaf.kind),
+            });
+        }
+        let note = self.store.logs.head(log)?.map(|head| head.note);
+        Ok(LogAnswer {
+            origin: record.origin,
+            log_id: log.to_string(),
+            size,
+            root: frontier.root().to_string(),
+            note,
+            leaves,
+        })
+    }
+
+    pub(super) fn position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
+        let head = self.store.logs.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
+        LeafPosition {
+            state: if head.is_some() { LeafState::Signed } else { LeafState::Pending },
+            origin: self.store.logs.log(log).map(|log| log.origin).unwrap_or_default(),
+            index: Some(index.0),
+            size: head.map(|head| head.head.size.0),
+            leaf_hash: self.store.logs.entry(log, index).ok().map(|entry| entry.leaf.hash().to_string()),
+        }
+    }
+
+    /// Other Member States whose HEADS leaves name a head of this log that includes the leaf.
+    pub(super) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
+        let log = Confirmations::of(&self.store, &self.log.membership.snapshot(), log)?;
+
+        let confirmed_by = log.states(index).map(|country| country.to_string()).collect();
+        Ok(Anchoring { level: log.client_level(index), confirmed_by, of: log.others })
+    }
+
+    pub(super) fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {
+        let Some(head) = self.store.logs.head(log)?.filter(|head| head.head.size.0 > index.0) else {
+            return Ok(false);
+        };
+        let leaf = self.store.logs.entry(log, index)?.leaf.hash();
+        let tree = self.store.logs.tree(log)?;
+        let proof = prove_inclusion(&tree, index, head.head.size);
+        Ok(proof.is_ok_and(|proof| verify_inclusion(&leaf, index, head.head.size, &proof, &head.head.root).is_ok()))
+    }
+
+    fn leaf_summary(&self, log: &LogId, index: LeafIndex, kind: LeafKind) -> Option<String> {
+        let opening = self.store.logs.opening(log, index).ok().flatten()?;
+        let record = cresset_protocol::log::kinds::RecordKind::of_share(&opening.share)?;
+        Some(match kind {
+            LeafKind::Private => format!("{record:?}"),
+            _ => format!("{record:?}, opening held"),
+        })
+    }
+
+    pub fn log_or_own(&self, text: Option<&str>) -> Result<LogId, ServiceError> {
+        let Some(text) = text else { return Ok(self.log.id) };
+        let snapshot = self.log.membership.snapshot();
+        if let Some((_, log)) = snapshot.roster.log_by_origin(text) {
+            return Ok(log.id);
+        }
+        let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
+        hub.current_log().map(|log| log.id).ok_or_else(|| ServiceError::not_found("the hub's log"))
+    }
+
+    /// Proves that a leaf is under the newest signed head that covers it.
+    pub fn proof(&self, query: ProofQuery) -> Result<ProofAnswer, ServiceError> {
+        let log = self.log_or_own(query.origin.as_deref())?;
+        let store = &self.store;
+        let index = LeafIndex(query.index);
+        let tree = store.logs.tree(&log)?;
+        let head = store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
+        let head = head.ok_or_else(|| {
+            ServiceError::not_found("a signed head over that leaf")
+                .hint("`cresset log` shows how far the log is signed")
+        })?;
+        let path = prove_inclusion(&tree, index, head.head.size).map_err(ServiceError::integrity)?;
+        let proof = ProofFile { leaf: store.logs.entry(&log, index)?.leaf, index, path, note: head.note };
+        proof.verify().map_err(ServiceError::integrity)?;
+        Ok(ProofAnswer { proof: proof.to_text() })
+    }
+
+    /// The opening of an own leaf, and its proof file.
+    pub(super) fn proven(&self, index: LeafIndex) -> Result<(Opening, String), ServiceError> {
+        let proof = self.proof(ProofQuery { index: index.0, origin: None })?.proof;
+        let opening = self.store.logs.entry(&self.log.id, index)?.opening;
+        Ok((opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?, proof))
+    }
+}

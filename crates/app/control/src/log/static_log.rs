@@ -1,0 +1,55 @@
+//! `cresset log export-tiles` and `cresset log prove`.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+
+use super::text;
+use super::types::{ProofAnswer, TilesRequest};
+
+#[derive(Debug, Args)]
+pub struct ExportTilesArguments {
+    /// Where to write the files.
+    pub(crate) directory: PathBuf,
+    /// Country, domain or origin of the log [default: this hub's log].
+    #[arg(long, value_name = "LOG")]
+    pub(crate) log: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ProveArguments {
+    /// Index of the log entry.
+    pub(crate) index: u64,
+    /// Country, domain or origin of the log [default: this hub's log].
+    #[arg(long, value_name = "LOG")]
+    pub(crate) log: Option<String>,
+    /// Where to write the proof [default: standard output].
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+}
+
+pub fn export(client: &Client, arguments: &ExportTilesArguments, output: Output) -> Outcome {
+    let directory = files::absolute(&arguments.directory)?;
+    let request = TilesRequest { directory: directory.to_string_lossy().into_owned(), origin: arguments.log.clone() };
+    output.finish(&client.post("/v1/tiles", &request).map_err(ClientError::with_write_hint)?, text::tiles)
+}
+
+pub fn prove(client: &Client, arguments: &ProveArguments) -> Outcome {
+    let proof = proof(client, arguments.log.as_deref(), arguments.index)?;
+    match &arguments.out {
+        Some(file) => files::write(file, proof.as_bytes())?,
+        // A reader that has gone away is no fault of ours.
+        None => drop(std::io::stdout().lock().write_all(proof.as_bytes())),
+    }
+    Ok(ExitCode::Ok)
+}
+
+/// The proof file of a leaf.
+pub(crate) fn proof(client: &Client, log: Option<&str>, index: u64) -> Result<String, CommandError> {
+    let query = Query::default().with("index", Some(index)).with("origin", log);
+    let answer: ProofAnswer = client.get_with("/v1/proof", query)?;
+    Ok(answer.proof)
+}

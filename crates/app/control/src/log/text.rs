@@ -1,0 +1,61 @@
+//! Logs and fork evidence as text.
+
+use cresset_api::Table;
+use cresset_hub::text::{clean, time};
+
+use super::types::{Anchoring, EvidenceAnswer, LogAnswer, TilesAnswer};
+
+/// How firmly a leaf is anchored.
+pub(crate) fn anchoring(anchoring: &Anchoring) -> String {
+    if anchoring.confirmed_by.is_empty() {
+        return anchoring.level.to_string();
+    }
+    let by = anchoring.confirmed_by.join(" ");
+    format!("{} by {} of {} other Member States ({by})", anchoring.level, anchoring.confirmed_by.len(), anchoring.of)
+}
+
+/// A stretch of a log.
+pub fn log(answer: &LogAnswer) -> String {
+    let mut facts = Table::new(0);
+    facts.row(["log", &answer.origin]);
+    facts.row(["id", &answer.log_id]);
+    facts.row(["size", &answer.size.to_string()]);
+    facts.row(["root", &answer.root]);
+    let mut leaves = Table::headed(0, &["index", "kind", "time", "lane", "leaf hash", "what"]);
+    for entry in &answer.leaves {
+        let lane = if entry.urgent { "urgent" } else { "" };
+        let hash: String = entry.leaf_hash.chars().take(HASH_DIGITS).collect();
+        let what = entry.summary.as_deref().unwrap_or_default();
+        leaves.row([&entry.index.to_string(), &entry.kind, &time(entry.time), lane, &hash, what]);
+    }
+    format!("{}\n{}", facts.render(), leaves.render())
+}
+
+/// Enough to tell leaves apart; `--json` has all of it.
+const HASH_DIGITS: usize = 12;
+
+/// List hubs whose log forked, and export the proof.
+pub fn evidence(answer: &EvidenceAnswer) -> String {
+    if answer.evidence.is_empty() {
+        return "No log is known to have signed two histories.\n".to_owned();
+    }
+    let mut table = Table::headed(0, &["log", "checkpoints", "in common"]);
+    for item in &answer.evidence {
+        let [older, newer] = item.sizes;
+        let common = item.common.map_or_else(|| "unknown".to_owned(), |common| format!("{common} leaves"));
+        table.row([&item.origin, &format!("of {older} and {newer} leaves"), &common]);
+    }
+    table.render()
+}
+
+/// A log as static files.
+pub(crate) fn tiles(answer: &TilesAnswer) -> String {
+    format!(
+        "Wrote {} with {} leaves to {}: {} files are new, {} were there.\n",
+        clean(&answer.origin),
+        answer.size,
+        clean(&answer.directory),
+        answer.written,
+        answer.kept
+    )
+}

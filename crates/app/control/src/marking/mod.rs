@@ -1,0 +1,25 @@
+//! `cresset marking`: how the labels of a document are read.
+
+pub mod text;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_api::{Outcome, Output, files};
+use cresset_interop::labels::read_labels;
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+
+use self::text::{MarkingAnswer, text};
+
+#[derive(Debug, Args)]
+pub struct MarkingArguments {
+    /// MISP event, STIX bundle, CSAF advisory, IntelMQ events or IEP policy as JSON; `-` reads standard input.
+    pub file: PathBuf,
+}
+
+pub fn run(arguments: &MarkingArguments, output: Output) -> Outcome {
+    let bytes = files::read(&arguments.file, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?;
+    let bytes = cresset_api::files::decode(&arguments.file, bytes)?;
+    let documents = read_labels(&bytes)?;
+    output.finish(&MarkingAnswer::new(&documents), text)
+}

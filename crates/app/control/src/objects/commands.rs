@@ -1,0 +1,73 @@
+//! `cresset show`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_api::client::{Client, Query, percent_encode};
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+use cresset_hub::log::anchoring::Level;
+use cresset_hub::text::clean;
+
+use super::text;
+use super::types::{Conversion, ObjectAnswer};
+use crate::log::static_log;
+
+#[derive(Debug, Args)]
+pub struct ShowArguments {
+    /// UUID of the object.
+    pub(crate) uuid: String,
+    /// Wait up to this many seconds for the object to arrive (at most 300).
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) wait: Option<u64>,
+    /// Also write a proof (C2SP tlog-proof) that the object is in its publisher's log.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) proof: Option<PathBuf>,
+    /// Also save its content as this hub holds it: the rule file, the signed file or the JSON document.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+    /// Convert it to a STIX bundle or a MISP event, and report what is lost. Without `--out` the result goes to standard output.
+    #[arg(long = "as", value_name = "FORMAT", value_parser = ["stix", "misp"])]
+    pub(crate) convert_to: Option<String>,
+}
+
+pub fn show(client: &Client, arguments: &ShowArguments, output: Output) -> Outcome {
+    let path = format!("/v1/objects/{}", percent_encode(&arguments.uuid));
+    let answer: ObjectAnswer = client.get_with(&path, Query::default().with("wait_s", arguments.wait))?;
+    if let Some(file) = &arguments.proof {
+        let leaf = &answer.summary.leaf;
+        let index = leaf.index.ok_or(CommandError::Unsigned)?;
+        files::write(file, static_log::proof(client, Some(&leaf.origin), index)?.as_bytes())?;
+    }
+    let code =
+        if answer.included || answer.anchoring.level == Level::Pending { ExitCode::Ok } else { ExitCode::Integrity };
+    if let Some(format) = &arguments.convert_to {
+        let conversion: Conversion = client.get(&format!("{path}/as/{format}"))?;
+        let document = serde_json::to_string_pretty(&conversion.native).map_err(CommandError::Json)?;
+        let losses: String = conversion.losses.iter().map(|loss| format!("not converted: {}\n", clean(loss))).collect();
+        match &arguments.out {
+            Some(file) => {
+                files::write_private(file, document.as_bytes())?;
+                output.print(&conversion, |_| format!("wrote {}\n{losses}", file.display()));
+            }
+            None => {
+                output.print(&conversion, |_| document);
+                eprint!("{losses}");
+            }
+        }
+        return Ok(code);
+    }
+    if let Some(path) = &arguments.out {
+        match answer.file() {
+            Some(file) if file.is_empty() => {
+                let hint = "its publisher has not released the content to this hub";
+                return Err(CommandError::input(path, "nothing to write: the content is withheld", hint));
+            }
+            Some(file) => files::write_private(path, &file)?,
+            None => {
+                files::write_private(path, &serde_json::to_vec_pretty(&answer.native).map_err(CommandError::Json)?)?
+            }
+        }
+    }
+    output.print(&answer, text::object);
+    Ok(code)
+}

@@ -1,0 +1,87 @@
+//! One stored object in another format, with its loss report.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::http::Answer;
+use cresset_hub::catalog::{Catalog, stored_view};
+use cresset_hub::error::ServiceError;
+use cresset_interop::convert::{MispEvent, StixObjects, to_misp, to_stix};
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::misp::server::{Organisation, Portions, ServedEvent, ServerContext};
+use cresset_interop::{Formats, Loss, RebuildError};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::view::VerifiedView;
+use serde_json::{Value, json};
+
+use super::types::Conversion;
+
+pub(crate) fn routes(catalog: Arc<Catalog>) -> Router {
+    Router::new().route("/v1/objects/{uuid}/as/{format}", get(object)).with_state(catalog)
+}
+
+async fn object(
+    State(catalog): State<Arc<Catalog>>,
+    Path((uuid, format)): Path<(String, String)>,
+) -> Answer<Conversion> {
+    Ok(Json(tokio::task::block_in_place(|| convert(&catalog, &uuid, &format))?))
+}
+
+fn convert(catalog: &Catalog, uuid: &str, format: &str) -> Result<Conversion, ServiceError> {
+    let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
+    let record = catalog.current(&uuid)?.live().ok_or_else(|| ServiceError::not_found("the object"))?;
+    let view = stored_view::open(catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+    converted(&catalog.formats, view, record.stored, format)
+}
+
+/// A view in the format `stix` or `misp`. `stored` is when its object came to this hub.
+pub fn converted(
+    formats: &Formats,
+    view: VerifiedView,
+    stored: UnixSeconds,
+    format: &str,
+) -> Result<Conversion, ServiceError> {
+    let converted = match format {
+        "stix" => bundle(formats, &view),
+        "misp" => event(formats, view, stored),
+        _ => return Err(ServiceError::usage("objects convert to `stix` and `misp` only")),
+    };
+    let converted = converted.map_err(ServiceError::internal)?;
+    let (native, losses) = converted.ok_or_else(|| ServiceError::usage("the object has no indicator to convert"))?;
+    Ok(Conversion { native, losses: losses.into_iter().map(|loss| loss.what).collect() })
+}
+
+fn bundle(formats: &Formats, view: &VerifiedView) -> Result<Option<(Value, Vec<Loss>)>, RebuildError> {
+    let StixObjects { objects, losses } = to_stix(formats, view)?;
+    let versions: BTreeSet<&str> = objects.iter().map(|object| object.spec_version).collect();
+    let mut values = Vec::with_capacity(objects.len());
+    for object in &objects {
+        values.push(serde_json::from_str::<Value>(&object.json).map_err(|_| RebuildError::Number)?);
+    }
+    let mut bundle = json!({ "type": "bundle", "id": format!("bundle--{}", uuid::Uuid::new_v4()), "objects": values });
+    // In STIX 2.0 the bundle states the version, and not its objects.
+    if let Some(members) = bundle.as_object_mut().filter(|_| versions == BTreeSet::from(["2.0"])) {
+        members.insert("spec_version".to_owned(), "2.0".into());
+    }
+    Ok((!objects.is_empty()).then_some((bundle, losses)))
+}
+
+fn event(
+    formats: &Formats,
+    view: VerifiedView,
+    published: UnixSeconds,
+) -> Result<Option<(Value, Vec<Loss>)>, RebuildError> {
+    let converted = match view.share().media_type == MISP_MEDIA_TYPE {
+        true => Some(MispEvent { losses: formats.get(MISP_MEDIA_TYPE)?.losses(&view), view }),
+        false => to_misp(formats, &view)?,
+    };
+    let Some(MispEvent { view, losses }) = converted else { return Ok(None) };
+    let uuid = uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, b"cresset/unnamed-source");
+    let unnamed = Organisation { uuid: ObjectUuid(uuid.into_bytes()), name: "Unnamed source".to_owned() };
+    let portions = Portions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
+    let event = ServedEvent::joined(portions.iter())?;
+    Ok(event.map(|event| (event.into_document(), losses)))
+}

@@ -1,0 +1,119 @@
+//! Reading one stored object with its proof.
+
+pub mod commands;
+pub mod convert;
+pub mod text;
+pub mod types;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, asked};
+use cresset_hub::catalog::{Catalog, stored_view};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::log::LocalLog;
+use cresset_hub::publish::response::UnitLabel;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::marking::Marking;
+use cresset_provenance::Store;
+use cresset_provenance::objects::ObjectRecord;
+
+use self::types::{ObjectAnswer, ObjectInput, ObjectQuery, ObjectSummary};
+use crate::log::Logs;
+
+/// Longest wait for an object, in seconds.
+const WAIT_S_MAX: u64 = 300;
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Objects {
+    pub(super) store: Arc<Store>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) logs: Logs,
+}
+
+pub(crate) fn routes(objects: Objects) -> Router {
+    Router::new().route("/v1/objects/{uuid}", get(object)).with_state(objects)
+}
+
+async fn object(
+    State(control): State<Objects>,
+    Path(uuid): Path<String>,
+    query: Asked<ObjectQuery>,
+) -> Answer<ObjectAnswer> {
+    Ok(Json(control.object(&uuid, asked(query)?).await?))
+}
+
+impl Objects {
+    /// The newest version of an object that this hub holds, rebuilt, with its proof; waits for it where asked to.
+    pub async fn object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectAnswer, ServiceError> {
+        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
+        let version = ObjectVersion(query.version.unwrap_or(0));
+        let patience = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
+        let mut changes = self.catalog.subscribe();
+        let record = tokio::time::timeout(patience, async {
+            loop {
+                match self.newest(&uuid, version) {
+                    Err(error) if error.kind == ErrorKind::NotFound && changes.changed().await.is_ok() => {}
+                    outcome => return outcome,
+                }
+            }
+        });
+        let record = record.await.unwrap_or_else(|_| self.newest(&uuid, version))?;
+        let view =
+            stored_view::open(&self.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        let native = self.catalog.formats.rebuild(&view).map_err(ServiceError::internal)?;
+        let native = serde_json::from_slice(&native).map_err(ServiceError::internal)?;
+        let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
+        let inputs = self.catalog.inputs(record.origin, &record.object)?.into_iter();
+        let inputs = inputs.map(|(uuid, version)| ObjectInput { uuid: uuid.hyphenated(), version: version.0 });
+        Ok(ObjectAnswer {
+            summary: self.summary(&record),
+            units,
+            native,
+            anchoring: self.logs.anchoring(&record.object.log, record.object.index)?,
+            included: self.logs.is_included(&record.object.log, record.object.index)?,
+            derived_from: inputs.collect(),
+            transferred: self.catalog.transferred(
+                &self.log.membership.snapshot().roster,
+                &record.origin,
+                view.share(),
+            )?,
+        })
+    }
+
+    fn newest(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<ObjectRecord, ServiceError> {
+        self.catalog.current(uuid)?.live().filter(|record| record.object.version >= version).ok_or_else(|| {
+            ServiceError::not_found("the object")
+                .hint("`cresset list` shows what is here; `cresset search VALUE` finds objects by what they hold")
+        })
+    }
+
+    pub(super) fn summary(&self, record: &ObjectRecord) -> ObjectSummary {
+        let snapshot = self.log.membership.snapshot();
+        let owner = snapshot.roster.hub(&record.origin);
+        let marking: Option<Marking> = codec::decode(&record.marking, cresset_protocol::limits::SHARE_BYTES_MAX).ok();
+        ObjectSummary {
+            uuid: record.object.uuid.hyphenated(),
+            version: record.object.version.0,
+            origin: self.store.logs.log(&record.object.log).map(|log| log.origin).unwrap_or_default(),
+            country: owner.map(|hub| hub.country.to_string()).unwrap_or_default(),
+            units: usize::try_from(record.units).unwrap_or(usize::MAX),
+            tlp: marking.map(|marking| marking.tlp.to_string()).unwrap_or_default(),
+            media_type: record.format.clone(),
+            stored_at: record.stored.0,
+            leaf: self.logs.position(&record.object.log, record.object.index),
+        }
+    }
+}
+
+pub(super) fn label(position: usize, unit: &Unit) -> UnitLabel {
+    let kind = cresset_policy::render::kind_name(unit.kind);
+    UnitLabel { position, label: format!("{kind} {}", unit.type_name).into(), tlp: unit.marking.tlp.to_string().into() }
+}

@@ -1,0 +1,50 @@
+//! An object as text.
+
+use cresset_api::Table;
+use cresset_api::output::publish::leaf;
+use cresset_hub::text::{clean, time};
+
+use super::types::ObjectAnswer;
+use crate::log::text::anchoring;
+
+/// Inputs that the text lists.
+const INPUTS_SHOWN_MAX: usize = 64;
+
+/// One object: where it stands, its units, its native form.
+pub fn object(answer: &ObjectAnswer) -> String {
+    let summary = &answer.summary;
+    let mut facts = Table::new(0);
+    facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
+    let publisher = || format!("{} ({})", summary.country, summary.origin);
+    facts.row(["from", &answer.transferred.as_ref().map_or_else(publisher, ToString::to_string)]);
+    facts.row(["format", &summary.media_type]);
+    let file = answer.file();
+    if let Some(title) = file.as_ref().and(answer.native.get("title").and_then(serde_json::Value::as_str)) {
+        facts.row(["title", title]);
+    }
+    facts.row(["strictest", &summary.tlp]);
+    facts.row(["stored", &time(summary.stored_at)]);
+    facts.row(["leaf", &format!("{}, {}", leaf(&summary.leaf), anchoring(&answer.anchoring))]);
+    let included = if answer.included { "verified just now" } else { "NOT VERIFIED" };
+    facts.row(["inclusion", included]);
+    for (position, input) in answer.derived_from.iter().take(INPUTS_SHOWN_MAX).enumerate() {
+        let label = if position == 0 { "derived from" } else { "" };
+        facts.row([label, &format!("{} version {}", input.uuid, input.version)]);
+    }
+    if answer.derived_from.len() > INPUTS_SHOWN_MAX {
+        facts.row(["", &format!("and {} more; --json lists all", answer.derived_from.len() - INPUTS_SHOWN_MAX)]);
+    }
+    let mut units = Table::headed(0, &["unit", "tlp", "what"]);
+    for unit in &answer.units {
+        units.row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);
+    }
+    // JSON strings escape control characters by themselves; what reorders text is made visible line by line.
+    let native = match file.map(String::from_utf8) {
+        None => serde_json::to_string_pretty(&answer.native).unwrap_or_default(),
+        Some(Ok(text)) if text.is_empty() => "The content is withheld.".to_owned(),
+        Some(Ok(text)) if !text.contains('\0') => text.replace('\t', "    "),
+        Some(_) => "A binary file; `--out FILE` saves it.".to_owned(),
+    };
+    let native: Vec<String> = native.lines().map(clean).collect();
+    format!("{}\n{}\n{}\n", facts.render(), units.render(), native.join("\n"))
+}

@@ -1,0 +1,88 @@
+//! A stored object with its proof, or converted to another format.
+
+use cresset_hub::catalog::Transferred;
+use cresset_hub::publish::response::{LeafPosition, UnitLabel};
+use cresset_interop::Formats;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::log::types::Anchoring;
+
+/// `GET /v1/objects/{uuid}/as/{format}`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Conversion {
+    /// A STIX bundle or a MISP event, with the labels that apply to each part.
+    pub native: Value,
+    /// What it lacks.
+    pub losses: Vec<String>,
+}
+
+/// One stored object, own or received.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ObjectSummary {
+    /// Hyphenated UUID.
+    pub uuid: String,
+    /// Version.
+    pub version: u64,
+    /// Origin of the log that owns it.
+    pub origin: String,
+    /// Country of the owner.
+    pub country: String,
+    /// Units that this hub holds.
+    pub units: usize,
+    /// Strictest TLP among them.
+    pub tlp: String,
+    /// Media type.
+    pub media_type: String,
+    /// When it was stored, POSIX seconds.
+    pub stored_at: u64,
+    /// Its PUBLISH leaf.
+    pub leaf: LeafPosition,
+}
+
+/// `GET /v1/objects/{uuid}?wait_s=&version=`.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ObjectQuery {
+    /// Wait this long for it to come from another hub.
+    pub wait_s: Option<u64>,
+    /// This version or a newer one.
+    pub version: Option<u64>,
+}
+
+/// The newest version of an object that this hub holds.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ObjectAnswer {
+    /// Summary.
+    pub summary: ObjectSummary,
+    /// Each unit held, with its marking.
+    pub units: Vec<UnitLabel>,
+    /// The native document rebuilt from what this hub holds.
+    pub native: serde_json::Value,
+    /// Anchoring level of its leaf.
+    pub anchoring: Anchoring,
+    /// Proof that the leaf is in the owner's log, verified just now.
+    pub included: bool,
+    /// Its inputs: all of an own object, and of another hub's those that it names to this hub.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub derived_from: Vec<ObjectInput>,
+    /// Where it comes from, if it came by transfer. The summary then names the hub that imported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transferred: Option<Transferred>,
+}
+
+/// A version that an object is derived from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectInput {
+    /// Hyphenated UUID.
+    pub uuid: String,
+    /// Version.
+    pub version: u64,
+}
+
+impl ObjectAnswer {
+    /// The rule file or signed file that the document wraps; empty if it is withheld.
+    pub fn file(&self) -> Option<Vec<u8>> {
+        Formats::default().get(&self.summary.media_type).ok()?.file_in(&self.native)
+    }
+}

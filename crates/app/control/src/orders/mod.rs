@@ -1,0 +1,23 @@
+//! Blocks, the emergency stop, and the record of operators' orders.
+
+pub mod commands;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{BrakeAnswer, Orders, OrdersAnswer};
+
+pub(crate) fn routes(service: Orders) -> Router {
+    Router::new().route("/v1/brake", post(brake)).route("/v1/orders", get(orders)).with_state(service)
+}
+
+async fn brake(State(control): State<Orders>, caller: Caller, body: Body) -> Answer<BrakeAnswer> {
+    Ok(Json(control.brake(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
+}
+
+async fn orders(State(control): State<Orders>) -> Answer<OrdersAnswer> {
+    Ok(Json(control.orders()?))
+}

@@ -1,0 +1,45 @@
+//! Saved release plans, and their approval by a second person.
+
+pub mod commands;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, Uploads, asked, read};
+use cresset_api::plans::{PlanAnswer, PlanQuery, Plans};
+use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+
+pub(crate) fn routes(plans: Plans, uploads: Uploads) -> Router {
+    Router::new().route("/v1/plans", post(look)).route("/v1/plans/approve", post(approve)).with_state((plans, uploads))
+}
+
+async fn look(
+    State((plans, uploads)): State<(Plans, Uploads)>,
+    query: Asked<PlanQuery>,
+    body: Body,
+) -> Answer<PlanAnswer> {
+    let query = asked(query)?;
+    let _permit = uploads.permit()?;
+    let body = read(body, bytes_max(&query)).await?;
+    Ok(Json(tokio::task::block_in_place(|| plans.plan(&query, &body))?))
+}
+
+async fn approve(
+    State((plans, uploads)): State<(Plans, Uploads)>,
+    caller: Caller,
+    query: Asked<PlanQuery>,
+    body: Body,
+) -> Answer<PlanAnswer> {
+    let query = asked(query)?;
+    let _permit = uploads.permit()?;
+    let body = read(body, bytes_max(&query)).await?;
+    Ok(Json(tokio::task::block_in_place(|| plans.approve_plan(caller, query, &body))?))
+}
+
+fn bytes_max(query: &PlanQuery) -> usize {
+    let document = if query.plan_bytes.is_some() { usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX) } else { 0 };
+    document.saturating_add(PLAN_FILE_BYTES_MAX)
+}

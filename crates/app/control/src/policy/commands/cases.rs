@@ -1,0 +1,120 @@
+//! `cresset policy test`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use cresset_api::output::counted;
+use cresset_api::{ExitCode, Outcome, Output, Table};
+use cresset_hub::text::clean;
+use cresset_policy::case::{Case, Expected};
+use cresset_policy::check::check;
+use cresset_policy::explain::decisive_inputs;
+use cresset_policy::{Decision, Engine, Source};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::arguments::PolicyCheckArguments;
+use super::case_file;
+use super::check::{below, text as mistakes};
+use crate::explain;
+
+/// What came of all cases.
+#[derive(Debug, Serialize)]
+struct Tested {
+    cases: Vec<Asked>,
+    passed: usize,
+    failed: usize,
+    /// Rules that decided no case.
+    untested: Vec<String>,
+}
+
+/// One case and its answer.
+#[derive(Debug, Serialize)]
+struct Asked {
+    file: String,
+    what: String,
+    passed: bool,
+    expected: String,
+    found: String,
+    /// Inputs that decided for the rule that speaks first.
+    inputs: BTreeMap<String, Value>,
+}
+
+pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
+    let source = Source::read(&arguments.policies)?;
+    let mut bundles = below(arguments)?;
+    let layer = arguments.layer.into();
+    let checked = check(&source, layer, &bundles)?;
+    if !checked.is_ok() {
+        output.print(&checked, mistakes);
+        return Ok(ExitCode::Failure);
+    }
+    bundles.push(source.bundle("tested", 1, layer));
+    let engine = Engine::with_bundles(&bundles)?;
+    let directory = directory_of(&arguments.policies);
+    let mut rules: BTreeSet<&str> = checked.rules.iter().map(|rule| rule.id.as_str()).collect();
+    let mut cases = Vec::new();
+    for (file, found) in case_file::read_all(directory)? {
+        for case in found {
+            let decision = engine.decide(&case.input);
+            rules.retain(|id| decision.rules.iter().all(|rule| rule.id != *id));
+            cases.push(asked(&engine, &file, &case, &decision));
+        }
+    }
+    let passed = cases.iter().filter(|case| case.passed).count();
+    let failed = cases.len() - passed;
+    let is_fine = passed > 0 && failed == 0;
+    let untested = rules.into_iter().map(str::to_owned).collect();
+    output.print(&Tested { cases, passed, failed, untested }, text);
+    Ok(if is_fine { ExitCode::Ok } else { ExitCode::Failure })
+}
+
+/// Where the cases of a policy are: a bare file name has the empty path as its parent.
+fn directory_of(policies: &Path) -> &Path {
+    let parent = policies.parent().filter(|parent| !parent.as_os_str().is_empty());
+    if policies.is_dir() { policies } else { parent.unwrap_or(Path::new(".")) }
+}
+
+fn asked(engine: &Engine, file: &Path, case: &Case, decision: &Decision) -> Asked {
+    let rule = decision.rule().map(|rule| rule.id.clone());
+    let found = Expected {
+        outcome: decision.outcome,
+        obligations: Some(decision.obligations.clone()).filter(|_| case.expected.obligations.is_some()),
+        rule,
+    };
+    Asked {
+        file: file.display().to_string(),
+        what: case.what.clone(),
+        passed: case.expected.is_met_by(decision),
+        expected: case.expected.to_string(),
+        inputs: found.rule.as_ref().map(|rule| decisive_inputs(engine, &case.input, rule)).unwrap_or_default(),
+        found: found.to_string(),
+    }
+}
+
+fn text(tested: &Tested) -> String {
+    let mut text = String::new();
+    for case in tested.cases.iter().filter(|case| !case.passed) {
+        text.push_str(&format!("FAILED  {}: {}\n", clean(&case.file), clean(&case.what)));
+        let mut table = Table::new(8);
+        table.row(["expected", &case.expected]);
+        table.row(["was", &case.found]);
+        table.row(["because", &explain::text::inputs(&case.inputs)]);
+        text.push_str(&(table.render() + "\n"));
+    }
+    if tested.cases.is_empty() {
+        text.push_str(
+            "hint: write cases into *.toml files beside the rules; the guide write-your-policy.md shows how\n",
+        );
+    }
+    if !tested.untested.is_empty() {
+        text.push_str(&format!("no case is decided by {}\n", tested.untested.join(", ")));
+    }
+    text.push_str(&format!(
+        "{}: {} passed, {} failed\n",
+        counted(tested.cases.len(), "case"),
+        tested.passed,
+        tested.failed
+    ));
+    text
+}

@@ -1,0 +1,82 @@
+//! `cresset policy check`.
+
+use std::io::{self, Write};
+
+use cresset_api::client::Client;
+use cresset_api::output::counted;
+use cresset_api::{CommandError, ExitCode, Outcome, Output};
+use cresset_hub::text::clean;
+use cresset_policy::check::{Checked, Finding, Severity, check};
+use cresset_policy::{Layer, PolicyBundle, Source};
+
+use super::arguments::PolicyCheckArguments;
+use crate::policy::types::PolicyAnswer;
+
+pub fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
+    let source = Source::read(&arguments.policies)?;
+    let checked = check(&source, arguments.layer.into(), &below(arguments)?)?;
+    output.print(&checked, text);
+    Ok(if checked.is_ok() { ExitCode::Ok } else { ExitCode::Failure })
+}
+
+/// What the policies stand on.
+pub(super) fn below(arguments: &PolicyCheckArguments) -> Result<Vec<PolicyBundle>, CommandError> {
+    let agreed = arguments.consortium.as_deref().map(Source::read).transpose()?;
+    let agreed = agreed.map(|source| source.bundle("consortium", 1, Layer::Consortium));
+    Ok(std::iter::once(PolicyBundle::baseline()).chain(agreed).collect())
+}
+
+/// Says on stderr where the mistakes are that a hub refuses national policies for: it sees their text, and not their files.
+pub(crate) fn point_out(client: &Client, source: &Source) {
+    let below: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(agreed(client)).collect();
+    if let Ok(checked) = check(source, Layer::National, &below)
+        && !checked.is_ok()
+    {
+        // Nobody is left to tell if stderr is closed.
+        let _ = io::stderr().lock().write_all(text(&checked).as_bytes());
+    }
+}
+
+/// What the consortium agreed on, as the hub has it.
+fn agreed(client: &Client) -> Option<PolicyBundle> {
+    let answer: PolicyAnswer = client.get("/v1/policy").ok()?;
+    answer.bundles.into_iter().find_map(|one| {
+        let title = one.bundle.title.filter(|title| title.layer == Layer::Consortium)?;
+        Some(PolicyBundle::overlay(&title.name, title.version, Layer::Consortium, &one.policies))
+    })
+}
+
+pub(super) fn text(checked: &Checked) -> String {
+    let mut text: String = checked.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
+    let count = |severity| checked.findings.iter().filter(|finding| finding.severity == severity).count();
+    let summary = match (count(Severity::Error), count(Severity::Warning)) {
+        (0, 0) => "no mistake found".to_owned(),
+        (0, warnings) => counted(warnings, "warning"),
+        (errors, 0) => counted(errors, "error"),
+        (errors, warnings) => format!("{}, {}", counted(errors, "error"), counted(warnings, "warning")),
+    };
+    text.push_str(&format!("{}: {summary}\n", counted(checked.rules.len(), "rule")));
+    text
+}
+
+/// The line itself, marked, as compilers show it.
+fn finding_text(finding: &Finding) -> String {
+    let place = &finding.place;
+    let severity = match finding.severity {
+        Severity::Error => "error",
+        Severity::Warning => "warning",
+    };
+    let number = place.line.to_string();
+    let gutter = " ".repeat(number.len());
+    let before: String = place.source.chars().take(place.column.saturating_sub(1)).collect();
+    let mark = " ".repeat(clean(&before).chars().count()) + &"^".repeat(place.length);
+    let mut text = format!(
+        "{severity}: {}\n{gutter}--> {}:{number}:{}\n{number} | {}\n{gutter} | {mark}\n",
+        clean(&finding.message),
+        clean(&place.file),
+        place.column,
+        clean(&place.source),
+    );
+    text.push_str(&format!("hint: {}\n", clean(&finding.hint)));
+    text
+}

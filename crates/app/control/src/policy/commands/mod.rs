@@ -1,0 +1,34 @@
+//! `cresset policy`: write rules, put them in force, understand what was decided.
+
+pub mod arguments;
+pub(crate) mod case_file;
+mod cases;
+pub mod check;
+mod explain;
+mod in_force;
+mod what_got;
+
+use cresset_api::client::Client;
+use cresset_api::{CommandError, ExitCode, Output};
+
+use self::arguments::PolicyCommand;
+
+/// Only the commands that ask the hub call `client`: the others need no configuration.
+pub fn run<E: From<CommandError>>(
+    command: &PolicyCommand,
+    client: impl FnOnce() -> Result<Client, E>,
+    output: Output,
+) -> Result<ExitCode, E> {
+    let outcome = match command {
+        PolicyCommand::Check(arguments) => check::run(arguments, output),
+        PolicyCommand::Test(arguments) => cases::run(arguments, output),
+        PolicyCommand::Adopt(arguments) => in_force::adopt(&client()?, arguments, output),
+        PolicyCommand::Show { layer } => in_force::show(&client()?, layer.map(Into::into), output),
+        PolicyCommand::History => in_force::history(&client()?, output),
+        PolicyCommand::Rollback(request) => in_force::order(&client()?, "/v1/policy/rollback", request, output),
+        PolicyCommand::Explain(arguments) => explain::explain(&client()?, arguments, output),
+        PolicyCommand::WhyNot(arguments) => explain::why_not(&client()?, arguments, output),
+        PolicyCommand::WhatGot(arguments) => what_got::run(&client()?, arguments, output),
+    };
+    Ok(outcome?)
+}

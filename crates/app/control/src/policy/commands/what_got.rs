@@ -1,0 +1,39 @@
+//! `cresset policy what-got`: the answer of `cresset impact`, release by release.
+
+use std::collections::BTreeSet;
+
+use cresset_api::client::Client;
+use cresset_api::output::counted;
+use cresset_api::{Outcome, Output, Table};
+use cresset_hub::text::time;
+
+use crate::impact;
+use crate::impact::commands::ImpactArguments;
+use crate::impact::types::ImpactAnswer;
+
+pub(super) fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outcome {
+    output.finish(&impact::commands::ask(client, arguments)?, text)
+}
+
+/// Every release, the newest first: an older one may have held what a newer one does not.
+fn text(answer: &ImpactAnswer) -> String {
+    let mut table = Table::headed(0, &["object", "version", "released", "units"]);
+    let mut releases: Vec<_> = answer.releases.iter().collect();
+    releases.sort_by_key(|one| std::cmp::Reverse(one.at));
+    for one in &releases {
+        let markings: Vec<String> = one.markings.iter().map(|(tlp, units)| format!("{units} {tlp}")).collect();
+        table.row([&one.uuid, &one.version.to_string(), &time(one.at), &markings.join(", ")]);
+    }
+    let objects = releases.iter().map(|one| &one.uuid).collect::<BTreeSet<_>>().len();
+    let country = &answer.country;
+    let domain = &answer.domain;
+    let since = time(answer.since);
+    let mut text = if releases.is_empty() {
+        format!("{country} {domain} received nothing of this hub since {since}.\n")
+    } else {
+        let what = format!("{} in {}", counted(objects, "object"), counted(releases.len(), "release"));
+        format!("{country} {domain} received {what} of this hub since {since}.\n\n{}", table.render())
+    };
+    text.push_str(&impact::commands::gaps(answer));
+    text
+}

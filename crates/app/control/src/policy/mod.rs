@@ -1,0 +1,184 @@
+//! The policy in force, its history, and adopting a national bundle.
+
+pub mod commands;
+pub mod text;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
+use cresset_api::orders::{GateWord, OrderRecord, Orders, reason_of};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::two_person::OperatorApproval;
+use cresset_hub::policy::history::Change;
+use cresset_hub::policy::national::{self, Ordered, Proposal};
+use cresset_hub::policy::{self, Policy};
+use cresset_policy::bundle::BUNDLE_BYTES_MAX;
+use cresset_policy::engine::ENGINE_VERSION;
+use cresset_policy::{Engine, PolicyBundle};
+use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
+use cresset_provenance::Store;
+use parking_lot::Mutex;
+
+use self::types::{
+    AdoptRequest, BundleName, BundleText, BundleTitle, HistoryAnswer, ImportedPolicy, PolicyAnswer, PolicyChange,
+    RollbackRequest,
+};
+
+/// The changes up to an engine. Reading them again goes through every leaf that was logged since.
+type History = (Arc<Engine>, Vec<Change>);
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Policies {
+    pub(super) store: Arc<Store>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) policy: Arc<Policy>,
+    pub(super) orders: Orders,
+    pub(super) history: Arc<Mutex<Option<History>>>,
+}
+
+pub(crate) fn routes(policies: Policies) -> Router {
+    Router::new()
+        .route("/v1/policy", get(in_force).post(adopt))
+        .route("/v1/policy/history", get(history))
+        .route("/v1/policy/rollback", post(roll_back))
+        .with_state(policies)
+}
+
+async fn in_force(State(control): State<Policies>) -> Answer<PolicyAnswer> {
+    Ok(Json(control.policy()?))
+}
+
+/// What was in force when, and by whose order.
+async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
+    let orders = control.orders.orders()?.orders;
+    let mut changes = blocking(move || control.changes()).await?;
+    for change in &mut changes {
+        let order = orders.iter().find(|record| record.by.at == change.at && record.order.starts_with(ORDER));
+        change.by = order.map(|record| record.by.clone());
+    }
+    Ok(Json(HistoryAnswer { changes }))
+}
+
+async fn adopt(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
+    // JSON writes some characters longer than they are.
+    let request = read_json(body, 2 * BUNDLE_BYTES_MAX).await?;
+    Ok(Json(control.adopt_policy(caller, request).await?))
+}
+
+async fn roll_back(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
+    Ok(Json(control.roll_back_policy(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
+}
+
+/// How the records of orders about the policy begin.
+const ORDER: &str = "policy: ";
+
+impl Policies {
+    /// What is in force.
+    pub fn policy(&self) -> Result<PolicyAnswer, ServiceError> {
+        let engine = self.policy.current();
+        let bundles = engine.bundles().iter().map(|digest| describe(self, digest)).collect::<Result<_, _>>()?;
+        let fault = self.policy.fault().map(|fault| fault.to_string());
+        Ok(PolicyAnswer { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
+    }
+
+    /// What was in force when, oldest first, without who ordered it. It blocks.
+    pub fn changes(&self) -> Result<Vec<PolicyChange>, ServiceError> {
+        let engine = self.policy.current();
+        let mut known = self.history.lock();
+        let is_current = |(of, changes): &History| {
+            Arc::ptr_eq(of, &engine)
+                && changes.last().is_some_and(|last| last.index.is_some() && last.bundles == engine.bundles())
+        };
+        if !known.as_ref().is_some_and(is_current) {
+            *known = Some((engine, policy::history::changes(&self.store, &self.log.id)?));
+        }
+        let changes = known.iter().flat_map(|(_, changes)| changes).map(|change| {
+            let names = change.bundles.iter().map(|digest| Ok(describe(self, digest)?.bundle));
+            let bundles = names.collect::<Result<_, ServiceError>>()?;
+            Ok(PolicyChange { index: change.index.map(|index| index.0), at: change.at.0, bundles, by: None })
+        });
+        changes.collect()
+    }
+
+    /// Puts a national bundle in force.
+    pub async fn adopt_policy(&self, caller: Caller, request: AdoptRequest) -> Result<PolicyAnswer, ServiceError> {
+        let by = self.word(caller, request.reason)?;
+        let control = self.clone();
+        let word = said(&by);
+        let proposal = Proposal { name: request.name, version: request.version, policies: request.policies };
+        let adopted = match blocking(move || Ok(national::adopt(&control.policy, &proposal, &word)?)).await? {
+            Ordered::Done(adopted) => adopted,
+            Ordered::SecondWord(until) => return self.first_word("adopt another policy", by, until),
+        };
+        let order = format!("{ORDER}adopt {} version {} ({})", adopted.name, adopted.version, adopted.digest());
+        self.orders.record(OrderRecord { order, by });
+        self.policy()
+    }
+
+    /// Takes the national bundle back.
+    pub async fn roll_back_policy(
+        &self,
+        caller: Caller,
+        request: RollbackRequest,
+    ) -> Result<PolicyAnswer, ServiceError> {
+        let by = self.word(caller, request.reason)?;
+        let control = self.clone();
+        let word = said(&by);
+        let before = match blocking(move || Ok(national::roll_back(&control.policy, &word)?)).await? {
+            Ordered::Done(before) => before,
+            Ordered::SecondWord(until) => return self.first_word("go back to the policy before", by, until),
+        };
+        let before = before.map_or_else(
+            || "none".to_owned(),
+            |before| format!("{} version {} ({})", before.name, before.version, before.digest()),
+        );
+        self.orders.record(OrderRecord { order: format!("{ORDER}go back to {before}"), by });
+        self.policy()
+    }
+
+    /// Keeps the officers' bundle, and puts it in force if the roster names it.
+    pub(super) async fn import_policy(&self, bundle: PolicyBundle) -> Result<ImportedPolicy, ServiceError> {
+        let digest = policy::import(&self.policy, &bundle)?;
+        let agreed = self.log.membership.snapshot().roster.body().policy == Some(digest);
+        if agreed {
+            let control = self.clone();
+            blocking(move || Ok(policy::settle(&control.policy)?)).await?;
+        }
+        Ok(ImportedPolicy { name: bundle.name, version: bundle.version, digest: digest.to_string(), agreed })
+    }
+
+    /// Records who wants a change that takes two people. What is in force stays.
+    fn first_word(&self, what: &str, by: GateWord, until: UnixSeconds) -> Result<PolicyAnswer, ServiceError> {
+        self.orders.record(OrderRecord { order: format!("first of two words: {what}"), by });
+        Ok(PolicyAnswer { second_word_until: Some(until.0), ..self.policy()? })
+    }
+
+    fn word(&self, caller: Caller, reason: String) -> Result<GateWord, ServiceError> {
+        let uid = caller.person()?;
+        Ok(GateWord { uid, reason: reason_of(reason)?, at: self.log.now().0 })
+    }
+}
+
+fn said(by: &GateWord) -> OperatorApproval {
+    OperatorApproval { uid: by.uid, about: String::new(), reason: by.reason.clone(), at: UnixSeconds(by.at) }
+}
+
+/// Name and text of a bundle; only the digest if it is not here.
+fn describe(control: &Policies, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
+    let bundle = policy::stored(&control.store, digest)?;
+    let title = bundle.as_ref().map(|bundle| BundleTitle {
+        layer: bundle.layer,
+        name: bundle.name.clone(),
+        version: bundle.version,
+    });
+    let policies = bundle.map(|bundle| bundle.policies).unwrap_or_default();
+    Ok(BundleText { bundle: BundleName { digest: digest.to_string(), title }, policies })
+}

@@ -1,0 +1,86 @@
+//! The policy in force in words.
+
+use cresset_api::Table;
+use cresset_hub::text::{clean, time};
+use cresset_policy::Layer;
+
+use super::types::{BundleName, BundleText, HistoryAnswer, PolicyAnswer};
+
+/// What is in force.
+pub(crate) fn in_force(answer: &PolicyAnswer) -> String {
+    let mut table = Table::headed(0, &["layer", "bundle", "version", "digest"]);
+    for BundleText { bundle, .. } in &answer.bundles {
+        match &bundle.title {
+            Some(title) => table.row([title.layer.name(), &title.name, &title.version.to_string(), &bundle.digest]),
+            None => table.row(["?", "not here any more", "", &bundle.digest]),
+        }
+    }
+    let fault = answer.fault.as_ref().map(|fault| {
+        let lines: Vec<String> = fault.lines().map(clean).collect();
+        format!("\nNothing is released: {}\n", lines.join("\n"))
+    });
+    let waits = answer.second_word_until.map(|until| {
+        format!(
+            "\nRecorded, and not carried out yet: rules in force want a second person, so this takes two users too.\nA second one must give the \
+             same order before {}.\n",
+            time(until)
+        )
+    });
+    table.render() + &fault.unwrap_or_default() + &waits.unwrap_or_default()
+}
+
+/// The rules of one layer.
+pub fn text(bundle: &BundleText) -> String {
+    bundle.policies.lines().map(|line| clean(&line.replace('\t', "    ")) + "\n").collect()
+}
+
+/// Every change, oldest first.
+pub(crate) fn history(answer: &HistoryAnswer) -> String {
+    let mut table = Table::headed(0, &["from leaf", "since", "above the baseline", "who and why"]);
+    for change in &answer.changes {
+        let from = change.index.map_or_else(|| "pending".to_owned(), |index| format!("#{index}"));
+        let above: Vec<String> = change.bundles.iter().skip(1).map(name).collect();
+        let above = if above.is_empty() { "nothing".to_owned() } else { above.join(", ") };
+        let by = change.by.as_ref().map(|by| format!("user {}: {}", by.uid, by.reason));
+        table.row([
+            &from,
+            &time(change.at),
+            &above,
+            &by.unwrap_or_else(|| "the roster, or another program".to_owned()),
+        ]);
+    }
+    table.render()
+}
+
+fn name(bundle: &BundleName) -> String {
+    match &bundle.title {
+        Some(title) if title.layer == Layer::Consortium => {
+            format!("{} {} (consortium)", title.name, title.version)
+        }
+        Some(title) => format!("{} {}", title.name, title.version),
+        None => bundle.digest.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::types::{BundleTitle, PolicyChange};
+    use cresset_api::orders::GateWord;
+
+    #[test]
+    fn a_history_names_who_changed_what() {
+        let bundle = |layer: Layer| BundleName {
+            digest: "ab".to_owned(),
+            title: Some(BundleTitle { layer, name: "law".to_owned(), version: 2 }),
+        };
+        let bundles = vec![bundle(Layer::Baseline), bundle(Layer::Consortium), bundle(Layer::National)];
+        let by = GateWord { uid: 7, reason: "the law changed".to_owned(), at: 9 };
+        let first = PolicyChange { index: Some(2), at: 3, bundles: bundles[..1].to_vec(), by: None };
+        let second = PolicyChange { index: None, at: 9, bundles, by: Some(by) };
+        let text = history(&HistoryAnswer { changes: vec![first, second] });
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(lines[1].starts_with("#2 ") && lines[1].contains("nothing"), "{text}");
+        assert!(lines[2].contains("law 2 (consortium), law 2") && text.contains("user 7: the law changed"), "{text}");
+    }
+}

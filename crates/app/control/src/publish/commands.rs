@@ -1,0 +1,400 @@
+//! `cresset publish`.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use cresset_api::arguments::LaneArgument;
+use cresset_api::client::{Client, ClientError, Query};
+use cresset_api::error::ErrorCode;
+use cresset_api::output::publish::{FileOutcome, exit_code, progress};
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files, inputs, output};
+use cresset_hub::config::UnreadText;
+use cresset_hub::duration;
+use cresset_hub::inputs::Inputs;
+use cresset_hub::publish::response::{HoldAnswer, PublishAnswer, Reassessment};
+use cresset_policy::Source;
+use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
+use data_encoding::BASE64;
+use serde::Serialize;
+
+use super::types::{ConfirmWithdrawalsRequest, ReassessRequest, UndoRequest};
+use super::{text, unread};
+use crate::documents::{Documents, FileOptions};
+use crate::policy::commands::check;
+
+/// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
+const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct PublishArguments {
+    #[command(subcommand)]
+    pub command: Option<PublishCommand>,
+    /// MISP, STIX, CSAF, IntelMQ, Sigma or YARA files, or indicator lists as text, CSV or Markdown, optionally gzipped; spreadsheets (.xlsx, .ods); a directory of JSON or rule files; or `-` for standard input.
+    #[arg(required = true)]
+    pub file: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) options: FileOptions,
+    /// For a list with text that the hub does not understand: ask (hold without a terminal), hold it for review, or warn and publish [default: as configured, else ask at a terminal and warn without one].
+    #[arg(long, value_name = "ask|hold|warn")]
+    pub(crate) unread_text: Option<UnreadText>,
+    /// TLP for objects that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
+    #[arg(long, value_name = "TLP")]
+    pub(crate) label: Option<String>,
+    /// Replace a narrower MISP distribution of your own events: connected, all. Never changes a label; recorded for the auditor.
+    #[arg(long, value_name = "LEVEL")]
+    pub(crate) distribution: Option<String>,
+    /// Sharing groups by name or id, comma-separated.
+    #[arg(long, value_name = "GROUP,..")]
+    pub(crate) group: Option<String>,
+    /// Hubs by country, domain or id, comma-separated.
+    #[arg(long, value_name = "HUB,..")]
+    pub(crate) to: Option<String>,
+    /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
+    #[arg(long)]
+    pub(crate) only: bool,
+    /// Priority.
+    #[arg(long, value_enum, default_value = "normal")]
+    pub(crate) lane: LaneArgument,
+    /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+    pub(crate) hold: Option<u64>,
+    /// Every holder destroys it at this time (2027-06-30, 2027-06-30T12:00:00Z), and so does this hub.
+    #[arg(long, value_name = "TIME", conflicts_with = "plan")]
+    pub(crate) destroy_by: Option<String>,
+    /// The same after a period (90d, 12h), or by a retention class of the configuration.
+    #[arg(long, value_name = "CLASS", conflicts_with = "plan")]
+    pub(crate) retention: Option<String>,
+    /// Let other hubs learn by private matching that this hub has these values. It is stored here even if no other hub gets it.
+    #[arg(long, conflicts_with = "plan")]
+    pub(crate) matchable: bool,
+    /// An object that this is derived from, as UUID or UUID@VERSION, or a file that lists them. Repeatable. The hub withdraws it when one of them is withdrawn. FILE.inputs beside a file adds inputs for that file. A new version keeps its inputs, unless you name others or `none`.
+    #[arg(long, value_name = "UUID|LIST", conflicts_with = "plan")]
+    pub(crate) derived_from: Vec<String>,
+    /// If it restricts more than five stored STIX files, withdraw their earlier versions without waiting for `cresset publish confirm`.
+    #[arg(long)]
+    pub(crate) confirm_withdrawals: bool,
+    /// Send only if the result still matches this plan file.
+    #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
+    pub(crate) plan: Option<PathBuf>,
+    /// Show who would receive what, and send nothing.
+    #[arg(long, conflicts_with = "hold")]
+    pub(crate) dry_run: bool,
+    /// Try these national policies in the dry run: a .cedar file or a directory of them.
+    #[arg(long, value_name = "POLICIES", requires = "dry_run", conflicts_with = "plan_out")]
+    pub(crate) policy: Option<PathBuf>,
+    /// Save the plan to a file, for `cresset plan approve` and --plan.
+    #[arg(long, value_name = "PLAN", requires = "dry_run")]
+    pub(crate) plan_out: Option<PathBuf>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum PublishCommand {
+    /// List publishes that are on hold or were not sent.
+    Waiting,
+    /// Cancel a publish that is on hold.
+    Undo(UndoRequest),
+    /// Carry out the withdrawals that wait because one publish restricted many stored STIX files.
+    Confirm(ConfirmWithdrawalsRequest),
+    /// Publish stored STIX files again without the restrictions that no stored object explains any more.
+    Reassess(ReassessRequest),
+}
+
+/// `configured` is `[publish] unread_text`.
+pub fn run(client: &Client, arguments: &PublishArguments, configured: Option<UnreadText>, output: Output) -> Outcome {
+    match &arguments.command {
+        Some(PublishCommand::Waiting) => output.finish(&client.get("/v1/holds")?, text::holds),
+        Some(PublishCommand::Undo(request)) => output.finish(&client.post("/v1/holds/undo", request)?, text::undone),
+        Some(PublishCommand::Confirm(request)) => {
+            output.finish(&client.post("/v1/publish/confirm", request)?, text::confirmed)
+        }
+        Some(PublishCommand::Reassess(request)) => {
+            let result: Reassessment = client.post("/v1/publish/reassess", request)?;
+            output.print(&result, text::reassessed);
+            Ok(if result.failed.is_empty() { ExitCode::Ok } else { ExitCode::Failure })
+        }
+        None => publish(client, arguments, configured, output),
+    }
+}
+
+/// The answers to all requests of one command.
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    answer: PublishAnswer,
+    /// Each request is held by itself.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    further_holds: Vec<HoldAnswer>,
+    /// What became of each file, unless all are MISP's.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    files: Vec<FileOutcome>,
+}
+
+fn publish(client: &Client, arguments: &PublishArguments, configured: Option<UnreadText>, output: Output) -> Outcome {
+    let mut documents = Documents::check(&arguments.file, &arguments.options)?;
+    let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
+    let policies = arguments.policy.as_deref().map(Source::read).transpose()?;
+    let is_one_plan = plan.is_some() || arguments.plan_out.is_some();
+    let mut batches = if is_one_plan { vec![documents.one_batch()?] } else { documents.batches() };
+    let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
+    let is_only_file = documents.files.len() == 1 && documents.failed.is_empty();
+    let inputs = inputs::of_arguments(&arguments.derived_from)?;
+    if unread::must_hold(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
+        documents.hold_unread();
+    }
+    let sender = Sender { client, arguments, documents: &documents, plan, policies, inputs };
+    if is_all_or_nothing && batches.len() > 1 && !arguments.dry_run {
+        // The hub checks a request as a whole; across requests it takes a dry run.
+        batches.iter().try_for_each(|batch| sender.send_all(batch.clone(), true).map(drop))?;
+    }
+    let answer = PublishAnswer { objects: Vec::new(), plan: None, hold: None };
+    let files = documents.failed.iter().map(FileOutcome::failed).collect();
+    let mut report = Report { answer, further_holds: Vec::new(), files };
+    let mut failure = None;
+    batches.reverse();
+    while let Some(batch) = batches.pop() {
+        let send = if is_all_or_nothing { Sender::send_all } else { Sender::send };
+        match send(&sender, batch.clone(), arguments.dry_run) {
+            Ok(answer) => report.add(answer, &sender, batch),
+            Err(error) if !is_all_or_nothing && !is_only_file && sender.is_fault_of_a_file(&error) => {
+                // Halving finds the files that the hub refuses, and the others go.
+                let middle = batch.start + batch.len() / 2;
+                match batch.len() {
+                    1 => report.files.push(FileOutcome::failed(&sender.of_file(batch.start, error))),
+                    _ => batches.extend([middle..batch.end, batch.start..middle]),
+                }
+            }
+            Err(error) if report.answer.objects.is_empty() => return Err(error),
+            // What is out by now is still reported.
+            Err(error) => {
+                failure = Some(error);
+                break;
+            }
+        }
+    }
+    if documents.failed.is_empty() && documents.files.iter().all(|document| document.is_misp()) {
+        report.files.clear();
+    }
+    if let Some(path) = &arguments.plan_out {
+        let plan = report.answer.plan.as_ref().ok_or(CommandError::BadAnswer)?;
+        files::write(path, &BASE64.decode(plan.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
+    }
+    output.print(&report, |report| {
+        let holds = report.further_holds.iter().map(output::publish::on_hold);
+        std::iter::once(output::publish::with_files(&report.answer, &report.files)).chain(holds).collect()
+    });
+    let has_failed_file = report.files.iter().any(|file| file.error.is_some());
+    let code = match exit_code(&report.answer) {
+        _ if has_failed_file => ExitCode::Failure,
+        // Staying at home is what was asked for.
+        ExitCode::NothingReleased if arguments.matchable => progress(&report.answer),
+        code => code,
+    };
+    failure.map_or(Ok(code), Err)
+}
+
+impl Report {
+    fn add(&mut self, mut answer: PublishAnswer, sender: &Sender<'_>, batch: Range<usize>) {
+        let mut objects = answer.objects.iter_mut();
+        for document in sender.documents.files.get(batch).unwrap_or_default() {
+            let mut uuids = Vec::new();
+            for object in objects.by_ref().take(document.objects) {
+                if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
+                    *command = completed(command, sender.arguments, &document.path);
+                }
+                object.warnings.extend(document.notes.iter().cloned());
+                uuids.push(object.uuid.clone());
+            }
+            let layout = document.layout.clone().filter(|_| sender.arguments.dry_run);
+            self.files.push(FileOutcome::read(&document.path, document.format, uuids).with_layout(layout));
+        }
+        self.answer.objects.extend(answer.objects);
+        self.answer.plan = answer.plan;
+        match self.answer.hold {
+            None => self.answer.hold = answer.hold,
+            Some(_) => self.further_holds.extend(answer.hold),
+        }
+    }
+}
+
+/// Sends files under the options of one command.
+struct Sender<'a> {
+    client: &'a Client,
+    arguments: &'a PublishArguments,
+    documents: &'a Documents,
+    plan: Option<Vec<u8>>,
+    policies: Option<Source>,
+    /// Of every file.
+    inputs: Option<Inputs>,
+}
+
+impl Sender<'_> {
+    fn send(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishAnswer, CommandError> {
+        let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
+        let inputs = self.inputs_of(batch.start).map(String::from);
+        let query = self
+            .query(dry_run)
+            .with("derived_from_bytes", inputs.as_ref().map(String::len))
+            .with("media_type", self.documents.media_type(batch.start))
+            .with("hold_s", self.arguments.hold)
+            .with("policy_bytes", self.policies.as_ref().map(|policies| policies.text().len()))
+            .with("plan_out", Some(self.arguments.plan_out.is_some()))
+            .with("plan_bytes", self.plan.as_ref().map(Vec::len));
+        let front = [inputs.unwrap_or_default().into_bytes(), front.unwrap_or_default()].concat();
+        let body = self.documents.body(front, batch)?;
+        self.client
+            .upload("/v1/publish", query, body)
+            .map_err(CommandError::from)
+            .inspect_err(|_| self.policies.iter().for_each(|source| check::point_out(self.client, source)))
+    }
+
+    /// The inputs of a request that begins with this file. A plan has its own.
+    fn inputs_of(&self, file: usize) -> Option<Inputs> {
+        let own = self.documents.inputs(file).filter(|_| self.plan.is_none());
+        inputs::union(self.inputs.iter().chain(own).cloned())
+    }
+
+    /// As [`Self::send`], and an error names the first of several files that the hub refuses by itself.
+    fn send_all(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishAnswer, CommandError> {
+        self.send(batch.clone(), dry_run).map_err(|error| {
+            if batch.len() == 1 && self.documents.inputs(batch.start).is_some() && self.is_fault_of_a_file(&error) {
+                return self.of_file(batch.start, error);
+            }
+            let mut files = if batch.len() > 1 && self.is_fault_of_a_file(&error) { batch } else { 0..0 };
+            let refusal = |file: usize| {
+                let body = self.documents.body(Vec::new(), file..file + 1).ok()?;
+                let error = self.try_out(body, self.documents.media_type(file)).err()?;
+                matches!(error, CommandError::Client(ClientError::Refused(_))).then(|| self.of_file(file, error))
+            };
+            files.find_map(refusal).unwrap_or(error)
+        })
+    }
+
+    fn try_out(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishAnswer, CommandError> {
+        Ok(self.client.upload("/v1/publish", self.query(true).with("media_type", media_type), body)?)
+    }
+
+    fn is_fault_of_a_file(&self, error: &CommandError) -> bool {
+        let is_refusal =
+            matches!(error, CommandError::Client(ClientError::Refused(no)) if no.code == ErrorCode::Refused);
+        is_refusal && self.try_out(PROBE.to_vec(), None).is_ok()
+    }
+
+    /// The hub's refusal, as an error of one file.
+    fn of_file(&self, file: usize, error: CommandError) -> CommandError {
+        let CommandError::Client(ClientError::Refused(no)) = error else { return error };
+        CommandError::Input { path: self.documents.path(file).to_owned(), cause: no.error, hint: no.hint }
+    }
+
+    fn query(&self, dry_run: bool) -> Query {
+        let arguments = self.arguments;
+        let lane = match arguments.lane {
+            LaneArgument::Urgent => "urgent",
+            LaneArgument::Normal => "normal",
+        };
+        Query::default()
+            .with("group", arguments.group.as_ref())
+            .with("to", arguments.to.as_ref())
+            .with("only", Some(arguments.only))
+            .with("label", arguments.label.as_ref())
+            .with("distribution", arguments.distribution.as_ref())
+            .with("destroy_by", arguments.destroy_by.as_ref())
+            .with("retention", arguments.retention.as_ref())
+            .with("matchable", arguments.matchable.then_some(true))
+            .with("lane", Some(lane))
+            .with("confirm_withdrawals", arguments.confirm_withdrawals.then_some(true))
+            .with("dry_run", Some(dry_run))
+    }
+}
+
+/// The command that the hub suggests, with the file's name and the options that were given already.
+fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
+    let mut words = Vec::new();
+    let given = [
+        ("--format", &arguments.options.format),
+        ("--title", &arguments.options.title),
+        ("--encoding", &arguments.options.encoding),
+    ];
+    words.extend(given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
+    words.extend(arguments.options.columns.iter().map(|column| format!("--column {}", quoted(column))));
+    words.extend(arguments.options.seen.iter().map(|seen| format!("--seen {}", quoted(seen))));
+    if suggested.starts_with("cresset publish ") {
+        words.extend(arguments.unread_text.map(|mode| format!("--unread-text {mode:?}").to_lowercase()));
+        let given = [
+            ("--label", &arguments.label),
+            ("--distribution", &arguments.distribution),
+            ("--group", &arguments.group),
+            ("--to", &arguments.to),
+            ("--destroy-by", &arguments.destroy_by),
+            ("--retention", &arguments.retention),
+        ];
+        let given = given.into_iter().filter(|(option, _)| !suggested.contains(option));
+        words.extend(given.filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
+        words.extend(arguments.derived_from.iter().map(|input| format!("--derived-from {}", quoted(input))));
+        words.extend(arguments.only.then(|| "--only".to_owned()));
+        words.extend(arguments.matchable.then(|| "--matchable".to_owned()));
+    }
+    let is_repeated = suggested.starts_with("cresset publish ") && arguments.options.not_inspected;
+    words.extend(is_repeated.then(|| "--not-inspected".to_owned()));
+    words.push(quoted(&path.to_string_lossy()));
+    suggested.replacen("FILE", &words.join(" "), 1)
+}
+
+/// A word as a shell reads it back.
+fn quoted(word: &str) -> String {
+    let is_plain = word.chars().all(|c| c.is_alphanumeric() || "-_./+,:=@".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_hub::publish::response::LeafState;
+
+    use super::*;
+    use cresset_hub::publish::response::{Carrier, HubRelease, LeafPosition, PublishedObject, UnitLabel};
+
+    fn answer(released: usize, state: LeafState) -> PublishAnswer {
+        let unit = |position| UnitLabel { position, label: "attribute url".into(), tlp: "GREEN".into() };
+        let hub = HubRelease {
+            country: "EE".into(),
+            domain: "ee.hub.example".into(),
+            released: (0..released).map(unit).collect(),
+            held: [].into(),
+            carrier: Carrier::Audience,
+        };
+        let release = LeafPosition { state, origin: "o".into(), index: None, size: None, leaf_hash: None };
+        PublishAnswer {
+            objects: vec![PublishedObject {
+                uuid: "u".into(),
+                version: 1,
+                units: 1,
+                hubs: vec![hub],
+                views: Vec::new(),
+                release: Some(release),
+                refused: None,
+                unclear: Vec::new(),
+                second_person: Vec::new(),
+                quality: Default::default(),
+                warnings: Vec::new(),
+                overridden: None,
+                not_released: None,
+                earlier: Vec::new(),
+                affected: Vec::new(),
+                inputs: None,
+            }],
+            plan: None,
+            hold: None,
+        }
+    }
+
+    #[test]
+    fn the_exit_code_tells_signed_pending_and_nothing_apart() {
+        assert_eq!(exit_code(&answer(1, LeafState::Signed)), ExitCode::Ok);
+        assert_eq!(exit_code(&answer(1, LeafState::Pending)), ExitCode::Pending);
+        assert_eq!(exit_code(&answer(0, LeafState::Signed)), ExitCode::NothingReleased);
+        let mut refused = answer(1, LeafState::Signed);
+        refused.objects[0].refused = Some("it belongs to another hub".into());
+        assert_eq!(exit_code(&refused), ExitCode::Failure);
+    }
+}

@@ -1,0 +1,75 @@
+//! Publishes on hold.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{Orders, reason_of};
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::report::hold_answer;
+use cresset_hub::publish::response::HoldAnswer;
+use cresset_hub::publish::{Publisher, hold};
+use cresset_provenance::queues::QueueNumber;
+
+use super::types::{HoldsAnswer, UndoRequest};
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Holds {
+    pub(crate) publisher: Arc<Publisher>,
+    pub(crate) orders: Orders,
+}
+
+pub(crate) fn routes(service: Holds) -> Router {
+    Router::new().route("/v1/holds", get(holds)).route("/v1/holds/undo", post(undo)).with_state(service)
+}
+
+async fn holds(State(control): State<Holds>) -> Answer<HoldsAnswer> {
+    Ok(Json(control.holds()?))
+}
+
+async fn undo(State(control): State<Holds>, caller: Caller, body: Body) -> Answer<HoldAnswer> {
+    Ok(Json(control.undo(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
+}
+
+/// Objects that a record of an order names.
+const OBJECTS_NAMED: usize = 3;
+
+impl Holds {
+    /// Publishes in their hold window.
+    pub fn holds(&self) -> Result<HoldsAnswer, ServiceError> {
+        let holds = hold::list(&self.publisher)?;
+        Ok(HoldsAnswer {
+            holds: holds.iter().map(|(number, held)| hold_answer(&self.publisher, *number, held)).collect(),
+        })
+    }
+
+    /// Takes one back.
+    pub fn undo(&self, caller: Caller, request: UndoRequest) -> Result<HoldAnswer, ServiceError> {
+        let uid = caller.person()?;
+        let reason = if request.reason.trim().is_empty() { String::new() } else { reason_of(request.reason)? };
+        let number = QueueNumber(request.id);
+        let held = hold::undo(&self.publisher, number)?;
+        let answer = hold_answer(&self.publisher, number, &held);
+        let objects: Vec<&str> = answer.objects.iter().map(|object| object.uuid.as_str()).take(OBJECTS_NAMED).collect();
+        let order = format!("take back publish {} ({})", request.id, objects.join(", "));
+        self.orders.note(uid, order, reason);
+        Ok(answer)
+    }
+
+    /// What people have to be told of publishes on hold.
+    pub(crate) fn hold_warning(&self) -> Option<String> {
+        match hold::list(&self.publisher) {
+            Ok(holds) => {
+                let refused = holds.iter().filter(|(_, held)| held.refused.is_some()).count();
+                (refused > 0)
+                    .then(|| format!("{refused} publishes on hold did not go out; `cresset publish waiting` says why"))
+            }
+            Err(error) => Some(error.to_string()),
+        }
+    }
+}

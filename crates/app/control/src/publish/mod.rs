@@ -1,0 +1,108 @@
+//! Publishing a document.
+
+pub mod commands;
+pub mod holds;
+pub(crate) mod text;
+pub mod types;
+pub(crate) mod unread;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, Uploads, asked, read, read_json};
+use cresset_api::orders::Orders;
+use cresset_hub::error::ServiceError;
+use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
+use cresset_hub::publish::Publisher;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::{PublishAnswer, Reassessment};
+use cresset_hub::withdrawal::Withdrawals;
+use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
+use cresset_policy::source::SOURCE_BYTES_MAX;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use tokio::task::block_in_place;
+
+use self::types::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
+use crate::withdrawals::parse_uuid;
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Publishing {
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) uploads: Uploads,
+    pub(super) withdrawals: Arc<Withdrawals>,
+    pub(super) orders: Orders,
+}
+
+pub(crate) fn routes(publishing: Publishing) -> Router {
+    Router::new()
+        .route("/v1/publish", post(publish))
+        .route("/v1/publish/confirm", post(confirm))
+        .route("/v1/publish/reassess", post(reassess))
+        .with_state(publishing)
+}
+
+async fn publish(
+    State(control): State<Publishing>,
+    caller: Caller,
+    query: Asked<PublishQuery>,
+    body: Body,
+) -> Answer<PublishAnswer> {
+    let query = asked(query)?;
+    let _permit = control.uploads.permit()?;
+    let document_bytes_max = usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX);
+    let plan_bytes_max = if query.plan_bytes.is_some() { PLAN_FILE_BYTES_MAX } else { 0 };
+    let policy_bytes_max = if query.policy_bytes.is_some() { SOURCE_BYTES_MAX } else { 0 };
+    let list_bytes_max = if query.derived_from_bytes.is_some() { INPUT_LIST_BYTES_MAX } else { 0 };
+    let body =
+        read(body, document_bytes_max.saturating_add(plan_bytes_max + policy_bytes_max + list_bytes_max)).await?;
+    Ok(Json(control.publish(caller, body, query).await?))
+}
+
+/// Carries out the withdrawals that wait because one publish caused many.
+async fn confirm(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<ConfirmWithdrawalsResponse> {
+    let ConfirmWithdrawalsRequest { dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
+    let uid = caller.person()?;
+    let withdrawals = &control.withdrawals;
+    let objects = block_in_place(|| if dry_run { withdrawals.unconfirmed() } else { withdrawals.confirm_too_wide() })?;
+    if !dry_run && !objects.is_empty() {
+        let order = format!("confirm the withdrawal of earlier versions of {} objects", objects.len());
+        block_in_place(|| control.orders.note(uid, order, String::new()));
+    }
+    Ok(Json(ConfirmWithdrawalsResponse { dry_run, objects: objects.iter().map(ObjectUuid::hyphenated).collect() }))
+}
+
+/// Lifts restrictions of stored STIX documents that no stored object explains.
+async fn reassess(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<Reassessment> {
+    let ReassessRequest { objects, all, dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
+    let uid = caller.person()?;
+    if all != objects.is_empty() {
+        return Err(ServiceError::usage("give either `objects` or `all`").into());
+    }
+    let uuids = objects.iter().map(|text| parse_uuid(text)).collect::<Result<Vec<_>, _>>()?;
+    let result = block_in_place(|| {
+        if !dry_run {
+            let named = if all { "all STIX objects".to_owned() } else { format!("{} STIX objects", uuids.len()) };
+            control.orders.note(uid, format!("reassess {named}"), String::new());
+        }
+        control.publisher.reassess(uid, (!all).then_some(uuids), dry_run)
+    });
+    Ok(Json(result?))
+}
+
+impl Publishing {
+    /// Publishes a document for a caller of the control API.
+    pub async fn publish(
+        &self,
+        caller: Caller,
+        body: Vec<u8>,
+        query: PublishQuery,
+    ) -> Result<PublishAnswer, ServiceError> {
+        self.publisher.publish_file(caller.uid, body, query).await
+    }
+}

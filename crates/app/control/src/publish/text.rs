@@ -1,0 +1,112 @@
+//! Holds, confirmations and reassessments as text.
+
+use cresset_api::Table;
+use cresset_api::output::affected::list;
+use cresset_api::output::counted;
+use cresset_hub::publish::response::{HeldObject, HoldAnswer, Reassessment};
+use cresset_hub::text::{clean, time};
+
+use super::types::{ConfirmWithdrawalsResponse, HoldsAnswer};
+
+/// Everything on hold.
+pub(crate) fn holds(answer: &HoldsAnswer) -> String {
+    if answer.holds.is_empty() {
+        return "Nothing is on hold.\n".to_owned();
+    }
+    let mut table = Table::headed(0, &["id", "goes out", "by user", "object", "to"]);
+    for hold in &answer.holds {
+        let due = if hold.refused.is_some() { "NOT BY ITSELF".to_owned() } else { time(hold.due) };
+        let id = hold.id.to_string();
+        let by = hold.by.map(|uid| uid.to_string()).unwrap_or_default();
+        let more = if hold.objects.len() > 1 { format!(" and {} more", hold.objects.len() - 1) } else { String::new() };
+        let first = hold.objects.first().map(name).unwrap_or_default();
+        table.row([&id, &due, &by, &format!("{first}{more}"), &hold.recipients.join(" ")]);
+    }
+    let refused = answer.holds.iter().filter_map(|hold| Some((hold.id, hold.refused.as_ref()?)));
+    let refused = refused.map(|(id, reason)| {
+        let reason = clean(&reason.replace('\n', "; "));
+        format!("\n{id} did not go out: {reason}\nPublish the document again, and `cresset publish undo {id}`.\n")
+    });
+    format!("{}{}", table.render(), refused.collect::<String>())
+}
+
+/// One that was taken back.
+pub(crate) fn undone(answer: &HoldAnswer) -> String {
+    let names = |out: bool| -> String {
+        let objects = answer.objects.iter().filter(|object| object.out == out);
+        objects.map(name).collect::<Vec<_>>().join(", ")
+    };
+    let kept = names(false);
+    let out = names(true);
+    let mut text = String::new();
+    if !kept.is_empty() {
+        text.push_str(&format!("Taken back before it went out: {kept}.\n"));
+    }
+    if !out.is_empty() {
+        text.push_str(&format!("Out already, and not taken back by this: {out}.\n"));
+    }
+    text
+}
+
+fn name(object: &HeldObject) -> String {
+    format!("{} version {}", clean(&object.uuid), object.version)
+}
+
+pub(crate) fn confirmed(response: &ConfirmWithdrawalsResponse) -> String {
+    if response.objects.is_empty() {
+        return "No withdrawal waits for a confirmation.".to_owned();
+    }
+    let verb = if response.dry_run { "would be" } else { "are" };
+    let count = counted(response.objects.len(), "object");
+    format!("Earlier versions of {count} {verb} withdrawn:\n  {}", response.objects.join("\n  "))
+}
+
+pub(crate) fn reassessed(result: &Reassessment) -> String {
+    let failed = result.failed.iter().map(|(uuid, cause)| format!("  {uuid}: NOT PUBLISHED: {}\n", clean(cause)));
+    let verb = if result.dry_run { "would be published again" } else { "published again" };
+    let total = format!("{} examined, {} {verb}.", counted(result.examined, "STIX file"), result.affected.len());
+    [list(&result.affected), failed.collect(), total].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_api::output::publish::on_hold;
+
+    use super::*;
+
+    fn hold(refused: Option<&str>) -> HoldAnswer {
+        let object = |uuid: &str, out| HeldObject { uuid: uuid.into(), version: 3, out };
+        HoldAnswer {
+            id: 7,
+            since: 1_790_000_000,
+            due: 1_790_000_300,
+            by: Some(1_001),
+            objects: vec![object("5f1c2d8e", false), object("b3ac0e5e", refused.is_some())],
+            recipients: vec!["EE".into(), "LU".into()],
+            refused: refused.map(str::to_owned),
+        }
+    }
+
+    #[test]
+    fn what_is_on_hold_says_when_it_goes_and_how_to_take_it_back() {
+        let text = on_hold(&hold(None));
+        assert!(text.contains("in 5 min") && text.contains("`cresset publish undo 7`"), "{text}");
+        let list = holds(&HoldsAnswer { holds: vec![hold(None), hold(Some("the policy changed\nhint: again"))] });
+        for part in [
+            "2026-09-21T14:18:20Z",
+            "5f1c2d8e version 3 and 1 more",
+            "EE LU",
+            "NOT BY ITSELF",
+            "7 did not go out: the policy changed; hint",
+        ] {
+            assert!(list.contains(part), "no `{part}` in\n{list}");
+        }
+    }
+
+    #[test]
+    fn nobody_is_told_that_something_came_back_which_is_out() {
+        let text = undone(&hold(Some("the log refused the first object")));
+        assert!(text.contains("Taken back before it went out: 5f1c2d8e version 3.\nOut already"), "{text}");
+        assert!(!undone(&hold(None)).contains("Out already"));
+    }
+}

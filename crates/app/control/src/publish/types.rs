@@ -1,0 +1,56 @@
+//! Dealing with what a publish has done to other objects.
+
+use cresset_hub::publish::response::HoldAnswer;
+use serde::{Deserialize, Serialize};
+
+/// `POST /v1/publish/confirm`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, clap::Args)]
+#[serde(deny_unknown_fields, default)]
+pub struct ConfirmWithdrawalsRequest {
+    /// List the objects, and withdraw nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// The response to it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConfirmWithdrawalsResponse {
+    /// Whether nothing was withdrawn.
+    pub dry_run: bool,
+    /// Hyphenated UUIDs of the objects whose earlier versions are withdrawn.
+    pub objects: Vec<String>,
+}
+
+/// `POST /v1/publish/reassess`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, clap::Args)]
+#[serde(deny_unknown_fields, default)]
+pub struct ReassessRequest {
+    /// UUIDs of STIX files that this hub has published.
+    #[arg(value_name = "UUID", required_unless_present = "all", conflicts_with = "all")]
+    pub objects: Vec<String>,
+    /// Every STIX file that this hub has published.
+    #[arg(long)]
+    pub all: bool,
+    /// Show what would be released, and send nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// `GET /v1/holds`: publishes in their hold window.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HoldsAnswer {
+    /// Oldest first.
+    pub holds: Vec<HoldAnswer>,
+}
+
+/// `POST /v1/holds/undo`.
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
+#[serde(deny_unknown_fields)]
+pub struct UndoRequest {
+    /// Its number in `cresset publish waiting`.
+    pub id: u64,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    #[serde(default)]
+    pub reason: String,
+}

@@ -1,0 +1,70 @@
+//! `cresset gate open` and `cresset next-generation`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use cresset_api::client::Client;
+use cresset_api::orders::GateAnswer;
+use cresset_api::{ExitCode, Outcome, Output, Table, files};
+use cresset_hub::text::{clean, time};
+
+use super::types::{GateRequest, GenerationAnswer, GenerationReason, GenerationRequest};
+
+#[derive(Debug, Subcommand)]
+pub enum GateCommand {
+    /// Allow signing although too few hubs confirmed the log. Two Unix users must run this within ten minutes.
+    Open(GateRequest),
+}
+
+pub fn open(client: &Client, request: &GateRequest, output: Output) -> Outcome {
+    let answer: GateAnswer = client.post("/v1/gate", request)?;
+    output.print(&answer, gate_text);
+    Ok(if answer.open { ExitCode::Ok } else { ExitCode::Pending })
+}
+
+fn gate_text(answer: &GateAnswer) -> String {
+    let words = answer.words.iter().map(|word| format!("  user {}: {}\n", word.uid, clean(&word.reason)));
+    let words: String = words.collect();
+    match answer.until {
+        Some(until) => format!(
+            "Recorded:\n{words}A second user must say the same with `cresset gate open` before {}.\n",
+            time(until)
+        ),
+        None => format!("The gate is open; the hub signs from now on. Recorded:\n{words}"),
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct NextGenerationArguments {
+    /// Why the current log cannot continue.
+    #[arg(long, value_enum)]
+    pub(crate) reason: GenerationReason,
+    /// Where to write the request.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+}
+
+pub fn next(client: &Client, arguments: &NextGenerationArguments, output: Output) -> Outcome {
+    let request = GenerationRequest { reason: arguments.reason };
+    let answer: GenerationAnswer = client.post("/v1/generation", &request)?;
+    files::write_hex(&arguments.out, &answer.request)?;
+    output.finish(&answer, |answer| text(answer, arguments))
+}
+
+fn text(answer: &GenerationAnswer, arguments: &NextGenerationArguments) -> String {
+    let mut table = Table::new(0);
+    table.row(["request", &arguments.out.display().to_string()]);
+    table.row(["new log", &format!("{} ({})", answer.origin, answer.log_id)]);
+    table.row(["continues", &format!("{} at size {}", answer.continues, answer.size)]);
+    if answer.dropped > 0 {
+        table.row([
+            "dropped",
+            &format!("{} leaves; publishes among them are made again in the new log", answer.dropped),
+        ]);
+    }
+    format!(
+        "{}\nNext: send it to the officers, who list it with `cresset-pki roster next --generation FILE`. This hub goes on by \
+         itself once their roster arrives. Run `cresset backup` now: the new log has new keys.\n",
+        table.render()
+    )
+}

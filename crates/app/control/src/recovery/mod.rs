@@ -1,0 +1,82 @@
+//! Recovery of the local log: opening the gate manually, and requesting the next generation.
+
+pub mod commands;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{GateAnswer, GateWord, reason_of};
+use cresset_hub::error::ServiceError;
+use cresset_hub::lifecycle::{Lifecycle, succession};
+use cresset_hub::log::status::{self, LogStatus};
+use cresset_hub::log::two_person::{Consent, OperatorApproval};
+use cresset_protocol::log::manifest::{EndReason, LogManifest};
+use data_encoding::HEXLOWER;
+
+use self::types::{GateRequest, GenerationAnswer, GenerationReason, GenerationRequest};
+use crate::log::Logs;
+
+pub(crate) fn routes(logs: Logs, lifecycle: Arc<Lifecycle>) -> Router {
+    Router::new()
+        .route("/v1/gate", post(gate))
+        .with_state(logs)
+        .route("/v1/generation", post(generation))
+        .with_state(lifecycle)
+}
+
+/// One operator's word that the log may be signed although its gate cannot open by itself.
+async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Body) -> Answer<GateAnswer> {
+    let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let uid = caller.person()?;
+    let can_open = matches!(log.state.standing(), LogStatus::Writer | LogStatus::Unaccounted { .. });
+    if !can_open || log.writer.status().halted {
+        return Err(
+            ServiceError::usage(format!("signing now would fork this log; it is {}", status::signing(&log))).into()
+        );
+    }
+    if log.writer.status().gate_open {
+        return Err(ServiceError::usage("the gate is open").into());
+    }
+    let reason = reason_of(request.reason)?;
+    let word = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
+    let wire = |word: &OperatorApproval| GateWord { uid: word.uid, reason: word.reason.clone(), at: word.at.0 };
+    let second = wire(&word);
+    let answer = match log.state.operators.say(word) {
+        Consent::First { until } => GateAnswer { open: false, words: vec![second], until: Some(until.0) },
+        Consent::Both { first } => GateAnswer { open: true, words: vec![wire(&first), second], until: None },
+    };
+    let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
+    store.policies.put_access(&record)?;
+    if answer.open {
+        tracing::warn!(words = ?answer.words, "two operators open the gate: the log is signed from here on");
+        log.writer.override_gate();
+    }
+    Ok(Json(answer))
+}
+
+/// Makes the request for the next generation of the own log.
+async fn generation(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<GenerationAnswer> {
+    let request: GenerationRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let reason = match request.reason {
+        GenerationReason::Lost => EndReason::Lost,
+        GenerationReason::Forked => EndReason::Forked,
+        GenerationReason::KeyCompromise => EndReason::KeyCompromise,
+        GenerationReason::Planned => EndReason::Planned,
+    };
+    let next = succession::request(&lifecycle, &*lifecycle.keys, reason).await;
+    let next = next.map_err(ServiceError::internal)?;
+    Ok(Json(GenerationAnswer {
+        origin: next.manifest.value().origin.to_string(),
+        log_id: LogManifest::log_id(&next.manifest).to_string(),
+        continues: next.before.origin.to_string(),
+        size: next.before.size.0,
+        dropped: lifecycle.log.logs().log_size(&lifecycle.log.id)?.0.saturating_sub(next.before.size.0),
+        request: HEXLOWER.encode(&next.request),
+    }))
+}

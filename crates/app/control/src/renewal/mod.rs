@@ -1,0 +1,65 @@
+//! New keys, certificates and revocation lists.
+
+pub mod commands;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
+use cresset_hub::error::ServiceError;
+use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::renewal::request::{Order, make};
+use cresset_hub::log::LocalLog;
+use cresset_hub::membership::revocation;
+use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
+use data_encoding::HEXLOWER;
+
+use self::types::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
+
+pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<Lifecycle>) -> Router {
+    Router::new()
+        .route("/v1/crl", post(revocation_list))
+        .with_state(log)
+        .route("/v1/renewal", post(renewal))
+        .with_state(lifecycle)
+}
+
+/// Takes in a revocation list of the issuing CA.
+async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> Answer<RevocationAnswer> {
+    let list = read(body, REVOCATION_LIST_BYTES_MAX).await?;
+    let work = move || revocation::take_in(&log.membership, &list, log.now()).map_err(ServiceError::integrity);
+    let taken = blocking(work).await?;
+    Ok(Json(RevocationAnswer {
+        entries: taken.list.entries.len(),
+        counting: taken.counting,
+        roster: taken.roster.0,
+        next_update: taken.list.next_update.0,
+    }))
+}
+
+/// Makes the keys and the request that the officers list.
+async fn renewal(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<RenewalAnswer> {
+    let order: RenewalOrder = read_json(body, REQUEST_BYTES_MAX).await?;
+    let wants = |kind: KeyKind| order.keys.contains(&kind);
+    let order = Order {
+        log: wants(KeyKind::Log),
+        encryption: wants(KeyKind::Encryption),
+        tls: wants(KeyKind::Tls),
+        authentication: wants(KeyKind::Authentication),
+        at_once: order.at_once,
+    };
+    let made = blocking(move || make(&lifecycle, &order).map_err(ServiceError::internal)).await?;
+    Ok(Json(RenewalAnswer {
+        log_keys: made.log_keys,
+        tls_key: made.tls_key,
+        authentication_key: made.authentication_key,
+        encryption_periods: made.periods.iter().map(|period| period.0).collect(),
+        digest: HEXLOWER.encode(&made.digest),
+        request: HEXLOWER.encode(&made.request),
+        supplement: made.supplement.map(|bytes| HEXLOWER.encode(&bytes)),
+    }))
+}

@@ -1,0 +1,64 @@
+//! `cresset review` and `cresset held`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use cresset_api::client::Client;
+use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+
+use super::text;
+use super::types::{AnswerRequest, AnsweredCase, CaseSummary, ReviewOrder};
+
+#[derive(Debug, Subcommand)]
+pub enum ReviewCommand {
+    /// List the waiting items, oldest first.
+    List,
+    /// Show one item: why it waits, its content, and your options.
+    Show {
+        /// Its number in `cresset review list`.
+        id: u64,
+    },
+    #[command(flatten)]
+    Order(ReviewOrder),
+    /// Supply a missing label or role for your own object, or dismiss a false alarm, and publish the new version.
+    Answer(ReviewAnswerArguments),
+}
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("answer").required(true).multiple(true).args(["label", "role", "distribution", "false_alarm"]))]
+pub struct ReviewAnswerArguments {
+    #[command(flatten)]
+    pub(crate) request: AnswerRequest,
+    /// Write the corrected document instead of publishing it.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+}
+
+pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome {
+    let (order, words) = match command {
+        ReviewCommand::List => return output.finish(&client.get("/v1/review")?, text::list),
+        ReviewCommand::Show { id } => return output.finish(&client.get(&format!("/v1/review/{id}"))?, text::case),
+        ReviewCommand::Answer(arguments) => return answer(client, arguments, output),
+        ReviewCommand::Order(order @ ReviewOrder::Release { .. }) => {
+            (order, "It is served from now on, and its owner is told.")
+        }
+        ReviewCommand::Order(order @ ReviewOrder::Drop { .. }) => (order, "It does not wait any more."),
+    };
+    let case: CaseSummary = client.post("/v1/review", order)?;
+    output.finish(&case, |case| text::decided(case, words))
+}
+
+pub fn held(client: &Client, output: Output) -> Outcome {
+    output.finish(&client.get("/v1/held")?, text::held)
+}
+
+fn answer(client: &Client, arguments: &ReviewAnswerArguments, output: Output) -> Outcome {
+    let request = AnswerRequest { document: arguments.out.is_some(), ..arguments.request.clone() };
+    let answer: AnsweredCase = client.post("/v1/review/answer", &request)?;
+    if let Some(path) = &arguments.out {
+        let document = answer.document.as_ref().ok_or(CommandError::BadAnswer)?;
+        files::write_private(path, document.as_bytes())?;
+    }
+    output.print(&answer, text::answered);
+    Ok(answer.published.as_ref().map_or(ExitCode::Ok, cresset_api::output::publish::exit_code))
+}

@@ -1,0 +1,130 @@
+//! The review queue in words.
+
+use cresset_api::Table;
+use cresset_api::output::publish;
+use cresset_hub::text::{clean, span, time};
+
+use super::types::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
+
+/// Everything that waits for a person.
+pub fn list(answer: &ReviewAnswer) -> String {
+    if answer.cases.is_empty() {
+        return "Nothing waits for review.\n".to_owned();
+    }
+    let mut table = Table::headed(0, &["id", "since", "look before", "from", "units", "reason", "object"]);
+    for case in &answer.cases {
+        let due = if case.overdue { "OVERDUE".to_owned() } else { time(case.due) };
+        let id = case.id.to_string();
+        let units = case.units.to_string();
+        table.row([&id, &time(case.since), &due, &from(case), &units, &case.reason, &case.title]);
+    }
+    format!("{}\n`cresset review show ID` has the rest.\n", table.render())
+}
+
+fn from(case: &CaseSummary) -> String {
+    match (case.kind.as_str(), case.source.is_empty()) {
+        ("own", true) => "own".to_owned(),
+        ("own", false) => format!("own ({})", case.source),
+        _ => case.source.clone(),
+    }
+}
+
+/// One case: why it waits, of what, and what can be done.
+pub(crate) fn case(answer: &CaseAnswer) -> String {
+    let summary = &answer.summary;
+    let mut facts = Table::new(0);
+    facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
+    facts.row(["title", &summary.title]);
+    facts.row(["from", &from(summary)]);
+    facts.row(["reason", &summary.reason]);
+    facts.row(["", &summary.words]);
+    facts.row(["since", &time(summary.since)]);
+    let due = if summary.overdue { format!("{} OVERDUE", time(summary.due)) } else { time(summary.due) };
+    facts.row(["look before", &due]);
+    let mut units = Table::headed(0, &["unit", "tlp", "what", "rule", "value"]);
+    for one in &answer.units {
+        units.row([&format!("#{}", one.unit.position), &one.unit.tlp, &one.unit.label, &one.rule, &one.value]);
+    }
+    let advice: String = answer.advice.iter().map(|advice| format!("* {advice}\n")).collect();
+    format!("{}\n{}\nWhat you can do\n{advice}", facts.render(), units.render())
+}
+
+/// A decision that was carried out.
+pub(crate) fn decided(case: &CaseSummary, words: &str) -> String {
+    format!("{} version {}: {words}\n", clean(&case.uuid), case.version)
+}
+
+/// An answer that was put into its document.
+pub(crate) fn answered(answer: &AnsweredCase) -> String {
+    let reminder = match clean(&answer.at_the_source).to_string() {
+        change if change.is_empty() => {
+            "This hub remembers the answer for as long as that content does not change.\n".to_owned()
+        }
+        change => format!("At the source, {change}: its next version comes without it otherwise, and waits again.\n"),
+    };
+    match &answer.published {
+        Some(published) => format!("{}\n{reminder}", publish::text(published)),
+        None => format!("The corrected document is written and not published.\n{reminder}"),
+    }
+}
+
+/// List content that is held for a missing or unclear label.
+pub fn held(answer: &HeldAnswer) -> String {
+    if answer.sources.is_empty() {
+        return "Nothing is held only because it is unlabelled or unclear.\n".to_owned();
+    }
+    let now = jiff::Timestamp::now().as_second().unsigned_abs();
+    let mut table = Table::headed(0, &["source", "objects", "units", "oldest", "rule", "why"]);
+    for source in &answer.sources {
+        let mut name = source.source.clone();
+        let mut age = span(now.saturating_sub(source.oldest));
+        if name.is_empty() {
+            name.push_str("(not said)");
+        }
+        for rule in &source.rules {
+            table.row([&name, &rule.objects.to_string(), &rule.units.to_string(), &age, &rule.rule, &rule.words]);
+            (name, age) = (String::new(), String::new());
+        }
+    }
+    let requests = answer.sources.iter().map(|source| {
+        let lines: Vec<String> = source.request.lines().map(clean).collect();
+        format!(
+            "\n---- to send to {} ----\n{}\n",
+            if source.source.is_empty() { "its source" } else { source.source.as_str() },
+            lines.join("\n")
+        )
+    });
+    format!("{}{}", table.render(), requests.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn summary(overdue: bool) -> CaseSummary {
+        CaseSummary {
+            id: 4,
+            kind: "own".into(),
+            uuid: "5f1c2d8e".into(),
+            version: 1,
+            title: "Beacon\u{1b}[31m".into(),
+            source: "CSIRT".into(),
+            reason: "unknown-role-review".into(),
+            words: "nobody said whose identifier this is".into(),
+            units: 2,
+            since: 1_790_000_000,
+            due: 1_790_086_400,
+            overdue,
+        }
+    }
+
+    #[test]
+    fn the_list_shows_the_clock_and_no_foreign_control_characters() {
+        let text = list(&ReviewAnswer { cases: vec![summary(false), summary(true)] });
+        assert!(
+            text.contains("2026-09-22T14:13:20Z") && text.contains("OVERDUE") && text.contains("own (CSIRT)"),
+            "{text}"
+        );
+        assert!(!text.contains('\u{1b}'));
+    }
+}

@@ -1,0 +1,67 @@
+//! `cresset roster`: importing what the officers have signed.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::{ExitCode, Outcome, Output, files};
+use cresset_hub::text::time;
+use cresset_protocol::limits::ROSTER_BYTES_MAX;
+
+use super::text;
+use super::types::ConsentAnswer;
+
+#[derive(Debug, Subcommand)]
+pub enum RosterCommand {
+    /// Import a newer roster, a suspension or a policy bundle, and pass it on to the other hubs.
+    Import {
+        /// Roster file, or a file from `cresset-pki suspend`, `reinstate` or `policy bundle`.
+        file: PathBuf,
+    },
+    /// Approve a roster when too few officers are left to sign it.
+    Consent(RosterConsentArguments),
+}
+
+pub fn import(client: &Client, file: &Path, output: Output) -> Outcome {
+    let bytes = files::read(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
+    output.finish(&client.upload("/v1/roster", Query::default(), bytes)?, text::roster)
+}
+
+#[derive(Debug, Args)]
+pub struct RosterConsentArguments {
+    /// Unsigned roster from the new officers. `cresset-pki roster diff --body` shows what it changes.
+    pub(crate) body: PathBuf,
+    /// Its digest, obtained through a second channel such as the telephone.
+    #[arg(long, value_name = "HEX")]
+    pub(crate) digest: String,
+    /// Where to write the proof for the officers.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+}
+
+pub fn consent(client: &Client, arguments: &RosterConsentArguments, output: Output) -> Outcome {
+    let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
+    let query = Query::default().with("digest", Some(&arguments.digest));
+    let answer: ConsentAnswer = client.upload("/v1/roster/consent", query, body)?;
+    let Some(logged) = &answer.logged else {
+        output.print(&answer, |answer| {
+            format!(
+                "Recorded: user {} agrees to roster version {}.\nA second user must run the same command{}.\n",
+                answer.users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+                answer.version,
+                answer.until.map(|until| format!(" before {}", time(until))).unwrap_or_default()
+            )
+        });
+        return Ok(ExitCode::Pending);
+    };
+    files::write_hex(&arguments.out, &logged.consent)?;
+    output.finish(&answer, |answer| {
+        format!(
+            "This hub agrees to roster version {} without the old quorum (leaf {}).\nSend {} to the new officers; more than half of the \
+             active hubs and the root key have to agree.\n",
+            answer.version,
+            logged.index,
+            arguments.out.display()
+        )
+    })
+}

@@ -1,0 +1,116 @@
+//! Consenting to a roster version that no quorum is left to sign.
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, asked, blocking, read};
+use cresset_api::orders::{GateWord, OrderRecord};
+use cresset_crypto::Verifier;
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::log::records::LeafMaker;
+use cresset_hub::log::two_person::{Consent as Said, OperatorApproval};
+use cresset_protocol::ids::{Binding, LeafIndex, RosterDigest, RosterVersion};
+use cresset_protocol::limits::ROSTER_BYTES_MAX;
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::public::{PublicShare, RosterShare};
+use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::rescue::Consent;
+use cresset_protocol::suite::Suite;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::log_writer::Lane;
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::{AppendAnswer, NewLeaf};
+use data_encoding::HEXLOWER;
+
+use super::types::{ConsentAnswer, ConsentQuery, LoggedConsent};
+use crate::log::Logs;
+
+pub(crate) fn routes(logs: Logs) -> Router {
+    Router::new().route("/v1/roster/consent", post(consent)).with_state(logs)
+}
+
+/// Logs that this hub lets a version follow, once two operators have said so, and gives the proof for the officers. May be repeated.
+async fn consent(
+    State(logs): State<Logs>,
+    caller: Caller,
+    query: Asked<ConsentQuery>,
+    body: Body,
+) -> Answer<ConsentAnswer> {
+    let query = asked(query)?;
+    let log = &logs.log;
+    let body = read(body, ROSTER_BYTES_MAX).await?;
+    let uid = caller.person()?;
+    let (version, successor) = check(log, &query.digest, &body)?;
+    let answer = say(log, uid, version, successor);
+    let by = GateWord { uid, reason: format!("digest {successor}"), at: log.now().0 };
+    let order = format!("agree to roster version {version} without the old quorum");
+    let record = serde_json::to_vec(&OrderRecord { order, by });
+    let record = record.map_err(ServiceError::internal)?;
+    logs.store.policies.put_access(&record)?;
+    if answer.until.is_some() {
+        return Ok(Json(answer));
+    }
+    let local = log.clone();
+    let index = blocking(move || agree(&local, successor)).await?;
+    let (opening, proof) = logs.proven(index)?;
+    let consent = Consent { log: log.id, opening, proof };
+    let before = log.membership.snapshot().roster.clone();
+    consent.agrees_to(&before, &successor, &Verifier).map_err(|error| {
+            ServiceError::integrity(error.to_string())
+                .hint("the agreement is logged, and its proof does not hold yet: where log keys are about to change, repeat this afterwards")
+        })?;
+    let logged = LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) };
+    Ok(Json(ConsentAnswer { logged: Some(logged), ..answer }))
+}
+
+/// Whether this hub can agree to the version.
+fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
+    let before = log.membership.snapshot().roster.clone();
+    if !before.is_active(&log.me) {
+        return Err(ServiceError::usage(format!(
+            "this hub is not active in roster version {}: it has no say",
+            before.version()
+        )));
+    }
+    let body_of = log.membership.check_unsigned(body, log.now());
+    let version = body_of.map_err(ServiceError::integrity)?.version;
+    let successor = roster_digest(body);
+    if successor.to_string() != digest {
+        return Err(ServiceError::integrity(format!("the version has digest {successor}, not the one given")).hint(
+            "compare the digest with the new officers over a second channel, and read the changes before you agree",
+        ));
+    }
+    Ok((version, successor))
+}
+
+/// One operator's word. Two count together only if they are about the same version.
+fn say(log: &LocalLog, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentAnswer {
+    let word = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
+    let (users, until) = match log.state.consenting.say(word) {
+        Said::First { until } => (vec![uid], Some(until.0)),
+        Said::Both { first } => (vec![first.uid, uid], None),
+    };
+    ConsentAnswer { version: version.0, digest: successor.to_string(), users, until, logged: None }
+}
+
+fn agree(log: &LocalLog, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {
+    let before = log.membership.snapshot().roster.clone();
+    let share = PublicShare::Roster(RosterShare {
+        kind: KindTag,
+        suite: Suite::Hybrid2026,
+        version: before.version(),
+        digest: before.digest(),
+        successor: Some(successor),
+    });
+    let maker = LeafMaker { consortium: &log.consortium, log: &log.id, time: log.now(), urgent: false };
+    let leaf = maker.public(&share, Binding([0; 32])).map_err(ServiceError::internal)?;
+    let key = PublishKey(domain::LOG.digest(&[b"consent", log.id.as_bytes(), successor.as_bytes()]));
+    match log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
+        AppendAnswer::Signed { first, .. } | AppendAnswer::Repeated { first: Some(first) } => Ok(first),
+        AppendAnswer::Refused(error) => Err(ServiceError::from(&*error)),
+        _ => Err(ServiceError::busy()),
+    }
+}

@@ -1,0 +1,77 @@
+//! Importing rosters, suspensions and the consortium's policy bundle.
+
+pub mod commands;
+pub(crate) mod consent;
+pub mod text;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::http::{Answer, Uploads, read};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::membership::Block;
+use cresset_policy::PolicyBundle;
+use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_protocol::membership::RosterFile;
+use cresset_protocol::membership::suspension::SignedSuspension;
+
+use self::types::{RosterAnswer, SuspendedHub};
+use crate::policy::Policies;
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Rosters {
+    pub(super) log: Arc<LocalLog>,
+    pub(super) uploads: Uploads,
+    pub(super) policies: Policies,
+}
+
+pub(crate) fn routes(rosters: Rosters) -> Router {
+    Router::new().route("/v1/roster", post(roster)).with_state(rosters)
+}
+
+async fn roster(State(control): State<Rosters>, body: Body) -> Answer<RosterAnswer> {
+    let _permit = control.uploads.permit()?;
+    let bytes = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
+    Ok(Json(control.adopt_roster(bytes).await?))
+}
+
+impl Rosters {
+    /// Takes in what officers make for every hub: the next roster versions, one officer's suspension, or the policy bundle that a roster names.
+    pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterAnswer, ServiceError> {
+        let membership = &self.log.membership;
+        let now = self.log.now();
+        let mut policy = None;
+        if let Ok(suspension) = SignedSuspension::from_bytes(&bytes) {
+            let accepted = membership.accept_suspensions(&[suspension], now);
+            accepted.map_err(ServiceError::integrity)?;
+        } else if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
+            policy = Some(self.policies.import_policy(bundle).await?);
+        } else {
+            let file = RosterFile::from_bytes(&bytes).map_err(ServiceError::integrity)?;
+            membership.accept(&file.rosters, now).map_err(ServiceError::integrity)?;
+        }
+        let snapshot = membership.snapshot();
+        let suspended = snapshot.barred.iter().filter_map(|(id, bar)| match (snapshot.roster.hub(id)?, bar) {
+            (hub, Block::Suspended(body)) => Some(SuspendedHub {
+                country: hub.country.to_string(),
+                domain: hub.domain.clone(),
+                officer: body.role.clone(),
+                reason: body.reason.clone(),
+                until: body.until.0,
+            }),
+            _ => None,
+        });
+        Ok(RosterAnswer {
+            version: snapshot.roster.version().0,
+            hubs: snapshot.active().len(),
+            suspended: suspended.collect(),
+            policy,
+        })
+    }
+}

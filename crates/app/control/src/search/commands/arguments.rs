@@ -1,0 +1,74 @@
+//! The arguments of `cresset search`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_analysis::search::Sort;
+use cresset_hub::detection;
+
+#[derive(Debug, Args)]
+pub struct SearchArguments {
+    /// Values to find. `198.51.100.0/24` matches the addresses in it, `*.evil.example` the subdomains. With
+    /// --text or a filter, an object must have all of them.
+    #[arg(value_name = "VALUE", required_unless_present_any = ["file", "conditions"])]
+    pub(super) values: Vec<String>,
+    /// Read more values from this file, one per line; `-` for standard input.
+    #[arg(long, value_name = "FILE", conflicts_with = "conditions")]
+    pub(super) file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) conditions: Conditions,
+    /// At most this many objects for each value; with --text or a filter, on the page.
+    #[arg(long)]
+    pub(super) limit: Option<usize>,
+    /// Print a table of known and unknown values. A file may then also have lists and sentences.
+    #[arg(long, conflicts_with_all = ["conditions", "explain", "limit"])]
+    pub(super) table: bool,
+    /// Print the objects, or that table, as CSV.
+    #[arg(long, conflicts_with = "explain")]
+    pub(super) csv: bool,
+    /// Say why each value is in the block lists, or is not.
+    #[arg(long, conflicts_with = "conditions")]
+    pub(super) explain: bool,
+    /// Show what this account sees, or explain its lists [default: your own organisation].
+    #[arg(long, value_name = "NAME")]
+    pub(super) account: Option<String>,
+    /// Explain the lists that are requested with this `min_score`.
+    #[arg(long, value_name = "SCORE", requires = "explain", value_parser = detection::min_score)]
+    pub(super) min_score: Option<u8>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Args)]
+#[group(id = "conditions", multiple = true)]
+pub(super) struct Conditions {
+    /// Words that an object has in its title, tags, names or descriptions: `heron`, `ransom*`, `"cozy bear"`. Case and accents are
+    /// ignored.
+    #[arg(long, value_name = "WORDS")]
+    pub(super) text: Option<String>,
+    /// Only objects that name this actor, malware, campaign, technique, vulnerability or product, such as `actor:APT28`.
+    #[arg(long, value_name = "KIND:NAME")]
+    pub(super) topic: Vec<String>,
+    /// Only objects from a hub in one of these countries, such as `EE,LU`.
+    #[arg(long, value_name = "CODE", value_delimiter = ',')]
+    pub(super) country: Vec<String>,
+    /// Only objects that name one of these sectors, such as `energy,health`.
+    #[arg(long, value_delimiter = ',')]
+    pub(super) sector: Vec<String>,
+    /// Only objects of one of these formats, such as `misp,csaf`.
+    #[arg(long, value_delimiter = ',')]
+    pub(super) format: Vec<String>,
+    /// Only objects whose strictest label is one of these, such as `green,amber`.
+    #[arg(long, value_delimiter = ',')]
+    pub(super) tlp: Vec<String>,
+    /// Only objects stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
+    #[arg(long, value_name = "WHEN")]
+    pub(super) since: Option<String>,
+    /// Only objects stored until then. A year, month or day counts in full.
+    #[arg(long, value_name = "WHEN")]
+    pub(super) until: Option<String>,
+    /// The order of the objects: `newest`, `oldest` or `title` [default: newest].
+    #[arg(long, value_name = "ORDER")]
+    pub(super) sort: Option<Sort>,
+    /// Continue at a cursor that an earlier call printed.
+    #[arg(long)]
+    pub(super) cursor: Option<String>,
+}

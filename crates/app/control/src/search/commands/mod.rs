@@ -1,0 +1,114 @@
+//! `cresset search`: one value, a list of them, or words and filters.
+
+pub mod arguments;
+mod objects;
+pub(crate) mod outcome;
+mod table;
+
+use cresset_analysis::lookup::is_text;
+use cresset_api::client::Client;
+use cresset_api::{ExitCode, Outcome, Output, files};
+use cresset_hub::catalog::unreadable;
+use cresset_provenance::unreadable::Unreadable;
+use serde::Serialize;
+
+use self::arguments::{Conditions, SearchArguments};
+use self::outcome::INDEXING;
+use super::text;
+use super::types::{Explanation, ListingAnswer, ListingOrder, SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
+
+/// Largest list.
+const LIST_BYTES_MAX: usize = 16 << 20;
+
+/// What the command prints.
+#[derive(Serialize)]
+struct Printed {
+    #[serde(flatten)]
+    response: SearchResponse,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    explanations: Vec<Explanation>,
+}
+
+pub fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outcome {
+    if arguments.conditions != Conditions::default() {
+        return objects::run(client, arguments, output);
+    }
+    if arguments.table || arguments.csv || (arguments.account.is_some() && !arguments.explain) {
+        return table::run(client, arguments, output);
+    }
+    let mut values = arguments.values.clone();
+    if let Some(file) = &arguments.file {
+        let list = files::read_list(file, LIST_BYTES_MAX)?;
+        values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
+    }
+    let mut answer = SearchAnswer { values: Vec::new(), indexing: false };
+    let mut unreadable_objects = 0;
+    let mut explanations = Vec::new();
+    for values in values.chunks(VALUES_MAX) {
+        let order = SearchOrder { values: values.to_vec(), limit: arguments.limit };
+        let response: SearchResponse = client.post("/v1/search", &order)?;
+        unreadable_objects = response.unreadable_objects;
+        let part = response.found;
+        answer.values.extend(part.values);
+        answer.indexing |= part.indexing;
+        if arguments.explain {
+            let account = arguments.account.clone();
+            let min_score = arguments.min_score.unwrap_or(0);
+            let order = ListingOrder { values: order.values, limit: order.limit, account, min_score };
+            let listing: ListingAnswer = client.post("/v1/search/explain", &order)?;
+            explanations.extend(listing.explanations);
+        }
+    }
+    if answer.indexing {
+        eprintln!("{INDEXING}");
+    }
+    let is_found = answer.values.iter().any(|value| !value.objects.is_empty());
+    let loss = unreadable::summary(Unreadable { objects: unreadable_objects, documents: 0 });
+    let warning =
+        loss.map(|loss| format!("INCOMPLETE: {loss}; `cresset doctor` says what to do\n")).unwrap_or_default();
+    let response = SearchResponse { found: answer, unreadable_objects };
+    output.print(&Printed { response, explanations }, |printed| {
+        let explained: String = printed.explanations.iter().map(text::explanation).collect();
+        format!("{}{explained}{warning}", text::text(&printed.response.found))
+    });
+    if !is_found && !output.json && arguments.values.iter().any(|value| is_text(value)) {
+        eprintln!("hint: to find a name in titles and texts, use `cresset search --text WORDS`");
+    }
+    Ok(match (is_found, unreadable_objects) {
+        (true, _) => ExitCode::Ok,
+        (false, 0) => ExitCode::NotFound,
+        (false, _) => ExitCode::Integrity,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Search {
+        #[command(flatten)]
+        arguments: SearchArguments,
+    }
+
+    /// Whether the arguments are a search for objects; `None` if they are refused.
+    fn has_conditions(arguments: &str) -> Option<bool> {
+        let parsed = Search::try_parse_from(std::iter::once("search").chain(arguments.split_whitespace())).ok()?;
+        Some(parsed.arguments.conditions != Conditions::default())
+    }
+
+    #[test]
+    fn words_or_filters_make_it_a_search_for_objects() {
+        for arguments in ["--text heron", "--since 12h", "192.0.2.1 --country EE,LU --csv", "--sort title"] {
+            assert_eq!(has_conditions(arguments), Some(true), "{arguments}");
+        }
+        for arguments in ["192.0.2.1", "--file list --table", "192.0.2.1 --explain --account grid"] {
+            assert_eq!(has_conditions(arguments), Some(false), "{arguments}");
+        }
+        for arguments in ["", "--csv", "--text heron --explain", "--text heron --file list", "--sort size"] {
+            assert_eq!(has_conditions(arguments), None, "{arguments}");
+        }
+    }
+}

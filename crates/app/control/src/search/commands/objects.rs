@@ -1,0 +1,107 @@
+//! `cresset search --text WORDS`, and its filters.
+
+use cresset_analysis::export::Export;
+use cresset_analysis::search::{Hit, SearchPage, SearchRequest};
+use cresset_api::client::Client;
+use cresset_api::pivot::OBJECTS_ROUTE;
+use cresset_api::reading::AsAccount;
+use cresset_api::{Outcome, Output};
+use cresset_hub::text::{clean, mark_exercise};
+use cresset_interop::passage::Place;
+
+use super::arguments::SearchArguments;
+use super::outcome::{INDEXING, conclude};
+use crate::list::commands::{columns, heading, marked, minute};
+
+pub(super) fn run(client: &Client, arguments: &SearchArguments, output: Output) -> Outcome {
+    let conditions = &arguments.conditions;
+    let request = SearchRequest {
+        text: conditions.text.clone().unwrap_or_default(),
+        values: arguments.values.clone(),
+        topics: conditions.topic.clone(),
+        countries: conditions.country.clone(),
+        sectors: conditions.sector.clone(),
+        formats: conditions.format.clone(),
+        tlp: conditions.tlp.clone(),
+        since: conditions.since.clone(),
+        until: conditions.until.clone(),
+        sort: conditions.sort.unwrap_or_default(),
+        limit: arguments.limit,
+        cursor: conditions.cursor.clone(),
+        export: arguments.csv.then_some(Export::Csv),
+    };
+    let page: SearchPage = client.post(OBJECTS_ROUTE, &AsAccount { account: arguments.account.clone(), request })?;
+    if page.indexing {
+        eprintln!("{INDEXING}");
+    }
+    if arguments.csv {
+        eprint!("{}{}", widening(&page), continuation(&page));
+        Output { json: false }.print(&page, SearchPage::to_csv);
+    } else {
+        output.print(&page, text);
+    }
+    Ok(conclude(!page.hits.is_empty(), page.incomplete))
+}
+
+fn text(page: &SearchPage) -> String {
+    if page.hits.is_empty() {
+        return "No object matches. TLP:RED is not searched here; cleared persons can search it in the console.\n"
+            .to_owned();
+    }
+    let rows: String = page.hits.iter().map(row).collect();
+    format!("{}{}{rows}{}", widening(page), heading(), continuation(page))
+}
+
+/// As in `cresset list`, with a second line if the title does not show the match.
+fn row(Hit { object, snippet }: &Hit) -> String {
+    let title = match (object.title.as_str(), object.format.as_str()) {
+        ("", format) => format!("({format}, no title)"),
+        (title, "misp") => title.to_owned(),
+        (title, format) => format!("{title} ({format})"),
+    };
+    let from = object.country.as_deref().unwrap_or("-");
+    let tlp = object.tlp.label().trim_start_matches("TLP:");
+    let place =
+        snippet.as_ref().filter(|snippet| snippet.field != Place::Title.name() && snippet.line() != object.title);
+    let place = place.map(|snippet| format!("  {}: {}\n", clean(&snippet.field), clean(&snippet.line())));
+    let (from, title) = marked(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
+    columns([&minute(object.stored_at), &from, tlp, &object.uuid, &title]) + &place.unwrap_or_default()
+}
+
+fn widening(page: &SearchPage) -> &'static str {
+    if page.as_prefixes { "No object has these words whole. These have words that begin so.\n\n" } else { "" }
+}
+
+fn continuation(page: &SearchPage) -> String {
+    let line = |next: &str| format!("\nFor more objects, repeat the command with --cursor {}\n", clean(next));
+    page.next.as_deref().map(line).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_hit_says_where_it_matched_and_stays_text() {
+        let object = json!({
+            "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e", "title": "Beacons", "format": "stix", "tlp": "TLP:AMBER",
+            "country": null, "organisation": null, "stored_at": 1_790_000_000, "tags": [],
+        });
+        let snippet =
+            json!({ "field": "description", "before": "…of the ", "text": "Heron", "after": " \u{202e}gang" });
+        let page = json!({
+            "hits": [{ "object": object, "snippet": snippet }], "next": "abc", "total": null, "as_prefixes": false,
+            "indexing": false, "incomplete": false,
+        });
+        let expected = "\
+STORED (UTC)      FROM  TLP           OBJECT                                TITLE
+2026-09-21 14:13  -     AMBER         5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e  Beacons (stix)
+  description: …of the Heron \\u{202e}gang
+
+For more objects, repeat the command with --cursor abc
+";
+        assert_eq!(text(&serde_json::from_value(page).unwrap()), expected);
+    }
+}

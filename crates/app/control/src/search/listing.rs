@@ -1,0 +1,194 @@
+//! Why a value is in the block lists, or is not.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::http::{Answer, read_json};
+use cresset_api::reading::account_named;
+use cresset_feeds::{BlockLists, Standing};
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{AccountId, Marks, ObjectHandle, Output, Principal, Reader};
+use cresset_hub::benign::parse_value;
+use cresset_hub::detection::{Detector, SCORE_MAX};
+use cresset_hub::error::ServiceError;
+use cresset_interop::benign::is_checked;
+use cresset_interop::indicator::{Indicator, indicators};
+use cresset_interop::observable::{Observable, Sought};
+use cresset_policy::{Client, ClientKind, Surface};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Pap;
+use cresset_protocol::object::schema::Schema;
+
+use super::types::{Explanation, ListingAnswer, ListingOrder, ReportVerdict, SearchOrder};
+use super::{ORDER_BYTES_MAX, Search};
+
+/// Reports of one value that are shown for one object.
+const REPORTS_PER_OBJECT_MAX: usize = 20;
+
+/// What this route needs.
+#[derive(Clone)]
+pub struct Listing {
+    pub search: Search,
+    pub context: GatewayContext,
+    pub block_lists: Arc<BlockLists>,
+}
+
+pub(crate) fn routes(listing: Listing) -> Router {
+    Router::new().route("/v1/search/explain", post(explain)).with_state(listing)
+}
+
+async fn explain(State(control): State<Listing>, body: Body) -> Answer<ListingAnswer> {
+    let order: ListingOrder = read_json(body, ORDER_BYTES_MAX).await?;
+    Ok(Json(tokio::task::block_in_place(|| control.explain(order))?))
+}
+
+/// One stored object, and what an account's lists get of it.
+struct Examined {
+    handle: ObjectHandle,
+    indicators: Vec<Indicator>,
+    served: HashSet<ObjectUuid>,
+    served_without_pap: HashSet<ObjectUuid>,
+}
+
+impl Listing {
+    /// Explains each value. It blocks.
+    pub fn explain(&self, order: ListingOrder) -> Result<ListingAnswer, ServiceError> {
+        if order.min_score > SCORE_MAX {
+            return Err(ServiceError::usage(format!("a score is a number from 0 to {SCORE_MAX}")));
+        }
+        let principal = self.principal(order.account.as_deref())?;
+        let found = self.search.search(SearchOrder { values: order.values, limit: order.limit })?.values;
+        let guard = self.context.publisher.benign.guard();
+        let request = Arc::new(());
+        // Reading TLP:RED would be logged as if the account had done it.
+        let reader = self
+            .context
+            .access
+            .reader(principal, Output::machine(Surface::BlockList, Marks::None), Arc::downgrade(&request))
+            .without_red();
+        let detector = Detector::new(&reader, &self.context.sightings)?.with_scores().with_min_score(order.min_score);
+
+        let mut explanations = Vec::new();
+        let mut by_object: BTreeMap<(&str, &str), Vec<usize>> = BTreeMap::new();
+        for (number, sought) in found.iter().enumerate() {
+            let reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
+            let guard = reason.map(|reason| reason.to_string());
+            explanations.push(Explanation { value: sought.value.clone(), listed: false, guard, reports: Vec::new() });
+            for summary in sought.objects.iter().map(|object| &object.summary) {
+                by_object.entry((summary.country.as_str(), summary.uuid.as_str())).or_default().push(number);
+            }
+        }
+        for ((country, uuid), numbers) in by_object {
+            let Some(object) = self.examine(&reader, uuid)? else { continue };
+            for number in numbers {
+                let Some(explanation) = explanations.get_mut(number) else { continue };
+                let sought = Sought::read(&explanation.value);
+                let itself = parse_value(&explanation.value).ok();
+                let matching = object.indicators.iter().flat_map(|indicator| narrowed(indicator, &sought));
+                for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
+                    let (listed, score, reason) = self.verdict(&detector, &object, &value, indicator)?;
+                    explanation.listed |= listed && itself.as_ref().is_some_and(|itself| covers(&value, itself));
+                    let object = uuid.to_owned();
+                    let country = country.to_owned();
+                    let value = value.to_string();
+                    explanation.reports.push(ReportVerdict { object, country, value, listed, score, reason });
+                }
+            }
+        }
+        Ok(ListingAnswer { explanations })
+    }
+
+    fn principal(&self, account: Option<&str>) -> Result<Principal, ServiceError> {
+        let Some(name) = account else {
+            let client = Client { need_to_know: true, ..Client::new(ClientKind::Organisation) };
+            let account = AccountId::of_connector("search --explain");
+            return Ok(Principal { account, organisation: ObjectUuid([0; 16]), client, assets: None });
+        };
+        account_named(&self.context, name)
+    }
+
+    fn examine(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<Examined>, ServiceError> {
+        let Ok(uuid) = ObjectUuid::parse_hyphenated(uuid) else { return Ok(None) };
+        let Some(handle) = reader.current(&uuid)? else { return Ok(None) };
+        let Some(whole) = self.search.catalog.open_if_readable(&handle.object)? else { return Ok(None) };
+        let schema = self.search.catalog.formats.schema(&whole.share().media_type);
+        Ok(Some(Examined {
+            indicators: indicators(schema, &whole).collect(),
+            served: served(reader, &handle, schema)?,
+            served_without_pap: served(&reader.without_pap(), &handle, schema)?,
+            handle,
+        }))
+    }
+
+    /// Whether an indicator with one value is listed, its score, and why.
+    fn verdict(
+        &self,
+        detector: &Detector<'_>,
+        object: &Examined,
+        value: &Observable,
+        indicator: Indicator,
+    ) -> Result<(bool, Option<u8>, String), ServiceError> {
+        let uuid = indicator.uuid;
+        let tlp = indicator.marking.tlp;
+        let pap = indicator.marking.pap;
+        let decision = detector.decide_each(Some(&object.handle), &[indicator])?.pop();
+        let decision = decision.ok_or_else(|| ServiceError::internal("an indicator has no decision"))?;
+        let is_served = object.served.contains(&uuid);
+        let score = is_served.then_some(decision.score);
+        if decision.is_fit() && is_served {
+            let held = |reason: &str| Ok((false, score, format!("{reason}; see `cresset blocklist status`")));
+            match self.block_lists.standing(&object.handle.object.uuid, &value.to_string())? {
+                Standing::Listed => {}
+                Standing::Waiting(_) => return held("it waits for an operator, because its source grew suddenly"),
+                Standing::Rejected => return held("an operator rejected the growth that it came with"),
+            }
+        }
+        let withheld = match (decision.is_fit() && !is_served, object.served_without_pap.contains(&uuid)) {
+            (false, _) => return Ok((decision.is_fit(), score, decision.to_string())),
+            (true, true) if pap == Pap::Amber => {
+                "its PAP is AMBER, as stated or by default; [national.default_pap] sets another default".to_owned()
+            }
+            (true, true) => format!("{pap} does not allow blocking"),
+            (true, false) => format!("policy withholds it ({tlp}) from this account's lists"),
+        };
+        Ok((false, score, withheld))
+    }
+}
+
+/// The UUIDs of the indicators that a reader gets of an object.
+fn served(
+    reader: &Reader<'_>,
+    handle: &ObjectHandle,
+    schema: &dyn Schema,
+) -> Result<HashSet<ObjectUuid>, ServiceError> {
+    let Some(authorised) = reader.open(handle)? else { return Ok(HashSet::new()) };
+    let uuids = indicators(schema, authorised.view()).map(|indicator| indicator.uuid).collect();
+    Ok(uuids)
+}
+
+/// Whether listing a value blocks another one.
+fn covers(listed: &Observable, value: &Observable) -> bool {
+    match (listed, value) {
+        (Observable::Network(network), Observable::Address(address)) => network.contains(address),
+        (Observable::Network(network), Observable::Network(inner)) => network.contains(inner),
+        _ => listed == value,
+    }
+}
+
+/// The sought values of an indicator, each as an indicator of its own: lists decide on each half of `domain|ip`, and have no ports.
+fn narrowed(indicator: &Indicator, sought: &Sought) -> Vec<(Observable, Indicator)> {
+    let is_sought = |value: &Observable| sought.accepts(value) || value.parts().iter().any(|part| sought.accepts(part));
+    let mut values: Vec<Observable> = Vec::new();
+    for value in indicator.observables.iter().filter(|value| is_checked(value) && is_sought(value)) {
+        values.push(if let Observable::Service(host, _) = value { host.clone().into() } else { value.clone() });
+    }
+    values.dedup();
+    values
+        .into_iter()
+        .map(|value| (value.clone(), Indicator { observables: vec![value], ..indicator.clone() }))
+        .collect()
+}

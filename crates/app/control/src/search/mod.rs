@@ -1,0 +1,143 @@
+//! Searching objects by value.
+
+pub mod commands;
+pub mod listing;
+pub mod text;
+pub mod types;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::http::{Answer, Asked, asked, read_json};
+use cresset_hub::catalog::{Catalog, Found, Matcher, Order, Term, title};
+use cresset_hub::error::ServiceError;
+use cresset_interop::observable::{Sought, mentioned_in, of_typed_value, values_in};
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::units::Units;
+
+use self::types::{
+    FoundObject, FoundUnit, SearchAnswer, SearchOrder, SearchQuery, SearchResponse, SoughtValue, VALUES_MAX,
+};
+use crate::disk::Disk;
+use crate::log::Logs;
+use crate::objects::{Objects, label};
+
+/// A thousand long URLs.
+pub(super) const ORDER_BYTES_MAX: usize = 4 << 20;
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Search {
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) logs: Logs,
+    pub(super) objects: Objects,
+    pub(super) disk: Disk,
+}
+
+pub(crate) fn routes(service: Search) -> Router {
+    Router::new().route("/v1/search", get(one).post(many)).with_state(service)
+}
+
+async fn one(State(control): State<Search>, query: Asked<SearchQuery>) -> Answer<SearchResponse> {
+    let SearchQuery { q, limit } = asked(query)?;
+    search(&control, SearchOrder { values: vec![q], limit })
+}
+
+async fn many(State(control): State<Search>, body: Body) -> Answer<SearchResponse> {
+    let order = read_json(body, ORDER_BYTES_MAX).await?;
+    search(&control, order)
+}
+
+fn search(control: &Search, order: SearchOrder) -> Answer<SearchResponse> {
+    let found = control.search(order)?;
+    Ok(Json(SearchResponse { found, unreadable_objects: control.disk.unreadable().objects }))
+}
+
+/// Objects for each, unless the question says otherwise, and at most.
+const OBJECTS: usize = 50;
+const OBJECTS_MAX: usize = 1_000;
+/// Units of one object that are named.
+const UNITS_MAX: usize = 20;
+
+impl Search {
+    /// Objects that hold values, in their newest version.
+    pub fn search(&self, order: SearchOrder) -> Result<SearchAnswer, ServiceError> {
+        if order.values.len() > VALUES_MAX {
+            return Err(ServiceError::usage(format!("one question has {VALUES_MAX} values at most")));
+        }
+        if order.values.iter().any(|value| value.trim().is_empty()) {
+            return Err(ServiceError::usage("an empty value is nowhere"));
+        }
+        tokio::task::block_in_place(|| self.look_for(order))
+    }
+
+    fn look_for(&self, order: SearchOrder) -> Result<SearchAnswer, ServiceError> {
+        let limit = order.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
+        let sought: Vec<Sought> = order.values.iter().map(|value| Sought::read(value)).collect();
+        let terms: Vec<Vec<Term>> = sought.iter().map(|sought| vec![Term::Value(sought.clone())]).collect();
+        let found = self.catalog.find(&terms, limit, Order::NewestFirst, |records, matcher| {
+            let mut results = Vec::new();
+            for record in records {
+                // One that cannot be opened must not keep others from being found.
+                let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
+                let schema = self.catalog.formats.schema(&record.format);
+                let title = title(schema, view.units());
+                let units = found_units(schema, view.units(), matcher);
+                let exercise = view.units().markings().any(|marking| marking.exercise);
+                results.extend(
+                    units.into_iter().map(|(number, units)| (number, (record.clone(), title.clone(), exercise, units))),
+                );
+            }
+            Ok(Some(results))
+        })?;
+        let mut values = Vec::with_capacity(found.len());
+        let snapshot = self.objects.log.membership.snapshot();
+        for ((value, sought), Found { results, more }) in order.values.into_iter().zip(sought).zip(found) {
+            let mut objects = Vec::with_capacity(results.len());
+            for (record, title, exercise, units) in results {
+                let anchoring = self.logs.anchoring(&record.object.log, record.object.index)?;
+                let summary = self.objects.summary(&record);
+                let hub = Some(record.origin);
+                let imported_from = self.catalog.imported_from(&snapshot, &record)?;
+                objects.push(FoundObject { summary, hub, imported_from, title, exercise, anchoring, units });
+            }
+            let kind = sought.kind().to_owned();
+            let reported_by = reporting_hubs(&objects);
+            values.push(SoughtValue { value, kind, objects, reported_by, more });
+        }
+        Ok(SearchAnswer { values, indexing: self.catalog.is_indexing() })
+    }
+}
+
+/// One country for each hub, sorted. An exercise is not a report.
+fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
+    let hubs = BTreeSet::from_iter(
+        objects.iter().filter(|found| !found.exercise).map(|found| (&found.summary.country, found.hub)),
+    );
+    hubs.into_iter().map(|(country, _)| country.clone()).collect()
+}
+
+/// For each value that an object holds, the first units that do.
+fn found_units(schema: &dyn Schema, units: &Units, matcher: &Matcher<'_>) -> BTreeMap<usize, Vec<FoundUnit>> {
+    let mut found = BTreeMap::<usize, Vec<FoundUnit>>::new();
+    for (position, unit) in units.iter().enumerate() {
+        let stated = values_in(schema, &unit).map(|value| (of_typed_value(schema.value_type(&unit), &value), value));
+        let mut values: Vec<_> = stated.collect();
+        let mut mentioned = BTreeSet::from_iter(mentioned_in(schema, &unit));
+        mentioned.retain(|one| !values.iter().any(|(stated, _)| stated.contains(one)));
+        values.extend(mentioned.into_iter().map(|one| (BTreeSet::from([one.clone()]), one.to_string())));
+        for (observables, value) in values {
+            for number in matcher.of_observables(observables) {
+                let units = found.entry(number).or_default();
+                if units.len() < UNITS_MAX {
+                    units.push(FoundUnit { unit: label(position, &unit), value: value.clone() });
+                }
+            }
+        }
+    }
+    found
+}

@@ -1,0 +1,159 @@
+//! What was found, in words: all of it for one value, a line for each of many.
+
+use std::collections::BTreeSet;
+
+use cresset_api::Table;
+use cresset_api::output::publish::short_tlp;
+use cresset_hub::text::{clean, mark_exercise, through, time, with_imports};
+
+use super::types::{Explanation, FoundObject, SearchAnswer, SoughtValue};
+use crate::log::text::anchoring;
+
+/// The whole answer.
+pub fn text(answer: &SearchAnswer) -> String {
+    match answer.values.as_slice() {
+        [one] => in_full(one),
+        many => overview(many),
+    }
+}
+
+/// Whether a value is in the block lists, with a line for each report.
+pub(crate) fn explanation(explanation: &Explanation) -> String {
+    let verdict = match (&explanation.guard, explanation.listed, explanation.reports.is_empty()) {
+        (Some(reason), ..) => format!("is kept out of the block lists: it is {}", clean(reason)),
+        (None, true, _) => "is in the block lists".to_owned(),
+        (None, false, true) => "is not in the block lists: no object has it as an indicator to block".to_owned(),
+        (None, false, false) => "is not in the block lists".to_owned(),
+    };
+    let mut table = Table::new(2);
+    for report in &explanation.reports {
+        let listed = if report.listed { "listed" } else { "not listed" };
+        table.row([&report.country, &format!("{} in {}", report.value, report.object)]);
+        table.row(["", &format!("{listed}: {}", report.reason)]);
+    }
+    format!("\n{} {verdict}\n{}", clean(&explanation.value), table.render())
+}
+
+fn in_full(value: &SoughtValue) -> String {
+    let count = match value.objects.len() {
+        0 => "no object that this hub holds has it".to_owned(),
+        1 => "in 1 object".to_owned(),
+        count => format!("in {count} objects"),
+    };
+    let more = if value.more { "; there may be more (--limit)" } else { "" };
+    let objects: String = value.objects.iter().map(object).collect();
+    let hubs = match value.reported_by.as_slice() {
+        [] | [_] => String::new(),
+        hubs => format!(", reported by {} hubs ({})", hubs.len(), clean(&hubs.join(", "))),
+    };
+    format!("{} ({}): {count}{hubs}{more}\n{objects}", clean(&value.value), value.kind)
+}
+
+fn object(found: &FoundObject) -> String {
+    let summary = &found.summary;
+    let mut facts = Table::new(2);
+    let title = if found.title.is_empty() { "(none)" } else { &found.title };
+    facts.row(["title", &mark_exercise(title, found.exercise)]);
+    facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
+    let hub = format!("{} ({})", summary.country, summary.origin);
+    facts.row(["from", &through(found.imported_from.as_deref(), hub)]);
+    facts.row(["here since", &time(summary.stored_at)]);
+    facts.row(["anchored", &anchoring(&found.anchoring)]);
+    for unit in &found.units {
+        let label = format!("{}  {}  {}", unit.unit.label, short_tlp(&unit.unit.tlp), unit.value);
+        facts.row([&format!("#{}", unit.unit.position), &label]);
+    }
+    format!("\n{}", facts.render())
+}
+
+fn overview(values: &[SoughtValue]) -> String {
+    let mut table = Table::headed(0, &["value", "objects", "from", "since", "newest title"]);
+    for value in values {
+        let count = format!("{}{}", value.objects.len(), if value.more { "+" } else { "" });
+        let listed = value.objects.iter().map(|found| &found.summary.country);
+        let countries: BTreeSet<&str> = listed.chain(&value.reported_by).map(String::as_str).collect();
+        let origins = BTreeSet::from_iter(value.objects.iter().filter_map(|found| found.imported_from.clone()));
+        let countries = with_imports(&Vec::from_iter(countries).join(" "), &Vec::from_iter(origins));
+        let first = value.objects.iter().map(|found| found.summary.stored_at).min().map(time).unwrap_or_default();
+        let title = value.objects.first().map(|found| mark_exercise(&found.title, found.exercise)).unwrap_or_default();
+        table.row([&value.value, &count, &countries, &first, &title]);
+    }
+    table.render()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::types::Anchoring;
+    use crate::objects::types::ObjectSummary;
+    use crate::search::types::FoundUnit;
+    use cresset_hub::log::anchoring::Level;
+    use cresset_hub::publish::response::{LeafPosition, LeafState, UnitLabel};
+
+    fn value(objects: Vec<FoundObject>) -> SoughtValue {
+        let value = "198[.]51.100.7".into();
+        let kind = "IPv4 address".into();
+        SoughtValue { value, kind, objects, reported_by: Vec::new(), more: false }
+    }
+
+    fn found() -> FoundObject {
+        let leaf =
+            LeafPosition { state: LeafState::Signed, origin: "o".into(), index: Some(7), size: None, leaf_hash: None };
+        FoundObject {
+            summary: ObjectSummary {
+                uuid: "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e".into(),
+                version: 3,
+                origin: "at.hub.example/prov/1".into(),
+                country: "AT".into(),
+                units: 4,
+                tlp: "GREEN".into(),
+                media_type: "m".into(),
+                stored_at: 1_790_000_000,
+                leaf,
+            },
+            hub: None,
+            imported_from: None,
+            title: "Beacons".into(),
+            exercise: false,
+            anchoring: Anchoring { level: Level::Confirmed, confirmed_by: vec!["LU".into()], of: 2 },
+            units: vec![FoundUnit {
+                unit: UnitLabel { position: 2, label: "attribute ip-dst".into(), tlp: "GREEN".into() },
+                value: "198.51.100.7".into(),
+            }],
+        }
+    }
+
+    #[test]
+    fn an_import_names_its_origin_beside_the_importing_hub() {
+        let imported = value(vec![FoundObject { imported_from: Some("FI in north".into()), ..found() }]);
+        assert!(in_full(&imported).contains("FI in north, through AT (at.hub.example/prov/1)"));
+        assert!(overview(&[imported]).contains("AT; imported from FI in north"));
+    }
+
+    #[test]
+    fn several_hubs_that_report_a_value_are_named() {
+        let line = |hubs: &[&str]| {
+            let reported_by = hubs.iter().map(|hub| (*hub).to_owned()).collect();
+            in_full(&SoughtValue { reported_by, ..value(vec![found(), found()]) })
+        };
+        assert!(line(&["AT", "EE"]).contains("in 2 objects, reported by 2 hubs (AT, EE)\n"));
+        assert!(line(&["AT"]).contains("in 2 objects\n"));
+    }
+
+    #[test]
+    fn one_value_is_told_in_full_and_many_in_a_line_each() {
+        let one = text(&SearchAnswer { values: vec![value(vec![found()])], indexing: false });
+        for part in [
+            "198[.]51.100.7 (IPv4 address): in 1 object",
+            "AT (at.hub.example/prov/1)",
+            "2026-09-21T14:13:20Z",
+            "confirmed by 1 of 2 other Member States (LU)",
+            "#2          attribute ip-dst  TLP:GREEN  198.51.100.7",
+        ] {
+            assert!(one.contains(part), "no `{part}` in\n{one}");
+        }
+        let many = text(&SearchAnswer { values: vec![value(vec![found()]), value(Vec::new())], indexing: false });
+        assert_eq!(many.lines().count(), 3, "{many}");
+        assert!(many.contains("AT    2026-09-21T14:13:20Z  Beacons"), "{many}");
+    }
+}

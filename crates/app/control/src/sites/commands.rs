@@ -1,0 +1,101 @@
+//! `cresset sites`: the sites that hubs declare for their countries.
+
+use clap::{Args, Subcommand};
+use cresset_api::client::{Client, Query};
+use cresset_api::{Outcome, Output, Table};
+use cresset_hub::benign::HubSites;
+use cresset_hub::text::{clean, time};
+
+use super::types::{SitesAction, SitesRequest, SitesResponse};
+
+const ROUTE: &str = "/v1/sites";
+
+#[derive(Debug, Subcommand)]
+pub enum SitesCommand {
+    /// Ask all hubs to keep sites of your country out of their block lists. The sites are sent as TLP:CLEAR.
+    Declare(OwnSites),
+    /// Remove sites from this hub's declaration.
+    Retract(OwnSites),
+    /// Ignore sites that another hub declares, now and later.
+    Refuse(PeerSites),
+    /// Undo a refusal.
+    Accept(PeerSites),
+    /// Show who has declared which sites, and what is refused here.
+    List {
+        /// Only this hub, by country or domain.
+        hub: Option<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct OwnSites {
+    /// Domains, addresses, or networks up to /24 (IPv6: /48). A domain covers its subdomains.
+    #[arg(value_name = "SITE", required = true)]
+    sites: Vec<String>,
+    /// Reason; recorded at this hub with your user id.
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+}
+
+#[derive(Debug, Args)]
+pub struct PeerSites {
+    /// The other hub, by country or domain.
+    hub: String,
+    /// Domains, addresses or networks [default: the whole hub].
+    #[arg(value_name = "SITE")]
+    sites: Vec<String>,
+    /// Reason; recorded at this hub with your user id.
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+}
+
+pub fn run(client: &Client, command: &SitesCommand, output: Output) -> Outcome {
+    let (order, hub, sites, reason) = match command {
+        SitesCommand::Declare(own) => (SitesAction::Declare, None, &own.sites, &own.reason),
+        SitesCommand::Retract(own) => (SitesAction::Retract, None, &own.sites, &own.reason),
+        SitesCommand::Refuse(peer) => (SitesAction::Refuse, Some(&peer.hub), &peer.sites, &peer.reason),
+        SitesCommand::Accept(peer) => (SitesAction::Accept, Some(&peer.hub), &peer.sites, &peer.reason),
+        SitesCommand::List { hub } => {
+            return output.finish(&client.get_with(ROUTE, Query::default().with("hub", hub.as_ref()))?, render);
+        }
+    };
+    let request = SitesRequest { order, hub: hub.cloned(), sites: sites.clone(), reason: reason.clone() };
+    output.finish(&client.post(ROUTE, &request)?, render)
+}
+
+fn render(response: &SitesResponse) -> String {
+    if response.hubs.is_empty() {
+        return "No sites are declared or refused. The built-in sites of the member states are guarded.\n".to_owned();
+    }
+    let hubs = Vec::from_iter(response.hubs.iter().map(render_hub)).join("\n");
+    match response.recipients {
+        None => hubs,
+        Some(0) => format!("{hubs}No other hub gets the declaration: none is active, or policy withholds it.\n"),
+        Some(1) => format!("{hubs}Released to 1 other hub.\n"),
+        Some(count) => format!("{hubs}Released to {count} other hubs.\n"),
+    }
+}
+
+fn render_hub(hub: &HubSites) -> String {
+    let mut text = format!("{} {}: {}\n", hub.country, hub.hub, hub.status.label());
+    if let Some((object, stored)) = hub.object.as_ref().zip(hub.stored) {
+        text.push_str(&format!("  Declaration {object}, stored {}\n", time(stored)));
+    }
+    let mut table = Table::new(4);
+    hub.guarded.iter().for_each(|site| table.row([site, "guarded"]));
+    hub.not_guarded.iter().for_each(|site| table.row([site, "ignored"]));
+    text.push_str(&table.render());
+    if hub.invalid > 0 {
+        text.push_str(&format!("  Values that are ignored because they break a rule or limit: {}\n", hub.invalid));
+    }
+    for refusal in &hub.refusals {
+        let site = refusal.site.as_deref().unwrap_or("all sites");
+        text.push_str(&format!(
+            "  Refused {site} ({}, {}): {}\n",
+            refusal.by,
+            time(refusal.at),
+            clean(&refusal.reason)
+        ));
+    }
+    text
+}

@@ -1,0 +1,88 @@
+//! The sites that hubs declare for their countries.
+
+pub mod commands;
+pub mod types;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, asked, read_json};
+use cresset_api::orders::Orders;
+use cresset_hub::benign::{Benign, HubSites};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::sites::Sites;
+use cresset_protocol::membership::roster::HubEntry;
+use tokio::task::block_in_place;
+
+use self::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
+use crate::benign::{ORDER_BYTES_MAX, recorded_values, terms};
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct DeclaredSites {
+    pub(super) log: Arc<LocalLog>,
+    pub(super) sites: Arc<Sites>,
+    pub(super) benign: Arc<Benign>,
+    pub(super) orders: Orders,
+}
+
+pub(crate) fn routes(sites: DeclaredSites) -> Router {
+    Router::new().route("/v1/sites", get(list).post(change)).with_state(sites)
+}
+
+/// `GET /v1/sites`.
+async fn list(State(control): State<DeclaredSites>, query: Asked<SitesQuery>) -> Answer<SitesResponse> {
+    let hub = asked(query)?.hub.map(|hub| control.find(&hub)).transpose()?;
+    Ok(Json(SitesResponse { hubs: block_in_place(|| control.list(hub.as_ref())), recipients: None }))
+}
+
+/// `POST /v1/sites`.
+async fn change(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> Answer<SitesResponse> {
+    let request: SitesRequest = read_json(body, ORDER_BYTES_MAX).await?;
+    Ok(Json(block_in_place(|| control.change(caller, request))?))
+}
+
+impl DeclaredSites {
+    /// The declarations and refusals of all hubs, or of one.
+    pub fn list(&self, only: Option<&HubEntry>) -> Vec<HubSites> {
+        let mut hubs = self.benign.declared_sites();
+        hubs.retain(|sites| only.is_none_or(|hub| hub.domain == sites.hub));
+        hubs
+    }
+
+    /// Carries out a request, and records who made it. It blocks.
+    pub fn change(&self, caller: Caller, request: SitesRequest) -> Result<SitesResponse, ServiceError> {
+        let SitesRequest { order, hub, sites, reason } = request;
+        let (uid, terms) = terms(caller, reason, None)?;
+        let hub = self.find(&hub.unwrap_or_else(|| self.log.me.to_string()))?;
+        let (verb, recipients) = match (order, hub.id == self.log.me) {
+            (SitesAction::Declare, true) => ("declare", Some(self.sites.declare(&sites)?)),
+            (SitesAction::Retract, true) => ("retract", Some(self.sites.retract(&sites)?)),
+            (SitesAction::Refuse, false) => {
+                self.benign.refuse_sites(&hub.id, &sites, &terms)?;
+                ("refuse", None)
+            }
+            (SitesAction::Accept, false) => {
+                self.benign.accept_sites(&hub.id, &sites)?;
+                ("accept", None)
+            }
+            (_, true) => {
+                return Err(ServiceError::usage("only the sites of another hub can be refused or accepted")
+                    .hint("`cresset sites retract` removes a site of this hub"));
+            }
+            (_, false) => return Err(ServiceError::usage("a hub declares and retracts only its own sites")),
+        };
+        let named = if sites.is_empty() { "all".to_owned() } else { recorded_values(sites.iter().map(String::as_str)) };
+        self.orders.note(uid, format!("{verb} sites of {}: {named}", hub.domain), terms.reason);
+        Ok(SitesResponse { hubs: self.list(Some(&hub)), recipients })
+    }
+
+    fn find(&self, hub: &str) -> Result<HubEntry, ServiceError> {
+        self.log.membership.snapshot().roster.find(hub).cloned().map_err(ServiceError::not_found_text)
+    }
+}

@@ -1,0 +1,285 @@
+//! The status of this hub and its peers.
+
+pub mod commands;
+pub mod conditions;
+pub mod figures;
+pub mod targets;
+pub mod text;
+pub mod types;
+pub(crate) mod upgrade;
+pub mod watches;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use cresset_api::http::Answer;
+use cresset_api::orders;
+use cresset_gateway::submissions::SubmissionQueue;
+use cresset_hub::error::ServiceError;
+use cresset_hub::ingest::Ingest;
+use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::renewal::certificate;
+use cresset_hub::log::{LocalLog, opening_backup};
+use cresset_hub::membership::{Block, Snapshot};
+use cresset_hub::policy::Policy;
+use cresset_hub::publish::Publisher;
+use cresset_hub::review::ReviewQueue;
+use cresset_hub::sync::ReplicationStatus;
+use cresset_hub::sync::Replicator;
+use cresset_hub::sync::evidence::{self, LogStanding};
+use cresset_misp::contributions::Contributions;
+use cresset_protocol::diagnostic::Diagnostic;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::membership::roster::{CustodyDemand, HubEntry, HubStatus};
+use cresset_provenance::Store;
+use cresset_provenance::postgres::Lease;
+use cresset_provenance::queues::Queue;
+use tokio::sync::watch;
+
+use self::types::{Count, PeerAnswer, PeerStatus, PeersAnswer, Session, StatusAnswer};
+use self::watches::{GrowthWatch, TransferWatch};
+use crate::contacts::Contacts;
+use crate::disk::{Disk, missing_attachments};
+use crate::limits::COUNTED_MAX;
+use crate::publish::holds::Holds;
+use crate::review::Reviews;
+use crate::withdrawals::Recalls;
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Status {
+    pub(super) store: Arc<Store>,
+    pub lease: Option<Lease>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) policy: Arc<Policy>,
+    pub(super) review: Arc<ReviewQueue>,
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) ingest: Arc<Ingest>,
+    pub(super) sync: Arc<Replicator>,
+    pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) contributions: Arc<Contributions>,
+    pub(super) submissions: Arc<SubmissionQueue>,
+    pub(super) replication: watch::Receiver<ReplicationStatus>,
+    pub(super) sign_us: Arc<AtomicU64>,
+    pub timestamps: Arc<targets::TimestampStatus>,
+    pub targets: Arc<targets::Targets>,
+    pub block_lists: Arc<GrowthWatch>,
+    pub transfers: Arc<TransferWatch>,
+    pub(super) started: UnixSeconds,
+    pub(super) disk: Disk,
+    pub(super) reviews: Reviews,
+    pub(super) contacts: Contacts,
+    pub(super) holds: Holds,
+    pub(super) recalls: Recalls,
+}
+
+pub(crate) fn routes(service: Status) -> Router {
+    Router::new().route("/v1/status", get(status)).route("/v1/peers", get(peers)).with_state(service)
+}
+
+async fn status(State(control): State<Status>) -> Answer<StatusAnswer> {
+    Ok(Json(control.status().await?))
+}
+
+async fn peers(State(control): State<Status>) -> Answer<PeersAnswer> {
+    Ok(Json(control.peers().await?))
+}
+
+impl Status {
+    /// Every other hub of the roster.
+    pub async fn peers(&self) -> Result<PeersAnswer, ServiceError> {
+        let snapshot = self.log.membership.snapshot();
+        let connected = self.sync.network.peers();
+        let mut peers = Vec::new();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me) {
+            let session = connected.iter().find(|peer| peer.hub == hub.id);
+            let connection = match session {
+                Some(peer) if peer.limited => Session::Limited,
+                Some(_) => Session::Connected,
+                None => Session::Away,
+            };
+            let log = hub.current_log().map(|log| log.id);
+            let mirrored = log.and_then(|log| self.store.logs.log_size(&log).ok()).map_or(0, |size| size.0);
+            let head = log.and_then(|log| self.store.logs.head(&log).ok().flatten());
+            let head_time = head.as_ref().map(|head| head.timestamp);
+            let standing = log.map(|log| evidence::standing(&self.log, &log, head_time));
+            peers.push(PeerAnswer {
+                country: hub.country.to_string(),
+                domain: hub.domain.clone(),
+                hub: hub.id.to_string(),
+                standing: membership(&snapshot, hub),
+                connection,
+                mirrored,
+                lag: head.as_ref().map_or(0, |head| head.head.size.0.saturating_sub(mirrored)),
+                head_time: head_time.map(|time| time.0),
+                log: standing,
+                pq: hub.pq.into(),
+                wire_version: self.sync.network.wire_version(&hub.id),
+            });
+        }
+        Ok(PeersAnswer { peers })
+    }
+
+    /// How this hub stands.
+    pub async fn status(&self) -> Result<StatusAnswer, ServiceError> {
+        let snapshot = self.log.membership.snapshot();
+        let own = snapshot.roster.hub(&self.log.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
+        let writer = self.log.writer.status();
+        let replication = self.replication.borrow().clone();
+        let now = self.log.now();
+        let peers = self.sync.network.peers().iter().filter(|peer| !peer.limited).count();
+        let waiting = cresset_hub::review::waiting(&self.review)?;
+        let objects = self.store.objects.object_count(COUNTED_MAX)?;
+        let outbox = self.store.queues.deliveries(COUNTED_MAX)?.len() as u64;
+        let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
+        let deferred = self.deferred();
+        let counts =
+            [(Count::Objects, objects), (Count::Outbox, outbox), (Count::Holds, holds), (Count::Deferred, deferred)];
+        Ok(StatusAnswer {
+            hub: format!("{} {}", own.country, own.domain),
+            consortium: snapshot.roster.body().name.clone(),
+            consortium_id: self.log.consortium.to_string(),
+            roster_version: snapshot.roster.version().0,
+            roster_expires: snapshot.roster.body().expires.0,
+            wire_version: self.wire_versions(),
+            deferred,
+            origin: self.log.origin.to_string(),
+            size: self.store.logs.log_size(&self.log.id)?.0,
+            signed_size: writer.signed.map_or(0, |head| head.size.0),
+            gate: cresset_hub::log::status::signing(&self.log),
+            backed_up: opening_backup::backed_up(&self.log)?.0,
+            peers,
+            objects,
+            lower_bounds: lower_bounds(counts),
+            unreadable_objects: self.disk.unreadable().objects,
+            unreadable_documents: self.disk.unreadable().documents,
+            missing_attachments: self.disk.attachments.missing(),
+            lag: replication.lag,
+            envelopes_missing: replication.envelopes_missing,
+            outbox,
+            review: waiting.received + waiting.own,
+            review_overdue: waiting.overdue,
+            holds,
+            contributions: (self.contributions.submitted()?.len() + self.submissions.waiting()?.len()) as u64,
+            not_taken: self.reviews.not_taken(),
+            pq: self.lifecycle.keys.pq_custody().into(),
+            groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
+            groups_refusing_software_keys: snapshot
+                .groups
+                .values()
+                .filter(|group| group.demand == Some(CustodyDemand::OnToken))
+                .map(|group| group.name.clone())
+                .collect(),
+            targets: self.targets.all(),
+            warnings: self.warnings(now),
+            disk: self.disk.disk(),
+            database: self
+                .lease
+                .as_ref()
+                .map(|lease| format!("writer in epoch {}, on PostgreSQL at {}", lease.epoch(), lease.host())),
+            uptime_s: now.0.saturating_sub(self.started.0),
+        })
+    }
+
+    /// What a person should look at, the worst first.
+    fn warnings(&self, now: UnixSeconds) -> Vec<String> {
+        let mut backlogs: Vec<String> = self.targets.all().iter().filter_map(targets::warning).collect();
+        backlogs.extend(self.holds.hold_warning());
+        backlogs.extend(self.recalls.warnings());
+        backlogs.extend(self.block_lists.warnings());
+        backlogs.extend(self.reviews.review_warning());
+        self.warnings_with(now, Some(backlogs))
+    }
+
+    /// The same for the console. It leaves out the token and the certificate, which have checks of their own there, and what counts
+    /// waiting items, because a person may not see all of them.
+    pub fn faults(&self, now: UnixSeconds) -> Vec<String> {
+        self.warnings_with(now, None)
+    }
+
+    fn warnings_with(&self, now: UnixSeconds, backlogs: Option<Vec<String>>) -> Vec<String> {
+        let is_complete = backlogs.is_some();
+        let snapshot = self.log.membership.snapshot();
+        let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
+        let missing = missing_attachments(self.disk.attachments.missing());
+        warnings.extend(missing.map(|(finding, remedy)| format!("{finding}: {remedy}")));
+        let kept = self.lease.as_ref().and_then(Lease::scrub_failure);
+        warnings.extend(kept.map(|cause| cause.problem().context("an erasure is not complete").one_line()));
+        warnings.extend(orders::warnings(&snapshot, &self.log.me));
+        for hub in snapshot.roster.hubs() {
+            let Some(log) = hub.current_log() else { continue };
+            if let LogStanding::Frozen(_) = evidence::standing(&self.log, &log.id, None) {
+                warnings.push(format!(
+                    "{} signed two histories and is frozen; `cresset evidence` has the proof",
+                    log.origin
+                ));
+            }
+        }
+        if let Some(trouble) = self.lifecycle.keys.trouble().filter(|_| is_complete) {
+            warnings.push(format!("{trouble}; publishes are kept and wait for their signature, new connections fail"));
+        }
+        if snapshot.roster.signed().rescue.is_some() {
+            warnings.push(format!(
+                "hubs and root key made roster version {} without the old quorum; ask the officers for the next version at once",
+                snapshot.roster.version()
+            ));
+        }
+        warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
+        warnings.extend(self.upgrade_warnings());
+        warnings.extend(backlogs.unwrap_or_default());
+        warnings.extend(self.publisher.first_contact.check(self.log.now()).err().map(|refusal| refusal.message));
+        let foreign = self.lifecycle.renewal.foreign();
+        if !foreign.is_empty() {
+            warnings.push(format!(
+                "the roster lists for this hub what it does not have: {}; if nobody here asked for it, call the officers",
+                foreign.join(", ")
+            ));
+        }
+        warnings.extend(certificate::expiry_warning(&self.lifecycle, now).filter(|_| is_complete));
+        warnings.extend(certificate::revocation_warnings(&self.lifecycle, now));
+        warnings.extend(self.contacts.contacts_warning(now));
+        match self.store.closed_publishes() {
+            Ok(left) if left.is_empty() => {}
+            Ok(left) => warnings.push(format!(
+                "{} publishes of the generation before wait to be made again; the node's log says why",
+                left.len()
+            )),
+            Err(error) => warnings.push(error.to_string()),
+        }
+        warnings.extend(snapshot.roster.warnings(now).iter().map(ToString::to_string));
+        warnings
+    }
+}
+
+/// How a hub stands with this one, in one word.
+fn membership(snapshot: &Snapshot, hub: &HubEntry) -> PeerStatus {
+    if hub.status == HubStatus::Active && matches!(snapshot.barred.get(&hub.id), Some(Block::Blocked(_))) {
+        return PeerStatus::Blocked;
+    }
+    match snapshot.status(hub) {
+        HubStatus::Active => PeerStatus::Active,
+        HubStatus::Suspended => PeerStatus::Suspended,
+        HubStatus::Removed => PeerStatus::Removed,
+        HubStatus::Left => PeerStatus::Left,
+    }
+}
+
+/// The counts that have stopped at [`COUNTED_MAX`].
+fn lower_bounds(counts: impl IntoIterator<Item = (Count, u64)>) -> Vec<Count> {
+    counts.into_iter().filter(|(_, count)| *count >= COUNTED_MAX as u64).map(|(field, _)| field).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_count_at_the_limit_is_a_lower_bound() {
+        let limit = COUNTED_MAX as u64;
+        let bounds = lower_bounds([(Count::Objects, limit), (Count::Outbox, limit - 1), (Count::Holds, 0)]);
+        assert_eq!(serde_json::json!(bounds), serde_json::json!(["objects"]));
+    }
+}

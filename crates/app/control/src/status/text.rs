@@ -1,0 +1,98 @@
+//! The status of this hub and its peers as text.
+
+use cresset_api::Table;
+use cresset_api::output::target::target;
+use cresset_hub::text::{span, time};
+
+use super::types::{Count, Custody, PeersAnswer, StatusAnswer, WireVersions};
+use crate::disk::types::DiskState;
+
+/// The other hubs.
+pub fn peers(answer: &PeersAnswer) -> String {
+    let mut table =
+        Table::headed(0, &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"]);
+    for peer in &answer.peers {
+        let head = peer.head_time.map_or_else(|| "never seen".to_owned(), time);
+        let mirrored = peer.mirrored.to_string();
+        let lag = peer.lag.to_string();
+        table.row([
+            &peer.country,
+            &peer.domain,
+            peer.standing.name(),
+            peer.connection.name(),
+            &mirrored,
+            &lag,
+            peer.pq.name(),
+            &peer.log.map(|status| status.to_string()).unwrap_or_default(),
+            &head,
+            &peer.wire_version.map_or_else(|| "unknown".to_owned(), |version| version.to_string()),
+        ]);
+    }
+    table.render()
+}
+
+/// The hub itself.
+pub fn status(answer: &StatusAnswer) -> String {
+    let mut table = Table::new(0);
+    table.row(["hub", &answer.hub]);
+    table.row(["consortium", &format!("{} ({})", answer.consortium, answer.consortium_id)]);
+    table.row(["roster", &format!("version {}, until {}", answer.roster_version, time(answer.roster_expires))]);
+    table.row(["wire version", &wire_version(&answer.wire_version)]);
+    let group = |name: &String| match answer.groups_refusing_software_keys.contains(name) {
+        true => format!("{name} (post-quantum keys on tokens only)"),
+        false => name.clone(),
+    };
+    let groups = answer.groups.iter().map(group).collect::<Vec<_>>().join(", ");
+    table.row(["groups", if groups.is_empty() { "none" } else { &groups }]);
+    table.row(["log", &format!("{}: {} leaves, {} signed", answer.origin, answer.size, answer.signed_size)]);
+    table.row(["signing", &answer.gate.to_string()]);
+    answer.database.iter().for_each(|database| table.row(["database", database]));
+    table.row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
+    table.row([
+        "post-quantum keys",
+        &format!("on {}", if answer.pq == Custody::Token { "the token" } else { "disk, wrapped by the token" }),
+    ]);
+    table.row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
+    let count = |field: Count, number: u64| match answer.lower_bounds.contains(&field) {
+        true => format!("{number} or more (counting stops there)"),
+        false => number.to_string(),
+    };
+    let objects = match answer.unreadable_objects {
+        0 => count(Count::Objects, answer.objects),
+        unreadable => format!("{}, {unreadable} UNREADABLE", count(Count::Objects, answer.objects)),
+    };
+    table.row(["objects", &objects]);
+    let waiting = format!(
+        "{} envelopes to fetch, {} deliveries to make, {} publishes on hold",
+        answer.envelopes_missing,
+        count(Count::Outbox, answer.outbox),
+        count(Count::Holds, answer.holds)
+    );
+    table.row(["waiting", &waiting]);
+    table.row(["for review", &format!("{}, {} of them overdue", answer.review, answer.review_overdue)]);
+    if answer.contributions > 0 {
+        table.row(["contributions", &format!("{} wait: `cresset contribution list`", answer.contributions)]);
+    }
+    if !answer.not_taken.is_empty() {
+        let reasons: Vec<String> = answer.not_taken.iter().map(|(code, count)| format!("{count} {code}")).collect();
+        table.row(["not taken", &format!("{} since the start", reasons.join(", "))]);
+    }
+    for one in &answer.targets {
+        table.row([&format!("{} {}", one.kind, one.name), &target(one)]);
+    }
+    table.row(["disk", if let DiskState::Faulty(fault) = &answer.disk { fault } else { "works" }]);
+    table.row(["up", &span(answer.uptime_s)]);
+    for warning in &answer.warnings {
+        table.row(["warning", warning]);
+    }
+    table.render()
+}
+
+fn wire_version(versions: &WireVersions) -> String {
+    let WireVersions { in_force, supported, not_ready } = versions;
+    match (in_force < supported, not_ready.is_empty()) {
+        (false, _) => in_force.to_string(),
+        (true, true) => format!("{in_force}; every hub speaks {supported}, so the officers can raise it"),
+        (true, false) => format!("{in_force}; not known to speak {supported}: {}", not_ready.join(", ")),
+    }
+}

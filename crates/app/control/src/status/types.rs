@@ -1,0 +1,239 @@
+//! The status of this hub and its peers.
+
+use std::collections::BTreeMap;
+
+use cresset_gateway::TargetStatus;
+use cresset_hub::log::status::Signing;
+use cresset_hub::sync::evidence::LogStanding;
+use cresset_protocol::membership::roster::PqCustody;
+use serde::{Deserialize, Serialize};
+
+use crate::disk::types::DiskState;
+
+/// `GET /v1/peers`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PeersAnswer {
+    /// Every other hub of the roster.
+    pub peers: Vec<PeerAnswer>,
+}
+
+/// One other hub.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PeerAnswer {
+    /// Two letters.
+    pub country: String,
+    /// DNS name.
+    pub domain: String,
+    /// Hexadecimal hub id.
+    pub hub: String,
+    /// Its membership.
+    pub standing: PeerStatus,
+    /// Whether it is connected.
+    pub connection: Session,
+    /// Size of this hub's mirror of its log.
+    pub mirrored: u64,
+    /// Leaves known to exist and not yet held.
+    pub lag: u64,
+    /// Last checkpoint time seen, POSIX seconds.
+    pub head_time: Option<u64>,
+    /// `growing`, `stale`, `closed` once its hub has left, or `frozen at N` after a fork.
+    #[serde(with = "log_status")]
+    pub log: Option<LogStanding>,
+    /// Where its post-quantum keys live.
+    pub pq: Custody,
+    /// Highest wire version that it and this hub both speak; absent if they have not met since the start.
+    pub wire_version: Option<u16>,
+}
+
+/// Wire versions of the roster, this program and the other hubs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct WireVersions {
+    /// What the roster demands of every hub.
+    pub in_force: u16,
+    /// Highest that this program speaks.
+    pub supported: u16,
+    /// Domains of the hubs that are not known to speak `supported`.
+    pub not_ready: Vec<String>,
+}
+
+/// `GET /v1/status`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StatusAnswer {
+    /// Country and domain of this hub.
+    pub hub: String,
+    /// Consortium name and hexadecimal id.
+    pub consortium: String,
+    /// Hexadecimal consortium id.
+    pub consortium_id: String,
+    /// Roster version in force.
+    pub roster_version: u64,
+    /// POSIX seconds at which it expires.
+    pub roster_expires: u64,
+    /// Wire versions.
+    #[serde(default)]
+    pub wire_version: WireVersions,
+    /// Objects of other hubs that this version cannot read; they wait for an upgrade.
+    #[serde(default)]
+    pub deferred: u64,
+    /// Origin of the own log.
+    pub origin: String,
+    /// Leaves in the own log.
+    pub size: u64,
+    /// Size of the last signed head.
+    pub signed_size: u64,
+    /// Whether the log is signed.
+    pub gate: Signing,
+    /// Leaves of the own log whose private openings are in a backup.
+    pub backed_up: u64,
+    /// Connected peers.
+    pub peers: usize,
+    /// Objects stored.
+    pub objects: u64,
+    /// The fields whose count has reached its limit, so that there may be more.
+    #[serde(default)]
+    pub lower_bounds: Vec<Count>,
+    /// Those that cannot be read, because their data key or their content is lost.
+    #[serde(default)]
+    pub unreadable_objects: u64,
+    /// Likewise drafts, publishes on hold and documents in review.
+    #[serde(default)]
+    pub unreadable_documents: u64,
+    /// Own attachments whose file is missing.
+    #[serde(default)]
+    pub missing_attachments: u64,
+    /// Leaves of others not yet held.
+    pub lag: u64,
+    /// Envelopes not yet fetched.
+    pub envelopes_missing: u64,
+    /// Direct deliveries waiting for their recipient.
+    pub outbox: u64,
+    /// Objects or units waiting for a human.
+    pub review: u64,
+    /// Those that wait longer than they should.
+    #[serde(default)]
+    pub review_overdue: u64,
+    /// Publishes on hold.
+    #[serde(default)]
+    pub holds: u64,
+    /// Events of the national side that an operator has to publish or refuse.
+    #[serde(default)]
+    pub contributions: u64,
+    /// Objects of others that were not taken as they came since the start, by code.
+    #[serde(default)]
+    pub not_taken: BTreeMap<String, u64>,
+    /// Where its post-quantum keys live.
+    pub pq: Custody,
+    /// Sharing groups that this hub is in, by name.
+    pub groups: Vec<String>,
+    /// Those of them that refuse hubs whose post-quantum keys live in software.
+    #[serde(default)]
+    pub groups_refusing_software_keys: Vec<String>,
+    /// Outside systems that it delivers to.
+    #[serde(default)]
+    pub targets: Vec<TargetStatus>,
+    /// Things that need attention, for people.
+    pub warnings: Vec<String>,
+    /// Whether the store takes writes.
+    #[serde(default)]
+    pub disk: DiskState,
+    /// The primary and this writer's epoch, if the hub is on PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database: Option<String>,
+    /// POSIX seconds since start.
+    pub uptime_s: u64,
+}
+
+cresset_hub::states! {
+    /// A field of the status that is counted only up to a limit.
+    Count {
+        Objects = "objects",
+        Outbox = "outbox",
+        Holds = "holds",
+        Deferred = "deferred",
+    }
+}
+
+cresset_hub::states! {
+    /// The membership of another hub; `Blocked` is the order of this hub's operators.
+    PeerStatus {
+        Active = "active",
+        Suspended = "suspended",
+        Removed = "removed",
+        Left = "left",
+        Blocked = "blocked",
+    }
+}
+
+cresset_hub::states! {
+    /// The connection to another hub; `Limited` carries rosters only.
+    Session {
+        Connected = "connected",
+        Limited = "limited",
+        Away = "away",
+    }
+}
+
+cresset_hub::states! {
+    /// Where post-quantum keys live.
+    Custody {
+        Token = "token",
+        Software = "software",
+    }
+}
+
+impl From<PqCustody> for Custody {
+    fn from(custody: PqCustody) -> Self {
+        match custody {
+            PqCustody::Token => Self::Token,
+            PqCustody::Software => Self::Software,
+        }
+    }
+}
+
+/// [`LogStanding`] as its text; empty for a hub without a log.
+mod log_status {
+    use cresset_hub::sync::evidence::LogStanding;
+    use cresset_protocol::ids::TreeSize;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(status: &Option<LogStanding>, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&status.map(|status| status.to_string()).unwrap_or_default())
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<LogStanding>, D::Error> {
+        Ok(Some(match String::deserialize(deserializer)?.as_str() {
+            "" => return Ok(None),
+            "growing" => LogStanding::Growing,
+            "stale" => LogStanding::Stale,
+            "closed" => LogStanding::Closed,
+            text => {
+                let size = text.strip_prefix("frozen at ").and_then(|size| size.parse().ok());
+                LogStanding::Frozen(TreeSize(size.ok_or_else(|| D::Error::custom("unknown status of a log"))?))
+            }
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn states_keep_their_json() {
+        for log in ["", "growing", "stale", "closed", "frozen at 7"] {
+            let peer = json!({
+                "country": "EE", "domain": "ee.hub.example", "hub": "00", "standing": "blocked", "connection": "limited",
+                "mirrored": 7, "lag": 0, "head_time": null, "log": log, "pq": "software", "wire_version": null,
+            });
+            assert_eq!(json!(from_value::<PeerAnswer>(peer.clone()).unwrap()), peer);
+        }
+        let states =
+            (Signing::Open, Signing::Stopped("closed: x".into()), DiskState::Works, DiskState::Faulty("full".into()));
+        let texts = json!(["open", "closed: x", "works", "full"]);
+        assert_eq!(json!(states), texts);
+        assert_eq!(from_value::<(Signing, Signing, DiskState, DiskState)>(texts).unwrap(), states);
+    }
+}

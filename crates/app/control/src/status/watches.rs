@@ -1,0 +1,43 @@
+//! What status and metrics report about block lists and transfers.
+
+use std::sync::{Arc, Weak};
+
+use cresset_api::blocklist::{GROWTH_REMEDY, growth_finding};
+use cresset_feeds::{BlockLists, SourceStatus};
+use cresset_transfer::{TransferStatus, Transfers};
+use parking_lot::Mutex;
+
+/// The block lists of a running hub, for status and metrics. The reference is weak, because they keep the database open.
+#[derive(Default)]
+pub struct GrowthWatch(Mutex<Weak<BlockLists>>);
+
+impl GrowthWatch {
+    pub fn register(&self, lists: &Arc<BlockLists>) {
+        *self.0.lock() = Arc::downgrade(lists);
+    }
+
+    pub fn waiting(&self) -> Vec<SourceStatus> {
+        self.0.lock().upgrade().map(|lists| lists.waiting()).unwrap_or_default()
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.waiting().iter().map(|source| format!("{}; {GROWTH_REMEDY}", growth_finding(source))).collect()
+    }
+}
+
+/// The running transfers, for the metrics and the console. The reference is weak, because they keep the database open.
+#[derive(Default)]
+pub struct TransferWatch(Mutex<Weak<Transfers>>);
+
+impl TransferWatch {
+    /// Reports on these transfers for as long as they live.
+    pub fn register(&self, transfers: &Arc<Transfers>) {
+        *self.0.lock() = Arc::downgrade(transfers);
+    }
+
+    /// Their state.
+    pub fn status(&self) -> TransferStatus {
+        let transfers = self.0.lock().upgrade();
+        transfers.map(|transfers| transfers.status()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,180 @@
+//! `cresset subject`: a data subject's rights of access, erasure and rectification.
+
+use std::io::{self, BufRead};
+
+use clap::{Args, Subcommand};
+use cresset_api::client::Client;
+use cresset_api::orders::OrderRecord;
+use cresset_api::{CommandError, ExitCode, Outcome, Output};
+use cresset_hub::subject::{AllowRequest, EraseRequest, Erasure, FindRequest, Findings, Rest};
+use indicatif::{ProgressBar, ProgressStyle};
+use serde::Serialize;
+
+use super::text;
+
+#[derive(Debug, Subcommand)]
+pub enum SubjectCommand {
+    /// Find a value in all versions and queues, and list who received it.
+    Find(Value),
+    /// Show a plan, ask, and erase a value everywhere. Own objects are withdrawn from all hubs, and the hub refuses the value from then on.
+    Erase {
+        #[command(flatten)]
+        change: Change,
+        /// Publish own objects again without the value, to the same hubs and groups.
+        #[arg(long)]
+        republish: bool,
+    },
+    /// Show a plan, ask, and publish own objects again with a value corrected. Their earlier versions are withdrawn and destroyed.
+    Rectify {
+        #[command(flatten)]
+        change: Change,
+        /// The correct value.
+        #[arg(long, value_name = "VALUE")]
+        to: String,
+    },
+    /// Let a value that was erased or corrected be published and received again.
+    Allow {
+        #[command(flatten)]
+        value: Value,
+        /// Reason; recorded with your user id. It must not contain the value.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
+}
+
+#[derive(Args)]
+pub struct Value {
+    /// A name, address, number or other text; matched as a whole word in any case and spelling. `-` reads it from standard input, which keeps it out
+    /// of the shell's history.
+    value: String,
+}
+
+/// Without the value.
+impl std::fmt::Debug for Value {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Value").finish_non_exhaustive()
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Change {
+    #[command(flatten)]
+    value: Value,
+    /// Reason, such as the number of the request; recorded with your user id. It must not contain the value.
+    #[arg(long, value_name = "TEXT", default_value = "request of a data subject")]
+    reason: String,
+    /// Carry out the plan without asking.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// The result of `erase` and `rectify`.
+#[derive(Serialize)]
+struct Report {
+    found: Findings,
+    /// Absent if the plan was not carried out.
+    done: Option<Erasure>,
+}
+
+pub fn run(client: &Client, command: &SubjectCommand, output: Output) -> Outcome {
+    match command {
+        SubjectCommand::Find(value) => output.finish(&find(client, &value.read(), &Rest::Withdraw)?, text::findings),
+        SubjectCommand::Erase { change, republish: false } => erase(client, change, &Rest::Withdraw, output),
+        SubjectCommand::Erase { change, republish: true } => erase(client, change, &Rest::Republish, output),
+        SubjectCommand::Rectify { change, to } => erase(client, change, &Rest::Replace(to.clone()), output),
+        SubjectCommand::Allow { value, reason } => {
+            let request = AllowRequest { value: value.read(), reason: reason.clone() };
+            let record: OrderRecord = client.post("/v1/subject/allow", &request)?;
+            output.finish(&record, |_| "The value can be published and received again.".to_owned())
+        }
+    }
+}
+
+impl Value {
+    fn read(&self) -> String {
+        if self.value == "-" { read_line() } else { self.value.clone() }
+    }
+}
+
+/// Empty at the end of the input, which no caller takes as a value or as consent.
+fn read_line() -> String {
+    io::stdin().lock().lines().next().and_then(Result::ok).unwrap_or_default()
+}
+
+fn progress(what: &'static str) -> ProgressBar {
+    let style = ProgressStyle::with_template("{msg} {wide_bar} {pos}/{len}");
+    ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar())).with_message(what)
+}
+
+fn find(client: &Client, value: &str, rest: &Rest) -> Result<Findings, CommandError> {
+    let mut all = Findings::default();
+    let bar = progress("searching");
+    loop {
+        let request = FindRequest { value: value.to_owned(), rest: rest.clone(), from: all.next.take() };
+        let step: Findings = client.post("/v1/subject/find", &request)?;
+        all.objects.extend(step.objects);
+        all = Findings {
+            objects: all.objects,
+            searched: all.searched + step.searched,
+            unreadable: all.unreadable + step.unreadable,
+            total: all.total.or(step.total),
+            ..step
+        };
+        bar.set_length(all.total.unwrap_or_default());
+        bar.set_position(all.searched);
+        if all.next.is_none() {
+            bar.finish_and_clear();
+            return Ok(all);
+        }
+    }
+}
+
+fn erase(client: &Client, change: &Change, rest: &Rest, output: Output) -> Outcome {
+    let value = change.value.read();
+    let found = find(client, &value, rest)?;
+    // Shown before anything is destroyed: afterwards nothing can tell who received the value.
+    let plan = format!("{}{}", text::findings(&found), text::plan(&found, rest));
+    if output.json {
+        eprint!("{plan}")
+    } else {
+        print!("{plan}")
+    }
+
+    let is_correction = matches!(rest, Rest::Replace(_));
+    let objects = found.objects.iter().filter(|object| !is_correction || (object.own && object.obstacle.is_none()));
+    let objects: Vec<&String> = objects.map(|object| &object.uuid).collect();
+    let items = if is_correction { &[] } else { found.items.as_slice() };
+    let has_work = !objects.is_empty() || !items.is_empty();
+    if has_work && !change.yes {
+        eprint!("This cannot be undone. Type `yes` to go on: ");
+        if !read_line().trim().eq_ignore_ascii_case("yes") {
+            output.print(&Report { found, done: None }, |_| "\nNothing was changed.".to_owned());
+            return Ok(ExitCode::Failure);
+        }
+    }
+
+    let reason = change.reason.clone();
+    let bar = progress("erasing");
+    let empty = EraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
+    let of_items =
+        (!items.is_empty()).then(|| EraseRequest { items: items.iter().cloned().collect(), ..empty.clone() });
+    let of_objects = objects.iter().map(|uuid| EraseRequest { objects: vec![(*uuid).clone()], ..empty.clone() });
+    bar.set_length(objects.len() as u64);
+    let mut done = Erasure::default();
+    for request in of_items.into_iter().chain(of_objects) {
+        let step: Erasure = client.post("/v1/subject/erase", &request).inspect_err(|_| {
+            eprintln!("{}Keep the list above, and run the command again for the remainder.", text::erasure(&done));
+        })?;
+        bar.inc(step.objects.len() as u64);
+        done.objects.extend(step.objects);
+        done.items.extend(step.items);
+        done.held_items.extend(step.held_items);
+    }
+    bar.finish_and_clear();
+    let is_blocked = |obstacle: &Option<String>| is_correction && obstacle.is_some();
+    let has_failed = found.objects.iter().any(|object| is_blocked(&object.obstacle))
+        || done.objects.iter().any(|object| is_blocked(&object.obstacle));
+    let summary = if has_work { text::erasure(&done) } else { "Nothing was changed.".to_owned() };
+    output.print(&Report { found, done: Some(done) }, |_| summary);
+    Ok(if has_failed { ExitCode::Failure } else { ExitCode::Ok })
+}

@@ -1,0 +1,99 @@
+//! Requests of data subjects. The value travels in request bodies only, which are never logged.
+
+pub mod commands;
+pub mod text;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, blocking, read_json};
+use cresset_api::orders::{OrderRecord, Orders, reason_of};
+use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::Accounts;
+use cresset_hub::access::AccountId;
+use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{
+    AllowRequest, EraseRequest, Erasure, FindRequest, Findings, GatewayData, Needle, Recipient, Subjects,
+};
+
+/// Largest request: the items of a plan are in it.
+const REQUEST_BYTES_MAX: usize = 16 << 20;
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct SubjectRequests {
+    subjects: Arc<Subjects>,
+    accounts: Arc<Accounts>,
+    orders: Orders,
+}
+
+pub(crate) fn routes(requests: SubjectRequests) -> Router {
+    Router::new()
+        .route("/v1/subject/find", post(find))
+        .route("/v1/subject/erase", post(erase))
+        .route("/v1/subject/allow", post(allow))
+        .with_state(requests)
+}
+
+async fn find(State(control): State<SubjectRequests>, body: Body) -> Answer<Findings> {
+    let request: FindRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || control.find(&request)).await?))
+}
+
+async fn erase(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> Answer<Erasure> {
+    let request: EraseRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || control.erase(caller, request)).await?))
+}
+
+async fn allow(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> Answer<OrderRecord> {
+    let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(blocking(move || control.allow(caller, &request)).await?))
+}
+
+impl SubjectRequests {
+    pub fn new(context: &GatewayContext, data: Vec<Arc<dyn GatewayData>>, orders: Orders) -> Self {
+        let subjects = context.subjects.with_gateways(data);
+        Self { subjects: Arc::new(subjects), accounts: context.accounts.clone(), orders }
+    }
+
+    /// One step of a search, with accounts by their names.
+    pub fn find(&self, request: &FindRequest) -> Result<Findings, ServiceError> {
+        let mut findings = self.subjects.find(request)?;
+        let accounts = self.accounts.snapshot();
+        let named = |recipient: Recipient| match AccountId::parse(&recipient.name).and_then(|id| accounts.get(&id)) {
+            Some(account) => Recipient { name: account.name.clone(), ..recipient },
+            None => recipient,
+        };
+        for object in &mut findings.objects {
+            object.accounts = std::mem::take(&mut object.accounts).into_iter().map(named).collect();
+        }
+        if findings.next.is_none() {
+            findings.kept.extend(self.orders.with_value(&Needle::new(&request.value)?)?);
+        }
+        Ok(findings)
+    }
+
+    /// Carries out a part of a plan, and records who did.
+    pub fn erase(&self, caller: Caller, request: EraseRequest) -> Result<Erasure, ServiceError> {
+        let uid = caller.person()?;
+        let reason = reason_of(request.reason.clone())?;
+        let erasure = self.subjects.erase(&request, uid)?;
+        let mut erased: Vec<String> = erasure.objects.iter().map(|object| object.uuid.clone()).collect();
+        erased.extend((!erasure.items.is_empty()).then(|| format!("{} other items", erasure.items.len())));
+        let order = format!("answer a data subject: {}", erased.join(", "));
+        self.orders.note(uid, order, reason);
+        Ok(erasure)
+    }
+
+    /// Takes a value off the suppression list, and records who did.
+    fn allow(&self, caller: Caller, request: &AllowRequest) -> Result<OrderRecord, ServiceError> {
+        let uid = caller.person()?;
+        let reason = reason_of(request.reason.clone())?;
+        self.subjects.allow(request)?;
+        Ok(self.orders.note(uid, "allow an erased value again".to_owned(), reason))
+    }
+}

@@ -1,0 +1,284 @@
+//! Withdrawals: ordering one, the receipts, and confirming a destruction.
+
+pub mod commands;
+pub mod text;
+pub mod types;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, read_json};
+use cresset_api::orders::{OrderRecord, Orders, reason_of};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::sync::{Replicator, withdrawals};
+use cresset_hub::withdrawal::{Case, HubOutcome, Order, Recall, Selection, Withdrawals, class_name, parse_class};
+use cresset_misp::MispGateway;
+use cresset_network::Receipt;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::membership::roster::HubEntry;
+use serde::Deserialize;
+use tokio::task::block_in_place;
+
+use self::types::{
+    AllowRequest, ConfirmRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer,
+    WithdrawRequest, WithdrawalsAnswer,
+};
+
+/// Withdrawals of each kind in a list, unless more are asked for.
+const LISTED: usize = 50;
+const LISTED_MAX: usize = 10_000;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListQuery {
+    object: Option<String>,
+    limit: Option<usize>,
+}
+
+/// How many withdrawals need a person.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Attention {
+    /// Objects here that are destroyed only if a person confirms it.
+    pub awaiting_confirmation: u64,
+    /// Own withdrawals that a recipient has not honoured in time.
+    pub overdue: u64,
+}
+
+/// The service behind these routes.
+#[derive(Clone)]
+pub struct Recalls {
+    pub(super) log: Arc<LocalLog>,
+    pub(super) withdrawals: Arc<Withdrawals>,
+    pub(super) sync: Arc<Replicator>,
+    pub(super) orders: Orders,
+}
+
+pub(crate) fn routes(recalls: Recalls, misp: Arc<MispGateway>) -> Router {
+    Router::new()
+        .route("/v1/withdrawals", get(list))
+        .with_state((recalls.clone(), misp))
+        .route("/v1/withdraw", post(withdraw))
+        .route("/v1/withdrawals/confirm", post(confirm))
+        .route("/v1/withdrawals/allow", post(allow))
+        .with_state(recalls)
+}
+
+async fn withdraw(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawAnswer> {
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(block_in_place(|| control.withdraw(caller, request))?))
+}
+
+async fn list(
+    State((control, misp)): State<(Recalls, Arc<MispGateway>)>,
+    query: Asked<ListQuery>,
+) -> Answer<WithdrawalsAnswer> {
+    let query = asked(query)?;
+    let object = query.object.as_deref().map(parse_uuid).transpose()?;
+    let mut answer = control.list(object, query.limit.unwrap_or(LISTED).min(LISTED_MAX)).await?;
+    for object in answer.own.iter().map(|own| &own.object).chain(answer.received.iter().map(|one| &one.object)) {
+        answer.misp_servers.extend(block_in_place(|| misp.copies(&parse_uuid(object)?))?);
+    }
+    Ok(Json(answer))
+}
+
+async fn confirm(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<WithdrawalsAnswer> {
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(block_in_place(|| control.confirm(caller, request))?))
+}
+
+/// Takes a withdrawn object off the suppression list, and records who did.
+async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<OrderRecord> {
+    let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let uid = caller.person()?;
+    let uuid = parse_uuid(&request.object)?;
+    let reason = reason_of(request.reason)?;
+    if !block_in_place(|| control.withdrawals.allow(&uuid))? {
+        let message = format!("this hub remembers no withdrawn content of object {}", uuid.hyphenated());
+        return Err(ServiceError::not_found_text(message).hint("give the UUID that the refusal names").into());
+    }
+    let order = format!("allow the content of {} again", uuid.hyphenated());
+    Ok(Json(block_in_place(|| control.orders.note(uid, order, reason))))
+}
+
+pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
+    ObjectUuid::parse_hyphenated(&text.trim().to_lowercase())
+        .map_err(|_| ServiceError::usage("invalid UUID").hint("`cresset list` shows the UUID of each object"))
+}
+
+impl Recalls {
+    pub fn withdraw(&self, caller: Caller, request: WithdrawRequest) -> Result<WithdrawAnswer, ServiceError> {
+        let uid = caller.person()?;
+        let uuid = parse_uuid(&request.object)?;
+        let class = parse_class(&request.class).map_err(ServiceError::usage)?;
+        let reason = reason_of(request.reason)?;
+        let done =
+            self.withdrawals.withdraw(&Order { uuid, class, reason: reason.clone(), by: format!("user {uid}") })?;
+        self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
+        if request.now {
+            self.withdrawals.confirm(Selection::Object(uuid))?;
+        }
+        Ok(WithdrawAnswer {
+            object: uuid.hyphenated(),
+            class: class_name(self.withdrawals.class_of(&uuid)?.unwrap_or(class)).to_owned(),
+            versions: done.versions,
+            recipients: done.hubs.iter().map(|hub| self.name(hub).0).collect(),
+            undelivered: self.withdrawals.undelivered(&uuid)?,
+            recipients_incomplete: done.may_lack_hubs,
+            repeated: done.is_repeated,
+            signed: done.is_signed,
+            here: self.own_copy(&uuid)?,
+        })
+    }
+
+    /// Asks the other hubs first, so that their receipts are current.
+    pub async fn list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsAnswer, ServiceError> {
+        let (mut recalls, cases) = block_in_place(|| match &object {
+            Some(uuid) => Ok((Vec::from_iter(self.withdrawals.recall(uuid)?), self.withdrawals.cases_of(uuid)?)),
+            None => Ok::<_, ServiceError>((self.withdrawals.recalls()?, self.withdrawals.cases()?)),
+        })?;
+        if let Some(uuid) = object.filter(|_| recalls.is_empty() && cases.is_empty()) {
+            return Err(not_withdrawn(&uuid));
+        }
+        recalls.sort_by_cached_key(|recall| std::cmp::Reverse((self.is_overdue(recall), recall.at)));
+        let omitted = recalls.len().saturating_sub(limit);
+        recalls.truncate(limit);
+        withdrawals::refresh(&self.sync, &recalls).await;
+        block_in_place(|| {
+            let current = recalls.iter().filter_map(|recall| self.withdrawals.recall(&recall.uuid).transpose());
+            let own = current.map(|recall| self.own(&recall?)).collect::<Result<_, ServiceError>>()?;
+            let foreign = cases.into_iter().filter(|case| case.origin != self.log.me);
+            Ok(WithdrawalsAnswer::new(own, omitted, self.received(foreign)?, limit))
+        })
+    }
+
+    pub fn confirm(&self, caller: Caller, request: ConfirmRequest) -> Result<WithdrawalsAnswer, ServiceError> {
+        let uid = caller.person()?;
+        let reason = request.reason.map(reason_of).transpose()?.unwrap_or_default();
+        let (selection, name) = match (&request.object, &request.from) {
+            (Some(object), None) => parse_uuid(object).map(|uuid| (Selection::Object(uuid), uuid.hyphenated()))?,
+            (None, Some(hub)) => {
+                let roster = self.log.membership.snapshot().roster.clone();
+                let hub = roster.find(hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
+                (Selection::From(hub.id), format!("all that {} withdrew", hub.domain))
+            }
+            _ => return Err(ServiceError::usage("name either one object or one hub")),
+        };
+        let cases = self.withdrawals.confirm(selection)?;
+        if let (Selection::Object(uuid), true) = (selection, cases.is_empty()) {
+            return Err(not_withdrawn(&uuid));
+        }
+        self.orders.note(uid, format!("confirm the destruction of {name}"), reason);
+        Ok(WithdrawalsAnswer::new(Vec::new(), 0, self.received(cases.into_iter())?, LISTED_MAX))
+    }
+
+    pub(super) fn attention(&self) -> Result<Attention, ServiceError> {
+        let open = self.received(self.withdrawals.open_cases()?.into_iter())?;
+        let overdue = self.withdrawals.pending_recalls()?.iter().filter(|recall| self.is_overdue(recall)).count();
+        let awaiting = open.iter().filter(|withdrawal| withdrawal.here.awaits_person()).count();
+        Ok(Attention { awaiting_confirmation: awaiting as u64, overdue: overdue as u64 })
+    }
+
+    /// What `cresset status` says about withdrawals.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let Attention { awaiting_confirmation, overdue } = match self.attention() {
+            Ok(attention) => attention,
+            Err(error) => return vec![error.to_string()],
+        };
+        let warnings = [
+            (awaiting_confirmation, "withdrawn objects that are destroyed only if a person confirms it"),
+            (overdue, "own withdrawals that a recipient has not honoured in time"),
+        ];
+        let warnings = warnings.into_iter().filter(|(count, _)| *count > 0);
+        let unconfirmed = match self.withdrawals.unconfirmed().map(|objects| objects.len()) {
+            Ok(0) => None,
+            Ok(count) => Some(format!("own withdrawals that wait for `cresset publish confirm`: {count}")),
+            Err(error) => Some(error.to_string()),
+        };
+        warnings.map(|(count, what)| format!("{what}: {count}; see `cresset withdrawals`")).chain(unconfirmed).collect()
+    }
+
+    fn is_overdue(&self, recall: &Recall) -> bool {
+        let snapshot = self.log.membership.snapshot();
+        snapshot.active().iter().any(|hub| recall.is_overdue_at(&hub.id, self.log.now()))
+    }
+
+    pub fn own(&self, recall: &Recall) -> Result<OwnWithdrawal, ServiceError> {
+        let snapshot = self.log.membership.snapshot();
+        let peers = self.sync.network.peers();
+        let may_hold = |hub: &HubId| recall.was_given_to(hub) || snapshot.may_receive(hub);
+        let hubs = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me && may_hold(&hub.id));
+        let receipt = |hub: &HubEntry| HubReceipt {
+            country: hub.country.to_string(),
+            domain: hub.domain.clone(),
+            recipient: recall.was_given_to(&hub.id),
+            connected: peers.iter().any(|peer| peer.hub == hub.id),
+            copy: CopyStatus::of(recall.outcome(&hub.id, self.log.now())),
+            undelivered: recall.exclusion(&snapshot, hub),
+            reported: recall.reports.get(&hub.id).map(|report| report.at.0),
+        };
+        let mut hubs: Vec<HubReceipt> = hubs.filter(|hub| !recall.views_for(&hub.id).is_empty()).map(receipt).collect();
+        hubs.sort_by_key(|hub| (!hub.recipient, hub.country.clone()));
+        Ok(OwnWithdrawal {
+            object: recall.uuid.hyphenated(),
+            class: class_name(recall.class.0).to_owned(),
+            reason: recall.reason.clone(),
+            by: recall.by.clone(),
+            at: recall.at.0,
+            versions: recall.versions(),
+            here: self.own_copy(&recall.uuid)?,
+            hubs,
+            recipients_incomplete: recall.may_lack_hubs(),
+        })
+    }
+
+    /// `None` if this hub keeps its own copy, because only the copies of others were too wide.
+    fn own_copy(&self, uuid: &ObjectUuid) -> Result<Option<CopyStatus>, ServiceError> {
+        let own = self.withdrawals.cases_of(uuid)?.into_iter().filter(|case| case.origin == self.log.me);
+        Ok(self.received(own)?.pop().map(|withdrawal| withdrawal.here))
+    }
+
+    /// One entry for each object of these cases, with the least advanced state of its versions.
+    pub fn received(&self, cases: impl Iterator<Item = Case>) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
+        let mut objects: BTreeMap<(ObjectUuid, HubId), (Receipt, Case)> = BTreeMap::new();
+        for case in cases {
+            let Some(object) = case.object else { continue };
+            let key = (object.uuid, case.origin);
+            let state = self.withdrawals.state(&case)?;
+            if objects.get(&key).is_none_or(|(other, _)| *other < state) {
+                objects.insert(key, (state, case));
+            }
+        }
+        let entry = |((uuid, origin), (state, case)): ((ObjectUuid, HubId), (Receipt, Case))| {
+            let (country, domain) = self.name(&origin);
+            ReceivedWithdrawal {
+                object: uuid.hyphenated(),
+                country,
+                domain,
+                class: class_name(case.class.0).to_owned(),
+                at: case.since.0,
+                mass: case.is_mass,
+                here: CopyStatus::of(HubOutcome::Reported(state)),
+            }
+        };
+        Ok(objects.into_iter().map(entry).collect())
+    }
+
+    /// Country and domain.
+    fn name(&self, hub: &HubId) -> (String, String) {
+        let roster = self.log.membership.snapshot().roster.clone();
+        roster
+            .hub(hub)
+            .map_or_else(|| (String::new(), hub.to_string()), |hub| (hub.country.to_string(), hub.domain.clone()))
+    }
+}
+
+fn not_withdrawn(uuid: &ObjectUuid) -> ServiceError {
+    ServiceError::not_found_text(format!("this hub knows no withdrawal of object {}", uuid.hyphenated()))
+        .hint("`cresset withdrawals` lists them")
+}

@@ -1,0 +1,157 @@
+//! Withdrawals and their receipts as text.
+
+use std::collections::BTreeMap;
+
+use cresset_api::Table;
+use cresset_api::output::counted;
+use cresset_hub::text::{clean, time};
+
+use super::types::{
+    CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
+};
+
+/// What `cresset withdraw` has done.
+pub fn withdrawn(answer: &WithdrawAnswer) -> String {
+    let WithdrawAnswer { object, class, .. } = answer;
+    let verb = if answer.repeated { "was withdrawn before" } else { "is withdrawn" };
+    let mut table = Table::new(2);
+    let nobody = if answer.recipients_incomplete { "unknown" } else { "no other hub" };
+    let recipients = if answer.recipients.is_empty() { nobody.to_owned() } else { answer.recipients.join(" ") };
+    table.row(["given to", &recipients]);
+    if answer.recipients_incomplete {
+        table.row([
+            "note",
+            "a restore lost the record of its release; if it had TLP:RED parts, call the hubs that got them",
+        ]);
+    }
+    table.row(["this hub", &answer.here.as_ref().map_or_else(String::new, sentence)]);
+    answer.undelivered.iter().for_each(|hub| table.row(["NOT SENT to", &hub.to_string()]));
+    let unsigned =
+        "The withdrawal is stored but not signed yet, so other hubs do not know it; `cresset status` says why.\n";
+    format!(
+        "{object} {verb} ({class}, {}).\n{}{}Receipts: cresset withdrawals {object}",
+        counted(answer.versions, "version"),
+        table.render(),
+        if answer.signed { "" } else { unsigned },
+    )
+}
+
+/// One line for each withdrawal.
+pub fn list(answer: &WithdrawalsAnswer) -> String {
+    let mut parts = Vec::new();
+    if !answer.own.is_empty() {
+        let mut table = Table::headed(2, &["object", "class", "when", "recipients"]);
+        answer.own.iter().for_each(|own| table.row([&own.object, &own.class, &time(own.at), &summary(own)]));
+        parts.push(format!("Withdrawn by this hub\n{}", table.render()));
+        parts.push("`cresset withdrawals UUID` shows each hub's receipt, and what receipts do not cover.\n".to_owned());
+    }
+    parts.extend(received(&answer.received));
+    parts.extend(misp_servers(answer));
+    if answer.omitted > 0 {
+        parts.push(format!("{} more are not listed; raise --limit.\n", answer.omitted));
+    }
+    if parts.is_empty() { "Nothing has been withdrawn.".to_owned() } else { parts.join("\n") }
+}
+
+/// One object with every receipt.
+pub fn one(answer: &WithdrawalsAnswer) -> String {
+    let own = answer.own.iter().map(|own| {
+        let mut table = Table::headed(2, &["hub", "role", "state", "detail"]);
+        match &own.here {
+            Some(copy) => table.row(["this hub", "owner", copy.state.name(), &detail(copy)]),
+            None => table.row(["this hub", "owner", "kept", "a later version is in force"]),
+        }
+        for hub in &own.hubs {
+            let other = if own.recipients_incomplete { "unknown" } else { "relay" };
+            let role = if hub.recipient { "recipient" } else { other };
+            let age = hub.reported.filter(|_| !hub.connected).map(|at| format!("; unreachable, last heard {}", time(at)));
+            let detail = match hub.undelivered {
+                Some(reason) => reason.advice().to_owned(),
+                None => detail(&hub.copy) + &age.unwrap_or_default(),
+            };
+            table.row([&format!("{} {}", hub.country, hub.domain), role, state(hub), &detail]);
+        }
+        let by = if own.by.is_empty() { String::new() } else { format!(" by {}", clean(&own.by)) };
+        let unseen: String = answer.unseen_channels.iter().map(|channel| format!("  - {channel}\n")).collect();
+        format!(
+            "{}  {}, {}\nWithdrawn {}{by}: {}\n\n{}\nReceipts are each hub's word; its auditor can check them. They do not cover:\n{unseen}",
+            own.object,
+            own.class,
+            counted(own.versions, "version"),
+            time(own.at),
+            clean(&own.reason),
+            table.render(),
+        )
+    });
+    own.chain(received(&answer.received)).chain(misp_servers(answer)).collect::<Vec<_>>().join("\n")
+}
+
+/// What a confirmation has destroyed.
+pub(crate) fn confirmed(answer: &WithdrawalsAnswer) -> String {
+    let mut table = Table::new(0);
+    answer.received.iter().for_each(|withdrawal| table.row([&withdrawal.object, &sentence(&withdrawal.here)]));
+    if answer.received.is_empty() { "No object of that hub waits to be destroyed.".to_owned() } else { table.render() }
+}
+
+/// What this hub's MISP servers still have.
+fn misp_servers(answer: &WithdrawalsAnswer) -> Option<String> {
+    let mut table = Table::headed(2, &["object", "server", "state", "detail"]);
+    for copy in &answer.misp_servers {
+        table.row([&copy.object, &clean(&copy.server), &copy.state, &copy.detail]);
+    }
+    (!answer.misp_servers.is_empty()).then(|| format!("On this hub's MISP servers\n{}", table.render()))
+}
+
+fn received(withdrawals: &[ReceivedWithdrawal]) -> Vec<String> {
+    let mut table = Table::headed(2, &["object", "from", "class", "copy here"]);
+    withdrawals.iter().for_each(|one| table.row([&one.object, &one.country, &one.class, &sentence(&one.here)]));
+    let mut parts =
+        Vec::from_iter((!withdrawals.is_empty()).then(|| format!("Withdrawn by other hubs\n{}", table.render())));
+    if let Some(mass) = withdrawals.iter().find(|one| one.mass && one.here.awaits_person()) {
+        parts.push(format!(
+            "{0} has withdrawn unusually many objects; its key may be stolen. Call that hub, and then:\n  \
+             cresset withdrawals confirm --from {0}\n",
+            mass.domain
+        ));
+    } else if withdrawals.iter().any(|one| one.here.awaits_person() || one.here.state == CopyState::Scheduled) {
+        let commands = "Destroy one now: cresset withdrawals confirm UUID\nKeep one:        cresset legal-hold add UUID --ground TEXT\n";
+        parts.push(commands.to_owned());
+    }
+    parts
+}
+
+/// How many recipients are in each state.
+fn summary(own: &OwnWithdrawal) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    own.hubs.iter().filter(|hub| hub.recipient).for_each(|hub| *counts.entry(state(hub)).or_default() += 1);
+    let counts: Vec<String> = counts.into_iter().map(|(state, count)| format!("{count} {state}")).collect();
+    let nobody = if own.recipients_incomplete { "unknown" } else { "none" };
+    if counts.is_empty() { nobody.to_owned() } else { counts.join(", ") }
+}
+
+fn state(hub: &HubReceipt) -> &str {
+    if hub.undelivered.is_some() { "undelivered" } else { hub.copy.state.name() }
+}
+
+fn sentence(copy: &CopyStatus) -> String {
+    match copy.state {
+        CopyState::Destroyed => format!("destroyed {}", detail(copy)),
+        _ => detail(copy),
+    }
+}
+
+fn detail(copy: &CopyStatus) -> String {
+    let at = copy.destruction.map(time).unwrap_or_default();
+    match copy.state {
+        CopyState::Destroyed => at,
+        CopyState::Scheduled => format!("not served; to be destroyed {at}"),
+        CopyState::Held => format!("not served; legal hold: {}", copy.ground.as_deref().unwrap_or_default()),
+        CopyState::NoCopy => "never stored it, and does not relay it".to_owned(),
+        CopyState::Revoked => "not served; kept".to_owned(),
+        CopyState::AwaitsPerson => "not served; a person decides on destruction".to_owned(),
+        CopyState::Pending => "has not seen the withdrawal yet".to_owned(),
+        CopyState::Overdue => "neither destroyed nor held after 72 hours; call that hub".to_owned(),
+        CopyState::Unsupported => "still serves it: its release ignores withdrawals".to_owned(),
+        CopyState::Unreachable => "has not answered; it complies when it reconnects".to_owned(),
+    }
+}
