@@ -6,7 +6,7 @@ use cresset_cli::Help;
 
 pub(super) static HELP: LazyLock<Help> = LazyLock::new(|| Help { groups: GROUPS, examples: EXAMPLES.concat().leak() });
 
-const EXAMPLES: &[&[&str]] = &[NODE_EXAMPLES, cresset_control::help::EXAMPLES];
+const EXAMPLES: &[&[&str]] = &[NODE_EXAMPLES, cresset_lake::commands::EXAMPLES, cresset_control::help::EXAMPLES];
 
 const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "enrol", "config", "run", "migrate"]),
@@ -52,8 +52,6 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset exploited import known_exploited_vulnerabilities.json",
     "cresset exploited show CVE-2021-44228",
     "cresset exploited list --since 2026-12-01",
-    "cresset lake export /var/spool/cresset/lake --account analytics",
-    "cresset lake status",
     "cresset transfer key --out inside.key",
     "cresset transfer status",
     "cresset transfer resend inside --from 412",

@@ -22,9 +22,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{
-    alert, blocklist, exploited, lake, lookup, misp, notify, related, report, siem, taxii, transfer,
-};
+use cresset_commands::{alert, blocklist, exploited, lookup, misp, notify, related, report, siem, taxii, transfer};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -206,7 +204,7 @@ pub(crate) enum Command {
     Blocklist(blocklist::BlocklistCommand),
     /// Write what an account may see as Parquet tables.
     #[command(subcommand)]
-    Lake(lake::LakeCommand),
+    Lake(cresset_lake::commands::LakeCommand),
     /// Exchange files with another consortium, over a bridge or an air gap.
     #[command(subcommand)]
     Transfer(transfer::TransferCommand),
@@ -306,7 +304,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Notify(command) => notify::run(&client(config)?, command, output),
         Command::Siem(command) => siem::run(&client(config)?, command, output),
         Command::Blocklist(command) => blocklist::run(&client(config)?, command, output),
-        Command::Lake(command) => lake::run(&client(config)?, command, output),
+        Command::Lake(command) => cresset_lake::commands::run(&client(config)?, command, output),
         Command::Transfer(command) => transfer::run(&client(config)?, command, output),
         Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),

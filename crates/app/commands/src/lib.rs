@@ -9,7 +9,6 @@ pub mod attachment;
 pub mod blocklist;
 pub mod concerns;
 pub mod exploited;
-pub mod lake;
 pub mod lookup;
 pub mod matching;
 pub mod misp;

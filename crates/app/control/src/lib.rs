@@ -24,7 +24,6 @@ pub mod export;
 mod fixture;
 pub mod help;
 pub mod impact;
-pub mod lake;
 pub mod leaving;
 pub mod legal_holds;
 mod limits;

@@ -8,7 +8,9 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+pub mod commands;
 mod config;
+mod control;
 mod error;
 mod export;
 mod job;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use axum::Router;
 use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Content, LakeConfig};
+use crate::control;
 use crate::export::{Exporter, Memory, Origin, Summary};
 use crate::job::{Job, LakeStatus, Updates};
 use crate::target::Directory;
@@ -86,6 +88,10 @@ impl Lakes {
 impl HubFeature for Lakes {
     fn targets(&self) -> Vec<TargetStatus> {
         self.status().into_iter().map(|status| status.target).collect()
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

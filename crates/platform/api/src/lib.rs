@@ -19,7 +19,6 @@ pub mod exit_code;
 pub mod files;
 pub mod http;
 pub mod inputs;
-pub mod lake;
 pub mod matching;
 pub mod notify;
 pub mod orders;

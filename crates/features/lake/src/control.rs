@@ -1,4 +1,4 @@
-//! The data lake.
+//! The control routes behind `cresset lake`.
 
 use std::sync::Arc;
 
@@ -7,10 +7,20 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read_json};
-use cresset_api::lake::LakeList;
-use cresset_lake::{ExportRequest, Lakes, Summary};
+use serde::{Deserialize, Serialize};
 
-pub fn routes(lakes: Arc<Lakes>) -> Router {
+use crate::export::Summary;
+use crate::job::LakeStatus;
+use crate::service::{ExportRequest, Lakes};
+
+/// The lakes in the configuration.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LakeList {
+    /// In the order of the configuration.
+    pub(crate) lakes: Vec<LakeStatus>,
+}
+
+pub(crate) fn routes(lakes: Arc<Lakes>) -> Router {
     Router::new().route("/v1/lake", get(list)).route("/v1/lake/export", post(export)).with_state(lakes)
 }
 

@@ -4,12 +4,21 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use cresset_api::client::Client;
-use cresset_api::lake::LakeList;
 use cresset_api::output::target;
 use cresset_api::{Outcome, Output, Table, files};
 use cresset_hub::text::clean;
-use cresset_lake::{Content, ExportRequest, LakeStatus, Summary};
 
+use crate::config::Content;
+use crate::control::LakeList;
+use crate::export::Summary;
+use crate::job::LakeStatus;
+use crate::service::ExportRequest;
+
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] =
+    &["cresset lake export /var/spool/cresset/lake --account analytics", "cresset lake status"];
+
+/// The subcommands of `cresset lake`.
 #[derive(Debug, Subcommand)]
 pub enum LakeCommand {
     /// Write the tables to a directory, or bring an earlier export up to date.
@@ -27,6 +36,7 @@ pub enum LakeCommand {
     Status,
 }
 
+/// Runs `cresset lake`.
 pub fn run(client: &Client, command: &LakeCommand, output: Output) -> Outcome {
     match command {
         LakeCommand::Export { directory, account, training } => {
