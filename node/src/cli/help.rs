@@ -6,7 +6,12 @@ use cresset_cli::Help;
 
 pub(super) static HELP: LazyLock<Help> = LazyLock::new(|| Help { groups: GROUPS, examples: EXAMPLES.concat().leak() });
 
-const EXAMPLES: &[&[&str]] = &[NODE_EXAMPLES, cresset_lake::commands::EXAMPLES, cresset_control::help::EXAMPLES];
+const EXAMPLES: &[&[&str]] = &[
+    NODE_EXAMPLES,
+    cresset_siem::commands::EXAMPLES,
+    cresset_lake::commands::EXAMPLES,
+    cresset_control::help::EXAMPLES,
+];
 
 const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "enrol", "config", "run", "migrate"]),
@@ -59,7 +64,6 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset transfer import-roster north se.suspension",
     "cresset taxii status",
     "cresset taxii poll partner",
-    "cresset siem status",
     "cresset blocklist status",
     "cresset blocklist accept EE --reason \"new feed, confirmed by telephone\"",
     "cresset blocklist reject EE --reason \"a list of popular sites\"",

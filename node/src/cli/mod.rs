@@ -22,7 +22,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{alert, blocklist, exploited, lookup, misp, notify, related, report, siem, taxii, transfer};
+use cresset_commands::{alert, blocklist, exploited, lookup, misp, notify, related, report, taxii, transfer};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -198,7 +198,7 @@ pub(crate) enum Command {
     Taxii(taxii::TaxiiCommand),
     /// Watch the streams of indicators to OpenSearch, Elasticsearch and syslog.
     #[command(subcommand)]
-    Siem(siem::SiemCommand),
+    Siem(cresset_siem::commands::SiemCommand),
     /// Show the sources of the block lists, and accept or reject a sudden growth.
     #[command(subcommand)]
     Blocklist(blocklist::BlocklistCommand),
@@ -302,7 +302,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Console(command) => console::commands::run(&client(config)?, command, output),
         Command::Contribution(command) => contributions::commands::run(&client(config)?, command, output),
         Command::Notify(command) => notify::run(&client(config)?, command, output),
-        Command::Siem(command) => siem::run(&client(config)?, command, output),
+        Command::Siem(command) => cresset_siem::commands::run(&client(config)?, command, output),
         Command::Blocklist(command) => blocklist::run(&client(config)?, command, output),
         Command::Lake(command) => cresset_lake::commands::run(&client(config)?, command, output),
         Command::Transfer(command) => transfer::run(&client(config)?, command, output),

@@ -16,6 +16,5 @@ pub mod notify;
 pub mod output;
 pub mod related;
 pub mod report;
-pub mod siem;
 pub mod taxii;
 pub mod transfer;

@@ -45,7 +45,6 @@ pub mod review;
 pub mod roster;
 mod routes;
 pub mod search;
-pub mod siem;
 pub mod sites;
 pub mod socket;
 pub mod status;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Router;
 use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
@@ -10,6 +11,7 @@ use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::SiemConfig;
+use crate::control;
 use crate::ledger::Ledger;
 use crate::status::{SharedStatus, StreamList};
 use crate::stream::Stream;
@@ -43,6 +45,10 @@ impl SiemGateway {
 impl HubFeature for SiemGateway {
     fn targets(&self) -> Vec<TargetStatus> {
         self.entries.iter().map(|(_, status)| status.handle.status()).collect()
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -9,7 +9,9 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod cef;
+pub mod commands;
 mod config;
+mod control;
 mod ecs;
 mod error;
 mod gateway;

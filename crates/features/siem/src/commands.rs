@@ -5,14 +5,20 @@ use cresset_api::client::Client;
 use cresset_api::output::target;
 use cresset_api::{Outcome, Output};
 use cresset_hub::text::{clean, time};
-use cresset_siem::{StreamList, StreamStatus};
 
+use crate::status::{StreamList, StreamStatus};
+
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &["cresset siem status"];
+
+/// The subcommands of `cresset siem`.
 #[derive(Debug, Subcommand)]
 pub enum SiemCommand {
     /// Show each stream's indicators, backlog and last error.
     Status,
 }
 
+/// Runs `cresset siem`.
 pub fn run(client: &Client, command: &SiemCommand, output: Output) -> Outcome {
     let SiemCommand::Status = command;
     let list: StreamList = client.get("/v1/siem")?;

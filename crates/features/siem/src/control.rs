@@ -1,13 +1,15 @@
-//! The streams of indicators to SIEMs.
+//! The control routes behind `cresset siem`.
 
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_siem::{SiemGateway, StreamList};
 
-pub fn routes(siem: Arc<SiemGateway>) -> Router {
+use crate::gateway::SiemGateway;
+use crate::status::StreamList;
+
+pub(crate) fn routes(siem: Arc<SiemGateway>) -> Router {
     Router::new().route("/v1/siem", get(list)).with_state(siem)
 }
 
