@@ -8,6 +8,7 @@ pub(super) static HELP: LazyLock<Help> = LazyLock::new(|| Help { groups: GROUPS,
 
 const EXAMPLES: &[&[&str]] = &[
     NODE_EXAMPLES,
+    cresset_taxii::commands::EXAMPLES,
     cresset_siem::commands::EXAMPLES,
     cresset_lake::commands::EXAMPLES,
     cresset_control::help::EXAMPLES,
@@ -62,8 +63,6 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset transfer resend inside --from 412",
     "cresset transfer resume north --reason \"their hub was restored from a backup\"",
     "cresset transfer import-roster north se.suspension",
-    "cresset taxii status",
-    "cresset taxii poll partner",
     "cresset blocklist status",
     "cresset blocklist accept EE --reason \"new feed, confirmed by telephone\"",
     "cresset blocklist reject EE --reason \"a list of popular sites\"",

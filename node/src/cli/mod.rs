@@ -22,7 +22,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{alert, blocklist, exploited, lookup, misp, notify, related, report, taxii, transfer};
+use cresset_commands::{alert, blocklist, exploited, lookup, misp, notify, related, report, transfer};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -195,7 +195,7 @@ pub(crate) enum Command {
     Notify(notify::NotifyCommand),
     /// Poll the TAXII collections in the configuration.
     #[command(subcommand)]
-    Taxii(taxii::TaxiiCommand),
+    Taxii(cresset_taxii::commands::TaxiiCommand),
     /// Watch the streams of indicators to OpenSearch, Elasticsearch and syslog.
     #[command(subcommand)]
     Siem(cresset_siem::commands::SiemCommand),
@@ -306,7 +306,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Blocklist(command) => blocklist::run(&client(config)?, command, output),
         Command::Lake(command) => cresset_lake::commands::run(&client(config)?, command, output),
         Command::Transfer(command) => transfer::run(&client(config)?, command, output),
-        Command::Taxii(command) => taxii::run(&client(config)?, command, output),
+        Command::Taxii(command) => cresset_taxii::commands::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
         Command::Openapi => output.finish(&Gateways::describe(), |api| api.to_pretty_json().unwrap_or_default()),
         Command::Roster(RosterCommand::Import { file }) => roster::commands::import(&client(config)?, file, output),

@@ -16,5 +16,4 @@ pub mod notify;
 pub mod output;
 pub mod related;
 pub mod report;
-pub mod taxii;
 pub mod transfer;

@@ -49,7 +49,6 @@ pub mod sites;
 pub mod socket;
 pub mod status;
 pub mod subject;
-pub mod taxii;
 #[cfg(test)]
 mod tests;
 pub mod transfer;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use cresset_gateway::{ErrorFormat, GatewayContext, HubFeature, TargetStatus, connector};
 use futures::future::{BoxFuture, join};
 use tokio::task::block_in_place;
@@ -12,6 +13,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::api::{self, Server};
 use crate::client::{Poller, Scheduled, SourceConfig};
+use crate::control;
 use crate::read::Library;
 use crate::write::Writer;
 
@@ -70,6 +72,10 @@ impl HubFeature for TaxiiGateway {
 
     fn targets(&self) -> Vec<TargetStatus> {
         self.pollers.iter().map(|poller| poller.handle.status()).collect()
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

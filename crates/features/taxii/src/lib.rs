@@ -10,6 +10,8 @@
 
 mod api;
 pub mod client;
+pub mod commands;
+mod control;
 mod gateway;
 mod read;
 #[cfg(test)]

@@ -5,8 +5,13 @@ use cresset_api::client::{Client, Query, percent_encode};
 use cresset_api::output::target;
 use cresset_api::{ExitCode, Outcome, Output};
 use cresset_hub::text::{clean, span, time};
-use cresset_taxii::client::{PollState, SourceList, SourceStatus};
 
+use crate::client::{PollState, SourceList, SourceStatus};
+
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &["cresset taxii status", "cresset taxii poll partner"];
+
+/// The subcommands of `cresset taxii`.
 #[derive(Debug, Subcommand)]
 pub enum TaxiiCommand {
     /// Show each collection's progress, rejected objects and last error.
@@ -21,6 +26,7 @@ pub enum TaxiiCommand {
     },
 }
 
+/// Runs `cresset taxii`.
 pub fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Outcome {
     match command {
         TaxiiCommand::Status => {

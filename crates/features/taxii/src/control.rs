@@ -1,4 +1,4 @@
-//! The TAXII collections that this hub polls.
+//! The control routes behind `cresset taxii`.
 
 use std::sync::Arc;
 
@@ -7,18 +7,19 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::http::{Answer, Asked, asked};
 use cresset_hub::error::ServiceError;
-use cresset_taxii::TaxiiGateway;
-use cresset_taxii::client::{SourceList, SourceStatus};
 use serde::Deserialize;
+
+use crate::client::{SourceList, SourceStatus};
+use crate::gateway::TaxiiGateway;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct PollQuery {
+pub(crate) struct PollQuery {
     #[serde(default)]
     from_start: bool,
 }
 
-pub fn routes(taxii: Arc<TaxiiGateway>) -> Router {
+pub(crate) fn routes(taxii: Arc<TaxiiGateway>) -> Router {
     Router::new().route("/v1/taxii", get(list)).route("/v1/taxii/{name}/poll", post(poll)).with_state(taxii)
 }
 
