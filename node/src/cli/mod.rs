@@ -22,7 +22,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{alert, blocklist, exploited, lookup, misp, notify, related, report, transfer};
+use cresset_commands::{alert, blocklist, exploited, lookup, misp, notify, related, report};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -207,7 +207,7 @@ pub(crate) enum Command {
     Lake(cresset_lake::commands::LakeCommand),
     /// Exchange files with another consortium, over a bridge or an air gap.
     #[command(subcommand)]
-    Transfer(transfer::TransferCommand),
+    Transfer(cresset_transfer::commands::TransferCommand),
     /// Publish or refuse events that accounts submitted.
     #[command(subcommand)]
     Contribution(contributions::commands::ContributionCommand),
@@ -305,7 +305,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Siem(command) => cresset_siem::commands::run(&client(config)?, command, output),
         Command::Blocklist(command) => blocklist::run(&client(config)?, command, output),
         Command::Lake(command) => cresset_lake::commands::run(&client(config)?, command, output),
-        Command::Transfer(command) => transfer::run(&client(config)?, command, output),
+        Command::Transfer(command) => cresset_transfer::commands::run(&client(config)?, command, output),
         Command::Taxii(command) => cresset_taxii::commands::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
         Command::Openapi => output.finish(&Gateways::describe(), |api| api.to_pretty_json().unwrap_or_default()),

@@ -16,4 +16,3 @@ pub mod notify;
 pub mod output;
 pub mod related;
 pub mod report;
-pub mod transfer;

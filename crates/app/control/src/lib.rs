@@ -51,7 +51,6 @@ pub mod status;
 pub mod subject;
 #[cfg(test)]
 mod tests;
-pub mod transfer;
 pub mod withdrawals;
 
 use std::sync::Arc;

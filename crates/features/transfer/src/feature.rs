@@ -8,8 +8,8 @@ use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use crate::import::{Job, Polls};
-use crate::pages;
 use crate::service::Transfers;
+use crate::{control, pages};
 
 impl HubFeature for Transfers {
     fn targets(&self) -> Vec<TargetStatus> {
@@ -22,6 +22,10 @@ impl HubFeature for Transfers {
 
     fn navigation(&self) -> &[NavEntry] {
         &[pages::TRANSFERS]
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -5,7 +5,9 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+pub mod commands;
 mod config;
+mod control;
 pub mod export;
 mod feature;
 pub mod import;

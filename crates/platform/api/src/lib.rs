@@ -28,7 +28,6 @@ pub mod plans;
 pub mod reading;
 pub mod report;
 mod streaming;
-pub mod transfer;
 mod users;
 
 pub use self::command_error::{CommandError, Outcome};

@@ -5,17 +5,28 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use cresset_api::client::{Client, Query, percent_encode};
 use cresset_api::output::target;
-use cresset_api::transfer::{KeyAnswer, ResendRequest, ResumeRequest};
 use cresset_api::{Outcome, Output, Table, files};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
-use cresset_transfer::export::ExportStatus;
-use cresset_transfer::import::ImportStatus;
-use cresset_transfer::{PartnerStatus, TransferStatus};
+
+use crate::control::{KeyAnswer, ResendRequest, ResumeRequest};
+use crate::export::ExportStatus;
+use crate::import::ImportStatus;
+use crate::service::{PartnerStatus, TransferStatus};
 
 /// Entries of each list that the text shows; `--json` has more.
 const SHOWN_MAX: usize = 10;
 
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &[
+    "cresset transfer key --out inside.key",
+    "cresset transfer status",
+    "cresset transfer resend inside --from 412",
+    "cresset transfer resume north --reason \"their hub was restored from a backup\"",
+    "cresset transfer import-roster north se.suspension",
+];
+
+/// The subcommands of `cresset transfer`.
 #[derive(Debug, Subcommand)]
 pub enum TransferCommand {
     /// Write the public key to which a sender encrypts files for this hub, and print its fingerprint.
@@ -51,6 +62,7 @@ pub enum TransferCommand {
     },
 }
 
+/// Runs `cresset transfer`.
 pub fn run(client: &Client, command: &TransferCommand, output: Output) -> Outcome {
     match command {
         TransferCommand::Key { out } => {
@@ -175,7 +187,7 @@ fn counts(files: u64, objects: u64, withdrawals: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use cresset_transfer::import::{Missing, Refusal, Skipped};
+    use crate::import::{Missing, Refusal, Skipped};
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Transfers to and from other consortia.
+//! The control routes behind `cresset transfer`.
 
 use std::sync::Arc;
 
@@ -8,13 +8,43 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{Answer, REQUEST_BYTES_MAX, blocking, read, read_json};
-use cresset_api::transfer::{KeyAnswer, ResendRequest, ResumeRequest};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
-use cresset_transfer::export::ExportStatus;
-use cresset_transfer::import::ImportStatus;
-use cresset_transfer::{TransferStatus, Transfers};
+use serde::{Deserialize, Serialize};
 
-pub fn routes(transfers: Arc<Transfers>) -> Router {
+use crate::export::ExportStatus;
+use crate::import::ImportStatus;
+use crate::service::{TransferStatus, Transfers};
+
+/// The public key to which senders encrypt their files for this hub.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct KeyAnswer {
+    /// What the two operators compare.
+    pub(crate) fingerprint: String,
+    /// The text of the key file.
+    pub(crate) key: String,
+}
+
+/// An order to send again.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ResendRequest {
+    /// The name of a `[[transfer_out]]`, or the hub id of its receiver.
+    pub(crate) name: String,
+    /// The first file that the receiver lacks.
+    pub(crate) from: u64,
+}
+
+/// An order to go on importing after a fork.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ResumeRequest {
+    /// The partner of a `[[transfer_in]]`.
+    pub(crate) partner: String,
+    /// Why.
+    pub(crate) reason: String,
+}
+
+pub(crate) fn routes(transfers: Arc<Transfers>) -> Router {
     Router::new()
         .route("/v1/transfers", get(status))
         .route("/v1/transfers/key", post(key))
