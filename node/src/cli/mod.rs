@@ -22,7 +22,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{alert, blocklist, exploited, lookup, misp, notify, related, report};
+use cresset_commands::{alert, blocklist, exploited, lookup, notify, related, report};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -189,7 +189,7 @@ pub(crate) enum Command {
     Console(console::commands::ConsoleCommand),
     /// Synchronise with the MISP servers in the configuration.
     #[command(subcommand)]
-    Misp(misp::MispCommand),
+    Misp(cresset_misp::commands::MispCommand),
     /// Check the mail and webhook channels in the configuration.
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
@@ -307,7 +307,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Lake(command) => cresset_lake::commands::run(&client(config)?, command, output),
         Command::Transfer(command) => cresset_transfer::commands::run(&client(config)?, command, output),
         Command::Taxii(command) => cresset_taxii::commands::run(&client(config)?, command, output),
-        Command::Misp(command) => misp::run(&client(config)?, command, output),
+        Command::Misp(command) => cresset_misp::commands::run(&client(config)?, command, output),
         Command::Openapi => output.finish(&Gateways::describe(), |api| api.to_pretty_json().unwrap_or_default()),
         Command::Roster(RosterCommand::Import { file }) => roster::commands::import(&client(config)?, file, output),
         Command::Roster(RosterCommand::Consent(arguments)) => {

@@ -11,7 +11,6 @@ pub mod attachments;
 pub mod benign;
 pub mod blocklist;
 pub mod concerns;
-pub mod connectors;
 pub mod console;
 pub mod contacts;
 pub mod contributions;

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use axum::Router;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::limits::KeyedSemaphore;
@@ -29,7 +30,7 @@ use crate::copies::ServerCopy;
 use crate::local_tags::{LocalTags, LocalTagsError};
 use crate::reader::Events;
 use crate::taxonomies::TaxonomyError;
-use crate::{api, copies, erasure, taxonomies};
+use crate::{api, control, copies, erasure, taxonomies};
 
 /// Events that are taken in at a time, by the API and the connectors together: each is wholly in memory.
 pub const UPLOADS_MAX: usize = 2;
@@ -148,6 +149,10 @@ impl HubFeature for MispGateway {
 
     fn targets(&self) -> Vec<TargetStatus> {
         self.connectors.all().map(|connector| connector.health()).collect()
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

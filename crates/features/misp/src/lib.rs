@@ -9,8 +9,10 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod api;
+pub mod commands;
 pub mod connector;
 pub mod contributions;
+mod control;
 mod copies;
 mod erasure;
 mod gateway;

@@ -1,4 +1,4 @@
-//! Connectors to MISP servers and feeds.
+//! The control routes behind `cresset misp`.
 
 use std::sync::Arc;
 
@@ -7,12 +7,13 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::http::Answer;
 use cresset_hub::publish::response::PublishAnswer;
-use cresset_misp::MispGateway;
-use cresset_misp::connector::{ConnectionTest, ConnectorList, ConnectorStatus, Direction, SyncReport};
+
+use crate::connector::{ConnectionTest, ConnectorList, ConnectorStatus, Direction, SyncReport};
+use crate::gateway::MispGateway;
 
 type Misp = State<Arc<MispGateway>>;
 
-pub fn routes(misp: Arc<MispGateway>) -> Router {
+pub(crate) fn routes(misp: Arc<MispGateway>) -> Router {
     Router::new()
         .route("/v1/misp", get(list))
         .route("/v1/misp/{name}", get(status))

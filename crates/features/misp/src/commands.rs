@@ -9,10 +9,20 @@ use cresset_api::output::warnings;
 use cresset_api::{ExitCode, Outcome, Output, Table};
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::text::{clean, span, time};
-use cresset_misp::connector::{
-    ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport,
-};
 
+use crate::connector::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
+
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &[
+    "cresset misp list",
+    "cresset misp test national",
+    "cresset misp pull national",
+    "cresset misp push national",
+    "cresset misp status national",
+    "cresset misp withdraw national 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+];
+
+/// The subcommands of `cresset misp`.
 #[derive(Debug, Subcommand)]
 pub enum MispCommand {
     /// List the configured servers and feeds.
@@ -27,6 +37,7 @@ pub enum MispCommand {
     Status(MispArguments),
     /// Withdraw an event that was deleted on the server.
     Withdraw {
+        /// The server.
         #[command(flatten)]
         server: MispArguments,
         /// UUID of the event.
@@ -34,12 +45,14 @@ pub enum MispCommand {
     },
 }
 
+/// The server that a subcommand is about.
 #[derive(Debug, Args)]
 pub struct MispArguments {
     /// The server's name in the configuration.
     pub(crate) name: String,
 }
 
+/// Runs `cresset misp`.
 pub fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {
     let order = |server: &MispArguments, order: &str| format!("/v1/misp/{}{order}", percent_encode(&server.name));
     match command {
