@@ -8,6 +8,7 @@ pub(super) static HELP: LazyLock<Help> = LazyLock::new(|| Help { groups: GROUPS,
 
 const EXAMPLES: &[&[&str]] = &[
     NODE_EXAMPLES,
+    cresset_notify::commands::EXAMPLES,
     cresset_misp::commands::EXAMPLES,
     cresset_transfer::commands::EXAMPLES,
     cresset_taxii::commands::EXAMPLES,
@@ -66,8 +67,6 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset blocklist limit EE 50000 --reason \"daily scanner feed\"",
     "cresset openapi > openapi.json",
     "cresset doctor",
-    "cresset notify status",
-    "cresset notify test duty",
     "cresset alert send --title \"Wiper in energy grids\" --severity high --label green --sector energy",
     "cresset alert list --open",
     "cresset alert show 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",

@@ -22,7 +22,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{alert, blocklist, exploited, lookup, notify, related, report};
+use cresset_commands::{alert, blocklist, exploited, lookup, related, report};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -192,7 +192,7 @@ pub(crate) enum Command {
     Misp(cresset_misp::commands::MispCommand),
     /// Check the mail and webhook channels in the configuration.
     #[command(subcommand)]
-    Notify(notify::NotifyCommand),
+    Notify(cresset_notify::commands::NotifyCommand),
     /// Poll the TAXII collections in the configuration.
     #[command(subcommand)]
     Taxii(cresset_taxii::commands::TaxiiCommand),
@@ -301,7 +301,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Account(command) => accounts::commands::run(&client(config)?, command, output),
         Command::Console(command) => console::commands::run(&client(config)?, command, output),
         Command::Contribution(command) => contributions::commands::run(&client(config)?, command, output),
-        Command::Notify(command) => notify::run(&client(config)?, command, output),
+        Command::Notify(command) => cresset_notify::commands::run(&client(config)?, command, output),
         Command::Siem(command) => cresset_siem::commands::run(&client(config)?, command, output),
         Command::Blocklist(command) => blocklist::run(&client(config)?, command, output),
         Command::Lake(command) => cresset_lake::commands::run(&client(config)?, command, output),

@@ -11,7 +11,6 @@ pub mod concerns;
 pub mod exploited;
 pub mod lookup;
 pub mod matching;
-pub mod notify;
 pub mod output;
 pub mod related;
 pub mod report;

@@ -30,7 +30,6 @@ pub mod list;
 pub mod log;
 pub mod marking;
 pub mod matching;
-pub mod notify;
 pub mod object_search;
 pub mod objects;
 pub mod orders;

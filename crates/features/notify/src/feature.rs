@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::sender::Sender;
 use crate::service::Notifier;
-use crate::{collect, pages};
+use crate::{collect, control, pages};
 
 impl HubFeature for Notifier {
     fn targets(&self) -> Vec<TargetStatus> {
@@ -23,6 +23,10 @@ impl HubFeature for Notifier {
 
     fn navigation(&self) -> &[NavEntry] {
         &[pages::SUBSCRIPTIONS]
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

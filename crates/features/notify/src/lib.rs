@@ -13,9 +13,11 @@
 
 mod channel;
 mod collect;
+pub mod commands;
 mod compose;
 mod conditions;
 mod config;
+mod control;
 mod erasure;
 mod feature;
 mod notice;

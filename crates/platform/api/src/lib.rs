@@ -20,7 +20,6 @@ pub mod files;
 pub mod http;
 pub mod inputs;
 pub mod matching;
-pub mod notify;
 pub mod orders;
 pub mod output;
 pub mod pivot;

@@ -2,12 +2,17 @@
 
 use clap::Subcommand;
 use cresset_api::client::{Client, percent_encode};
-use cresset_api::notify::ChannelList;
 use cresset_api::output::target;
 use cresset_api::{ExitCode, Outcome, Output, Table};
 use cresset_hub::text::{clean, time};
-use cresset_notify::ChannelStatus;
 
+use crate::channel::ChannelStatus;
+use crate::control::ChannelList;
+
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &["cresset notify status", "cresset notify test duty"];
+
+/// The subcommands of `cresset notify`.
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
     /// Show each channel's subscriptions, backlog and last error.
@@ -19,6 +24,7 @@ pub enum NotifyCommand {
     },
 }
 
+/// Runs `cresset notify`.
 pub fn run(client: &Client, command: &NotifyCommand, output: Output) -> Outcome {
     match command {
         NotifyCommand::Status => {

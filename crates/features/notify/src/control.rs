@@ -1,4 +1,4 @@
-//! Notification channels.
+//! The control routes behind `cresset notify`.
 
 use std::sync::Arc;
 
@@ -6,10 +6,19 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::http::Answer;
-use cresset_api::notify::ChannelList;
-use cresset_notify::{ChannelStatus, Notifier};
+use serde::{Deserialize, Serialize};
 
-pub fn routes(notifier: Arc<Notifier>) -> Router {
+use crate::channel::ChannelStatus;
+use crate::service::Notifier;
+
+/// `GET /v1/notify`
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ChannelList {
+    /// In the order of the configuration.
+    pub(crate) channels: Vec<ChannelStatus>,
+}
+
+pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
     Router::new().route("/v1/notify", get(list)).route("/v1/notify/{name}/test", post(test)).with_state(notifier)
 }
 
