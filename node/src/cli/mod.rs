@@ -137,7 +137,7 @@ pub(crate) enum Command {
     Related(related::RelatedArguments),
     /// Learn which hubs hold a value, without showing it to them.
     #[command(subcommand)]
-    Match(cresset_commands::matching::MatchCommand),
+    Match(cresset_matching::commands::MatchCommand),
     /// List the constituents that an object concerns, or what concerns one of them.
     Concerns(cresset_commands::concerns::ConcernsArguments),
     /// Write the situation report, or share it with other hubs.
@@ -275,7 +275,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Search(arguments) => search::commands::run(&client(config)?, arguments, output),
         Command::Lookup(arguments) => lookup::run(&client(config)?, arguments, output),
         Command::Related(arguments) => related::run(&client(config)?, arguments, output),
-        Command::Match(command) => cresset_commands::matching::run(&client(config)?, command, output),
+        Command::Match(command) => cresset_matching::commands::run(&client(config)?, command, output),
         Command::Concerns(arguments) => cresset_commands::concerns::run(&client(config)?, arguments, output),
         Command::Report(arguments) => report::run(&client(config)?, arguments, output),
         Command::Sites(command) => sites::commands::run(&client(config)?, command, output),

@@ -10,7 +10,6 @@ pub mod blocklist;
 pub mod concerns;
 pub mod exploited;
 pub mod lookup;
-pub mod matching;
 pub mod output;
 pub mod related;
 pub mod report;

@@ -29,7 +29,6 @@ mod limits;
 pub mod list;
 pub mod log;
 pub mod marking;
-pub mod matching;
 pub mod object_search;
 pub mod objects;
 pub mod orders;

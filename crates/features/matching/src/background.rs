@@ -17,9 +17,9 @@ use futures::future::BoxFuture;
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
-use crate::pages;
 use crate::records::{Asked, DAY_S, KEPT_S, Received, Usage, removed};
 use crate::service::{Matching, is_of_kind};
+use crate::{control, pages};
 
 /// Rows of the change feed that are read at a time.
 const FEED_PAGE: usize = 1_024;
@@ -68,6 +68,10 @@ impl HubFeature for Matching {
 
     fn navigation(&self) -> &[NavEntry] {
         &[pages::MATCHING]
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

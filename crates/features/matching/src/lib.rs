@@ -12,7 +12,9 @@
 mod answer;
 mod ask;
 mod background;
+pub mod commands;
 mod config;
+mod control;
 mod entry;
 mod offer;
 pub mod oprf;

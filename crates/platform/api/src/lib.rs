@@ -19,7 +19,6 @@ pub mod exit_code;
 pub mod files;
 pub mod http;
 pub mod inputs;
-pub mod matching;
 pub mod orders;
 pub mod output;
 pub mod pivot;

@@ -6,16 +6,31 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{Client, Query, percent_encode};
-use cresset_api::matching::ROUTE;
 use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
 use cresset_hub::duration;
 use cresset_interop::intake::{IntakeError, decode};
 use cresset_interop::read_rows;
-use cresset_matching::{AskForm, QueryView, RevealForm, Verdict, check_values};
+
+use crate::control::ROUTE;
+use crate::values::check_values;
+use crate::views::{AskForm, QueryView, RevealForm, Verdict};
 
 /// Largest list.
 const LIST_BYTES_MAX: usize = 8 << 20;
 
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &[
+    "cresset match ask 203.0.113.7 evil.example --reason \"case 4711\"",
+    "cresset match ask --file suspects.txt --to EE,FI --wait 1m",
+    "cresset match show 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset match reveal 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e 203.0.113.7 --to EE --text \"Since when?\"",
+    "cresset match list",
+    "cresset match approve 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset match refuse 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset match refresh",
+];
+
+/// The subcommands of `cresset match`.
 #[derive(Debug, Subcommand)]
 pub enum MatchCommand {
     /// Ask which hubs have these values, without showing them. Exits with 0 for a match, 5 for no match, 3 if unknown.
@@ -61,6 +76,7 @@ pub enum MatchCommand {
     Refresh,
 }
 
+/// The arguments of `cresset match ask`.
 #[derive(Debug, Args)]
 pub struct AskArguments {
     /// Addresses, domains, URLs, hashes or other values, defanged or not. No networks and no wildcards.
@@ -80,6 +96,7 @@ pub struct AskArguments {
     wait: u64,
 }
 
+/// Runs `cresset match`.
 pub fn run(client: &Client, command: &MatchCommand, output: Output) -> Outcome {
     let tells_verdict = matches!(command, MatchCommand::Ask(_) | MatchCommand::Show { .. });
     execute(client, command, output).map_err(|error| match error.exit_code() {

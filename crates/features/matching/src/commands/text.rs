@@ -4,7 +4,8 @@ use cresset_alerts::HubName;
 use cresset_api::Table;
 use cresset_api::output::counted;
 use cresset_hub::text::{clean, span, time};
-use cresset_matching::{
+
+use crate::views::{
     HolderState, Overview, OwnOffer, QueryView, ReceivedQuery, ReceivedState, Revealed, RevealedHere, Verdict,
 };
 

@@ -1,4 +1,4 @@
-//! Private matching, for the operator. Values travel in bodies, never in paths.
+//! The control routes behind `cresset match`. Values travel in bodies, never in paths.
 
 use std::sync::Arc;
 
@@ -9,10 +9,31 @@ use axum::{Json, Router};
 use cresset_alerts::Author;
 use cresset_api::caller::Caller;
 use cresset_api::http::{Answer, Asked, asked, read_json};
-use cresset_api::matching::{ListQuery, ROUTE, Wait};
 use cresset_hub::error::ServiceError;
-use cresset_matching::{Matching, Overview, OwnOffer, QueryView, ReceivedQuery, Revealed};
 use cresset_protocol::ids::ObjectUuid;
+use serde::{Deserialize, Serialize};
+
+use crate::service::Matching;
+use crate::views::{Overview, OwnOffer, QueryView, ReceivedQuery, Revealed};
+
+/// `GET` lists, and `POST` asks. Below it are `offer` and the queries by their UUIDs.
+pub(crate) const ROUTE: &str = "/v1/matches";
+
+/// The parameters of `POST /v1/matches` and `GET /v1/matches/{id}`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Wait {
+    /// Wait this long for hubs that have not answered.
+    pub(crate) wait_s: u64,
+}
+
+/// The parameters of `GET /v1/matches`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct ListQuery {
+    /// Entries of each list.
+    pub(crate) limit: Option<usize>,
+}
 
 /// More than a full query of the longest values.
 const FORM_BYTES_MAX: usize = 32 << 20;
@@ -21,7 +42,7 @@ const LIMIT: usize = 20;
 
 type Service = State<Arc<Matching>>;
 
-pub fn routes(matching: Arc<Matching>) -> Router {
+pub(crate) fn routes(matching: Arc<Matching>) -> Router {
     Router::new()
         .route(ROUTE, get(list).post(ask))
         .route(&format!("{ROUTE}/offer"), post(refresh))
