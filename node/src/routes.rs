@@ -25,7 +25,6 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .into_iter()
         .fold(own, |router, feature| router.merge(feature.control_routes()))
         .merge(cresset_control::object_search::routes(gateways.context.clone()))
-        .merge(cresset_control::report::routes(gateways.context.clone(), gateways.reports.clone()))
         .merge(cresset_control::alerts::routes(gateways.alerts.clone()))
         .merge(cresset_control::blocklist::routes(gateways.feeds.block_lists.clone()))
         .merge(cresset_control::exploited::routes(gateways.exploited.lists.clone()))

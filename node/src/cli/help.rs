@@ -8,6 +8,7 @@ pub(super) static HELP: LazyLock<Help> = LazyLock::new(|| Help { groups: GROUPS,
 
 const EXAMPLES: &[&[&str]] = &[
     NODE_EXAMPLES,
+    cresset_report::commands::EXAMPLES,
     cresset_matching::commands::EXAMPLES,
     cresset_notify::commands::EXAMPLES,
     cresset_misp::commands::EXAMPLES,
@@ -49,8 +50,6 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset lookup 203.0.113.7",
     "cresset lookup --topic actor:APT28",
     "cresset related 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
-    "cresset report --days 7 --account ministry --assessment week.txt --out week.html",
-    "cresset report --assessment week.txt --publish --dry-run",
     "cresset exploited import known_exploited_vulnerabilities.json",
     "cresset exploited show CVE-2021-44228",
     "cresset exploited list --since 2026-12-01",

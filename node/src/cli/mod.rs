@@ -22,7 +22,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{alert, blocklist, exploited, lookup, related, report};
+use cresset_commands::{alert, blocklist, exploited, lookup, related};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -141,7 +141,7 @@ pub(crate) enum Command {
     /// List the constituents that an object concerns, or what concerns one of them.
     Concerns(cresset_commands::concerns::ConcernsArguments),
     /// Write the situation report, or share it with other hubs.
-    Report(report::ReportArguments),
+    Report(cresset_report::commands::ReportArguments),
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
     Benign(benign::commands::BenignCommand),
@@ -277,7 +277,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Related(arguments) => related::run(&client(config)?, arguments, output),
         Command::Match(command) => cresset_matching::commands::run(&client(config)?, command, output),
         Command::Concerns(arguments) => cresset_commands::concerns::run(&client(config)?, arguments, output),
-        Command::Report(arguments) => report::run(&client(config)?, arguments, output),
+        Command::Report(arguments) => cresset_report::commands::run(&client(config)?, arguments, output),
         Command::Sites(command) => sites::commands::run(&client(config)?, command, output),
         Command::Benign(command) => benign::commands::run(&client(config)?, command, output),
         Command::Exploited(command) => exploited::run(&client(config)?, command, output),

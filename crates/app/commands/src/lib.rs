@@ -12,4 +12,3 @@ pub mod exploited;
 pub mod lookup;
 pub mod output;
 pub mod related;
-pub mod report;

@@ -37,7 +37,6 @@ pub mod policy;
 pub mod publish;
 pub mod recovery;
 pub mod renewal;
-pub mod report;
 pub mod review;
 pub mod roster;
 mod routes;

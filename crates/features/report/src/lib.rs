@@ -11,8 +11,10 @@
 pub mod activity;
 mod audience;
 mod bursts;
+pub mod commands;
 mod comparison;
 mod compose;
+mod control;
 mod event;
 mod html;
 mod inputs;

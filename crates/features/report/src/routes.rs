@@ -19,10 +19,10 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::model::Report;
-use crate::pages;
 use crate::request::{REQUEST_BYTES_MAX, ReportRequest};
 use crate::selection::Selection;
 use crate::service::{COUNT_WAIT, Reports};
+use crate::{control, pages};
 
 type Service = State<Arc<Reports>>;
 type Asked<T> = Result<Query<T>, QueryRejection>;
@@ -56,6 +56,10 @@ impl HubFeature for Reports {
 
     fn styles(&self) -> &'static str {
         concat!(include_str!("../assets/page.css"), include_str!("../assets/report.css"))
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self.context.clone(), self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

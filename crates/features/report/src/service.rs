@@ -28,7 +28,7 @@ const CONCURRENT_MAX: usize = 2;
 pub struct Reports {
     /// The counts.
     pub activity: Arc<Activity>,
-    context: GatewayContext,
+    pub(crate) context: GatewayContext,
     alerts: Arc<Alerts>,
     exploited: Exploited,
     console: OnceLock<String>,

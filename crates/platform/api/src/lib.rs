@@ -24,7 +24,6 @@ pub mod output;
 pub mod pivot;
 pub mod plans;
 pub mod reading;
-pub mod report;
 mod streaming;
 mod users;
 

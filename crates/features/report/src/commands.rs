@@ -8,18 +8,28 @@ use cresset_api::client::{Client, ClientError, Query};
 use cresset_api::error::ErrorCode;
 use cresset_api::files::{self, decode};
 use cresset_api::output::{self, publish};
-use cresset_api::report::{OBJECTS_ROUTE, ObjectsOrder, REPORT_ROUTE, ReportOrder};
 use cresset_api::{CommandError, Outcome, Output, Table, inputs};
 use cresset_hub::duration;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::text::{through, time};
-use cresset_report::{ASSESSMENT_BYTES_MAX, DAYS_MAX, Listing, Report, ReportRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use crate::control::{OBJECTS_ROUTE, ObjectsOrder, REPORT_ROUTE, ReportOrder};
+use crate::listing::Listing;
+use crate::model::Report;
+use crate::request::{ASSESSMENT_BYTES_MAX, DAYS_MAX, ReportRequest};
 
 /// Between requests to a hub that is counting. The hub itself waits longer before it answers so.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &[
+    "cresset report --days 7 --account ministry --assessment week.txt --out week.html",
+    "cresset report --assessment week.txt --publish --dry-run",
+];
+
+/// The arguments of `cresset report`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("sharing").args(["publish", "event_out"])))]
 pub struct ReportArguments {
@@ -82,6 +92,7 @@ struct Printed {
     published: Option<PublishAnswer>,
 }
 
+/// Runs `cresset report`.
 pub fn run(client: &Client, arguments: &ReportArguments, output: Output) -> Outcome {
     let account = arguments.account.clone();
     if let Some(query) = arguments.objects.clone() {

@@ -1,0 +1,63 @@
+//! The control routes behind `cresset report`.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::reading::principal_of;
+use cresset_gateway::GatewayContext;
+use serde::{Deserialize, Serialize};
+
+use crate::listing::Listing;
+use crate::model::Report;
+use crate::request::{REQUEST_BYTES_MAX as REPORT_BYTES_MAX, ReportRequest};
+use crate::selection::Selection;
+use crate::service::{COUNT_WAIT, Reports};
+
+/// Answers with a [`Report`].
+pub(crate) const REPORT_ROUTE: &str = "/v1/report";
+/// Answers with a [`Listing`].
+pub(crate) const OBJECTS_ROUTE: &str = "/v1/report/objects";
+
+/// `POST /v1/report`
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct ReportOrder {
+    /// The name or id of the account to read as; a person of the own organisation if absent.
+    pub(crate) account: Option<String>,
+    pub(crate) report: ReportRequest,
+}
+
+/// `POST /v1/report/objects`
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct ObjectsOrder {
+    /// As for the report.
+    pub(crate) account: Option<String>,
+    /// That of a figure.
+    pub(crate) query: String,
+    /// From 1.
+    pub(crate) page: usize,
+}
+
+type Service = State<(GatewayContext, Arc<Reports>)>;
+
+pub(crate) fn routes(context: GatewayContext, reports: Arc<Reports>) -> Router {
+    Router::new().route(REPORT_ROUTE, post(report)).route(OBJECTS_ROUTE, post(objects)).with_state((context, reports))
+}
+
+async fn report(State((context, reports)): Service, body: Body) -> Answer<Report> {
+    let order: ReportOrder = read_json(body, REPORT_BYTES_MAX).await?;
+    let principal = principal_of(&context, order.account.as_deref())?;
+    Ok(Json(reports.report(principal, &order.report, COUNT_WAIT).await?))
+}
+
+async fn objects(State((context, reports)): Service, body: Body) -> Answer<Listing> {
+    let order: ObjectsOrder = read_json(body, REQUEST_BYTES_MAX).await?;
+    let principal = principal_of(&context, order.account.as_deref())?;
+    let selection = Selection::parse(&order.query)?;
+    Ok(Json(reports.objects(principal, selection, order.page, COUNT_WAIT).await?))
+}
