@@ -8,6 +8,7 @@ pub(super) static HELP: LazyLock<Help> = LazyLock::new(|| Help { groups: GROUPS,
 
 const EXAMPLES: &[&[&str]] = &[
     NODE_EXAMPLES,
+    cresset_constituents::commands::EXAMPLES,
     cresset_report::commands::EXAMPLES,
     cresset_matching::commands::EXAMPLES,
     cresset_notify::commands::EXAMPLES,
@@ -70,8 +71,6 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset alert answer 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --text \"All before 4.2\"",
     "cresset alert false-positive 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --text \"A public resolver\"",
     "cresset alert messages --open",
-    "cresset concerns e21db18b-332f-5164-9687-cd8ae1690fa4",
-    "cresset concerns --account 3fa9c1d2e4b5a678 --since 2026-12-01",
     "cresset backup /var/backups/cresset",
     "cresset restore /var/backups/cresset --consortium consortium.id",
     "cresset recover --recovery-key recovery.key --welcome hub-at.welcome",

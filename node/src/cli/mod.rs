@@ -139,7 +139,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Match(cresset_matching::commands::MatchCommand),
     /// List the constituents that an object concerns, or what concerns one of them.
-    Concerns(cresset_commands::concerns::ConcernsArguments),
+    Concerns(cresset_constituents::commands::ConcernsArguments),
     /// Write the situation report, or share it with other hubs.
     Report(cresset_report::commands::ReportArguments),
     /// Keep benign values out of block lists and detection streams.
@@ -276,7 +276,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Lookup(arguments) => lookup::run(&client(config)?, arguments, output),
         Command::Related(arguments) => related::run(&client(config)?, arguments, output),
         Command::Match(command) => cresset_matching::commands::run(&client(config)?, command, output),
-        Command::Concerns(arguments) => cresset_commands::concerns::run(&client(config)?, arguments, output),
+        Command::Concerns(arguments) => cresset_constituents::commands::run(&client(config)?, arguments, output),
         Command::Report(arguments) => cresset_report::commands::run(&client(config)?, arguments, output),
         Command::Sites(command) => sites::commands::run(&client(config)?, command, output),
         Command::Benign(command) => benign::commands::run(&client(config)?, command, output),

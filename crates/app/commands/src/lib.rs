@@ -7,7 +7,6 @@
 pub mod alert;
 pub mod attachment;
 pub mod blocklist;
-pub mod concerns;
 pub mod exploited;
 pub mod lookup;
 pub mod output;

@@ -10,7 +10,6 @@ pub mod alerts;
 pub mod attachments;
 pub mod benign;
 pub mod blocklist;
-pub mod concerns;
 pub mod console;
 pub mod contacts;
 pub mod contributions;

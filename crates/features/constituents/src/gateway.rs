@@ -27,9 +27,9 @@ use utoipa_axum::routes;
 
 use crate::csv::items_csv;
 use crate::feed::{Items, Selection};
-use crate::pages;
 use crate::service::Concerns;
 use crate::views::OUTPUT;
+use crate::{control, pages};
 
 const FEED_ITEMS: usize = 100;
 const PAGE_ITEMS: usize = 20;
@@ -125,6 +125,10 @@ impl HubFeature for ConstituentsGateway {
 
     fn styles(&self) -> &'static str {
         include_str!("../assets/pages.css")
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self.concerns.clone())
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -10,6 +10,8 @@
 
 mod advisory;
 mod audience;
+pub mod commands;
+mod control;
 mod csv;
 mod feed;
 mod gateway;

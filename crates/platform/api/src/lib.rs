@@ -13,7 +13,6 @@ pub mod blocklist;
 pub mod caller;
 pub mod client;
 pub mod command_error;
-pub mod concerns;
 pub mod error;
 pub mod exit_code;
 pub mod files;

@@ -2,17 +2,26 @@
 
 use clap::Args;
 use cresset_api::client::{Client, Query, percent_encode};
-use cresset_api::concerns::{AudienceAnswer, ConcernsAnswer};
 use cresset_api::output::counted;
 use cresset_api::{Outcome, Output};
-use cresset_constituents::{ObjectHead, Readable, Reason};
 use cresset_hub::text::{clean, time};
 use cresset_protocol::ids::UnixSeconds;
+
+use crate::control::{AudienceAnswer, ConcernsAnswer};
+use crate::item::{ObjectHead, Readable};
+use crate::reason::Reason;
 
 /// Accounts that text shows unless `--limit` says otherwise, and reasons of each; `--json` has all.
 const ACCOUNTS_SHOWN: usize = 50;
 const REASONS_SHOWN: usize = 10;
 
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &[
+    "cresset concerns e21db18b-332f-5164-9687-cd8ae1690fa4",
+    "cresset concerns --account 3fa9c1d2e4b5a678 --since 2026-12-01",
+];
+
+/// The arguments of `cresset concerns`.
 #[derive(Debug, Args)]
 pub struct ConcernsArguments {
     /// List the constituents whose networks, domains or products this object names.
@@ -32,6 +41,7 @@ pub struct ConcernsArguments {
     limit: Option<usize>,
 }
 
+/// Runs `cresset concerns`.
 pub fn run(client: &Client, arguments: &ConcernsArguments, output: Output) -> Outcome {
     if let Some(object) = &arguments.object {
         let query = Query::default().with("limit", arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)));
