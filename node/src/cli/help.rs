@@ -8,6 +8,7 @@ pub(super) static HELP: LazyLock<Help> = LazyLock::new(|| Help { groups: GROUPS,
 
 const EXAMPLES: &[&[&str]] = &[
     NODE_EXAMPLES,
+    cresset_feeds::commands::EXAMPLES,
     cresset_constituents::commands::EXAMPLES,
     cresset_report::commands::EXAMPLES,
     cresset_matching::commands::EXAMPLES,
@@ -54,10 +55,6 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset exploited import known_exploited_vulnerabilities.json",
     "cresset exploited show CVE-2021-44228",
     "cresset exploited list --since 2026-12-01",
-    "cresset blocklist status",
-    "cresset blocklist accept EE --reason \"new feed, confirmed by telephone\"",
-    "cresset blocklist reject EE --reason \"a list of popular sites\"",
-    "cresset blocklist limit EE 50000 --reason \"daily scanner feed\"",
     "cresset openapi > openapi.json",
     "cresset doctor",
     "cresset alert send --title \"Wiper in energy grids\" --severity high --label green --sector energy",

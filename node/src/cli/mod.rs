@@ -22,7 +22,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{alert, blocklist, exploited, lookup, related};
+use cresset_commands::{alert, exploited, lookup, related};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -201,7 +201,7 @@ pub(crate) enum Command {
     Siem(cresset_siem::commands::SiemCommand),
     /// Show the sources of the block lists, and accept or reject a sudden growth.
     #[command(subcommand)]
-    Blocklist(blocklist::BlocklistCommand),
+    Blocklist(cresset_feeds::commands::BlocklistCommand),
     /// Write what an account may see as Parquet tables.
     #[command(subcommand)]
     Lake(cresset_lake::commands::LakeCommand),
@@ -303,7 +303,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Contribution(command) => contributions::commands::run(&client(config)?, command, output),
         Command::Notify(command) => cresset_notify::commands::run(&client(config)?, command, output),
         Command::Siem(command) => cresset_siem::commands::run(&client(config)?, command, output),
-        Command::Blocklist(command) => blocklist::run(&client(config)?, command, output),
+        Command::Blocklist(command) => cresset_feeds::commands::run(&client(config)?, command, output),
         Command::Lake(command) => cresset_lake::commands::run(&client(config)?, command, output),
         Command::Transfer(command) => cresset_transfer::commands::run(&client(config)?, command, output),
         Command::Taxii(command) => cresset_taxii::commands::run(&client(config)?, command, output),

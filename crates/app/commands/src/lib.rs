@@ -6,7 +6,6 @@
 
 pub mod alert;
 pub mod attachment;
-pub mod blocklist;
 pub mod exploited;
 pub mod lookup;
 pub mod output;

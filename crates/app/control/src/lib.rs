@@ -9,7 +9,6 @@ pub mod accounts;
 pub mod alerts;
 pub mod attachments;
 pub mod benign;
-pub mod blocklist;
 pub mod console;
 pub mod contacts;
 pub mod contributions;

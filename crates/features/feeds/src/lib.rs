@@ -6,12 +6,14 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod blocklist;
+pub mod commands;
+pub mod control;
 mod files;
 mod rules;
 
 use std::sync::Arc;
 
-use axum::Extension;
+use axum::{Extension, Router};
 use cresset_gateway::{GatewayContext, HubFeature};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -54,6 +56,10 @@ fn routes() -> OpenApiRouter<GatewayContext> {
 impl HubFeature for FeedsGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         routes().layer(Extension(self.block_lists.clone())).with_state(self.context.clone())
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self.block_lists.clone())
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -9,7 +9,6 @@
 pub mod alerts;
 pub mod arguments;
 pub mod attachments;
-pub mod blocklist;
 pub mod caller;
 pub mod client;
 pub mod command_error;

@@ -1,8 +1,8 @@
 //! Whether indicators reach the block lists.
 
-use cresset_api::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, growth_finding};
 use cresset_api::client::Client;
 use cresset_feeds::BlockListStatus;
+use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, growth_finding};
 
 use super::Finding;
 

@@ -1,11 +1,11 @@
 //! The checks of the health page. Unlike `cresset status` they count nothing that is stored or waits.
 
-use cresset_api::blocklist::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY};
 use cresset_control::disk::types::DiskState;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, Disk};
 use cresset_control::status::Status;
 use cresset_control::status::types::{PeerAnswer, PeerStatus, Session};
 use cresset_feeds::BlockLists;
+use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_hub::lifecycle::renewal::certificate::{self, WARN_SECONDS};

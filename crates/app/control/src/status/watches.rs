@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use cresset_api::blocklist::{GROWTH_REMEDY, growth_finding};
+use cresset_feeds::control::{GROWTH_REMEDY, growth_finding};
 use cresset_feeds::{BlockLists, SourceStatus};
 use cresset_transfer::{TransferStatus, Transfers};
 use parking_lot::Mutex;

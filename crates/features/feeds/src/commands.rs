@@ -1,18 +1,29 @@
 //! `cresset blocklist`: the sources of the block lists, and decisions on their growth.
 
 use clap::{Args, Subcommand};
-use cresset_api::blocklist::{GrowthAnswer, GrowthRequest, PAP_FINDING, PAP_REMEDY, ROUTE};
 use cresset_api::client::Client;
 use cresset_api::{Outcome, Output, Table};
-use cresset_feeds::{BlockListStatus, GrowthOrder};
 use cresset_hub::text::time;
 
+use crate::blocklist::{BlockListStatus, GrowthOrder};
+use crate::control::{GrowthAnswer, GrowthRequest, PAP_FINDING, PAP_REMEDY, ROUTE};
+
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &[
+    "cresset blocklist status",
+    "cresset blocklist accept EE --reason \"new feed, confirmed by telephone\"",
+    "cresset blocklist reject EE --reason \"a list of popular sites\"",
+    "cresset blocklist limit EE 50000 --reason \"daily scanner feed\"",
+];
+
+/// The subcommands of `cresset blocklist`.
 #[derive(Debug, Subcommand)]
 pub enum BlocklistCommand {
     /// Show each source's values and daily limit, and the objects that wait.
     Status,
     /// List the waiting values of a source.
     Accept {
+        /// The source and the reason.
         #[command(flatten)]
         about: About,
         /// Also list what was rejected earlier.
@@ -23,6 +34,7 @@ pub enum BlocklistCommand {
     Reject(About),
     /// Set how many new values a source may add within a day.
     Limit {
+        /// The source and the reason.
         #[command(flatten)]
         about: About,
         /// The number; without it, the automatic limit applies again.
@@ -30,6 +42,7 @@ pub enum BlocklistCommand {
     },
 }
 
+/// The source that a decision is about.
 #[derive(Debug, Args)]
 pub struct About {
     /// Country or domain of the hub that published the values.
@@ -39,6 +52,7 @@ pub struct About {
     reason: String,
 }
 
+/// Runs `cresset blocklist`.
 pub fn run(client: &Client, command: &BlocklistCommand, output: Output) -> Outcome {
     let (about, order) = match command {
         BlocklistCommand::Status => return output.finish(&client.get(ROUTE)?, text),

@@ -1,0 +1,81 @@
+//! The control routes behind `cresset blocklist`.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use cresset_api::caller::Caller;
+use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use cresset_api::orders::{Orders, reason_of};
+use serde::{Deserialize, Serialize};
+use tokio::task::block_in_place;
+
+use crate::blocklist::{BlockListStatus, BlockLists, GrowthOrder, SourceStatus};
+
+/// `GET` returns the status, and `POST` decides on a source.
+pub const ROUTE: &str = "/v1/blocklist";
+
+/// The warning that PAP keeps all new indicators out.
+pub const PAP_FINDING: &str = "the newest indicators reach no block list, because none has PAP:GREEN or PAP:CLEAR";
+
+/// What to do about [`PAP_FINDING`].
+pub const PAP_REMEDY: &str =
+    "if indicators without a PAP may be blocked, set `\"*\" = \"green\"` under `[national.default_pap]` and reload";
+
+/// What to do about a [`growth_finding`].
+pub const GROWTH_REMEDY: &str = "see `cresset blocklist status`, then `accept` or `reject` the source";
+
+/// `POST /v1/blocklist`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct GrowthRequest {
+    /// A hub's country, domain or id.
+    pub(crate) source: String,
+    pub(crate) order: GrowthOrder,
+    pub(crate) reason: String,
+}
+
+/// What an order did.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct GrowthAnswer {
+    /// The hub's domain.
+    pub(crate) source: String,
+    /// Values that it accepted or rejected.
+    pub(crate) values: usize,
+}
+
+/// The warning that a source has exceeded its daily limit.
+pub fn growth_finding(status: &SourceStatus) -> String {
+    let SourceStatus { source, waiting, limit, .. } = status;
+    format!("{waiting} new values of {source} stay out of the block lists, because it exceeded {limit} in a day")
+}
+
+pub(crate) fn routes(lists: Arc<BlockLists>) -> Router {
+    Router::new().route(ROUTE, get(status).post(order)).with_state(lists)
+}
+
+async fn status(State(lists): State<Arc<BlockLists>>) -> Answer<BlockListStatus> {
+    Ok(Json(block_in_place(|| lists.status())?))
+}
+
+async fn order(
+    State(lists): State<Arc<BlockLists>>,
+    Extension(orders): Extension<Orders>,
+    caller: Caller,
+    body: Body,
+) -> Answer<GrowthAnswer> {
+    let request: GrowthRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+    let uid = caller.person()?;
+    let reason = reason_of(request.reason)?;
+    let (source, values) = block_in_place(|| lists.order(&request.source, request.order))?;
+    let order = match request.order {
+        GrowthOrder::Accept | GrowthOrder::AcceptRejected => format!("block lists: accept {values} values of {source}"),
+        GrowthOrder::Reject => format!("block lists: reject {values} values of {source}"),
+        GrowthOrder::Limit(Some(limit)) => format!("block lists: let {source} add {limit} values a day"),
+        GrowthOrder::Limit(None) => format!("block lists: use the automatic limit for {source}"),
+    };
+    block_in_place(|| orders.note(uid, order, reason));
+    Ok(Json(GrowthAnswer { source, values }))
+}
