@@ -111,7 +111,7 @@ pub(crate) enum Command {
     Alert(alert::AlertCommand),
     /// Share and fetch large files, such as imagery and packet captures.
     #[command(subcommand)]
-    Attachment(cresset_commands::attachment::AttachmentCommand),
+    Attachment(cresset_attachments::commands::AttachmentCommand),
     /// Take a published object back from every hub.
     Withdraw(WithdrawRequest),
     /// List withdrawals, and what each hub has done with its copy.
@@ -263,7 +263,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
             publish::commands::run(&Client::new(&config.api.socket), arguments, config.hub.publish.unread_text, output)
         }
         Command::Alert(command) => alert::run(&client(config)?, command, output),
-        Command::Attachment(command) => cresset_commands::attachment::run(&client(config)?, command, output),
+        Command::Attachment(command) => cresset_attachments::commands::run(&client(config)?, command, output),
         Command::Withdraw(arguments) => withdrawals::commands::withdraw(&client(config)?, arguments, output),
         Command::Withdrawals(arguments) => withdrawals::commands::list(&client(config)?, arguments, output),
         Command::LegalHold(command) => legal_holds::commands::run(&client(config)?, command, output),

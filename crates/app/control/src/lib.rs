@@ -7,7 +7,6 @@
 
 pub mod accounts;
 pub mod alerts;
-pub mod attachments;
 pub mod benign;
 pub mod console;
 pub mod contacts;

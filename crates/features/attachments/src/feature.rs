@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::https::AttachmentRoutes;
-use crate::pages;
+use crate::{control, pages};
 
 impl HubFeature for AttachmentRoutes {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
@@ -23,6 +23,10 @@ impl HubFeature for AttachmentRoutes {
 
     fn navigation(&self) -> &[NavEntry] {
         &[pages::ATTACHMENTS]
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self.attachments.clone(), self.access.clone())
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -12,8 +12,10 @@
 
 pub mod backup;
 mod chunks;
+pub mod commands;
 mod config;
 mod context;
+mod control;
 mod deleter;
 mod directory;
 mod download;

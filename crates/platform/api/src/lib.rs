@@ -8,7 +8,6 @@
 
 pub mod alerts;
 pub mod arguments;
-pub mod attachments;
 pub mod caller;
 pub mod client;
 pub mod command_error;

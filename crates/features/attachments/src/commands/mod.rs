@@ -7,14 +7,25 @@ mod part;
 mod progress;
 
 use clap::Subcommand;
-use cresset_api::attachments::{AttachmentList, AttachmentQuery, Dropped};
 use cresset_api::client::{Client, ClientError, Query, percent_encode};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::bytes;
 use cresset_api::{Outcome, Output};
-use cresset_attachments::ContentState;
 use cresset_hub::text::clean;
 
+use crate::control::{AttachmentList, AttachmentQuery, Dropped};
+use crate::https::ContentState;
+
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &[
+    "cresset attachment add cable2.tif --kind imagery --label amber --to EE,FI",
+    "cresset attachment approve cable2.plan cable2.tif",
+    "cresset attachment list",
+    "cresset attachment get 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --out cable2.tif",
+    "cresset attachment drop 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+];
+
+/// The subcommands of `cresset attachment`.
 #[derive(Debug, Subcommand)]
 pub enum AttachmentCommand {
     /// Store a large file, and tell other hubs that they can fetch it. Repeat the command to resume it.
@@ -33,6 +44,7 @@ pub enum AttachmentCommand {
     },
 }
 
+/// Runs `cresset attachment`.
 pub fn run(client: &Client, command: &AttachmentCommand, output: Output) -> Outcome {
     match command {
         AttachmentCommand::Add(arguments) => add::run(client, arguments, output),

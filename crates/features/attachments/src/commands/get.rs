@@ -8,7 +8,6 @@ use cresset_api::client::{Client, ClientError, percent_encode};
 use cresset_api::error::{ErrorAnswer, ErrorCode};
 use cresset_api::output::bytes;
 use cresset_api::{CommandError, Outcome, Output};
-use cresset_attachments::{ContentState, Summary};
 use cresset_hub::duration;
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
@@ -16,6 +15,7 @@ use serde::Serialize;
 
 use super::part::Part;
 use super::progress::{bar, note, note_resuming};
+use crate::https::{ContentState, Summary};
 
 const PAUSE: Duration = Duration::from_millis(100);
 /// Each look at TLP:RED is an entry in the access log.

@@ -8,23 +8,24 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cresset_api::arguments::LaneArgument;
-use cresset_api::attachments::{Dropped, UploadAnswer};
 use cresset_api::client::{Client, ClientError, Query, percent_encode};
 use cresset_api::error::{ErrorAnswer, ErrorCode};
 use cresset_api::output::publish::exit_code;
 use cresset_api::{CommandError, ExitCode, Outcome, Output, files, inputs, output};
-use cresset_attachments::{AttachmentKind, Description, NewUpload};
 use cresset_cli::period;
 use cresset_hub::duration;
 use cresset_hub::publish::request::{Lane, PublishQuery};
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_interop::alert::Geometry;
+use cresset_interop::attachment::{AttachmentKind, Description};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::UnixSeconds;
 use data_encoding::BASE64;
 use serde::de::IgnoredAny;
 
 use super::progress::{bar, note, note_resuming};
+use crate::control::{Dropped, UploadAnswer};
+use crate::upload::NewUpload;
 
 const UPLOADS: &str = "/v1/attachment-uploads";
 /// Of one request. The hub reads all of a request that it refuses, so that the refusal arrives.

@@ -1,4 +1,4 @@
-//! Attachments for the operator. Their content passes as a stream.
+//! The control routes behind `cresset attachment`. Content passes as a stream.
 
 use std::sync::Arc;
 
@@ -9,12 +9,11 @@ use axum::middleware::from_fn;
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
+use clap::Args;
 use cresset_alerts::Author;
-use cresset_api::attachments::{AppendQuery, ApprovalQuery, AttachmentList, AttachmentQuery, Dropped, UploadAnswer};
 use cresset_api::caller::Caller;
 use cresset_api::http::{Answer, Asked, Refusal, asked, blocking, read, read_json};
 use cresset_api::plans::{PlanAnswer, PlanQuery, Plans};
-use cresset_attachments::{Attachments, Download, Finish, NewUpload, Selection, Summary, Uploader};
 use cresset_gateway::body::drain_body;
 use cresset_hub::access::{Access, Output, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
@@ -22,7 +21,84 @@ use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
+use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
+
+use crate::https::{Download, Summary};
+use crate::service::Attachments;
+use crate::status::Selection;
+use crate::upload::{Finish, NewUpload, Upload, Uploader};
+
+/// `GET /v1/attachments?about=&offset=&limit=`
+#[derive(Clone, Debug, Args, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AttachmentQuery {
+    /// Only those about this object, such as an alert.
+    #[arg(long, value_name = "UUID")]
+    pub(crate) about: Option<String>,
+    /// Skip so many.
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) offset: Option<usize>,
+    /// List at most so many [default: 100].
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) limit: Option<usize>,
+}
+
+/// A page of attachments, newest first.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AttachmentList {
+    pub(crate) attachments: Vec<Summary>,
+    /// The `offset` of the next page, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) next: Option<usize>,
+}
+
+/// How far an upload is.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct UploadAnswer {
+    /// Its UUID, which becomes that of the attachment.
+    pub(crate) id: String,
+    /// Bytes of the file.
+    pub(crate) size: u64,
+    /// Bytes that are durable.
+    pub(crate) offset: u64,
+    /// When it is forgotten, in POSIX seconds.
+    pub(crate) expires: u64,
+}
+
+impl From<Upload> for UploadAnswer {
+    fn from(upload: Upload) -> Self {
+        Self { id: upload.id.hyphenated(), size: upload.size, offset: upload.offset, expires: upload.expires.0 }
+    }
+}
+
+/// `POST /v1/attachment-uploads/{id}/content?offset=`
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AppendQuery {
+    /// Where the body belongs in the file.
+    pub(crate) offset: u64,
+}
+
+/// `POST /v1/attachment-uploads/approve?sha256=&reason=`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ApprovalQuery {
+    /// Of the file that the approver has seen.
+    pub(crate) sha256: String,
+    /// Recorded with the approver's user id.
+    #[serde(default)]
+    pub(crate) reason: String,
+}
+
+/// What `drop` did.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Dropped {
+    /// The attachment.
+    pub(crate) id: String,
+    /// Whether this hub had any of its content.
+    pub(crate) dropped: bool,
+}
 
 const LISTED: usize = 100;
 /// The description of a file, with its geometry and its inputs.
@@ -35,7 +111,7 @@ struct Service {
     access: Arc<Access>,
 }
 
-pub fn routes(attachments: Arc<Attachments>, access: Arc<Access>) -> Router {
+pub(crate) fn routes(attachments: Arc<Attachments>, access: Arc<Access>) -> Router {
     Router::new()
         .route("/v1/attachments", get(list))
         .route("/v1/attachments/{id}", get(show))
