@@ -22,7 +22,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{alert, exploited, lookup, related};
+use cresset_commands::{exploited, lookup, related};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -108,7 +108,7 @@ pub(crate) enum Command {
     Publish(publish::commands::PublishArguments),
     /// Warn other hubs, acknowledge their alerts, and ask for information.
     #[command(subcommand)]
-    Alert(alert::AlertCommand),
+    Alert(cresset_alerts::commands::AlertCommand),
     /// Share and fetch large files, such as imagery and packet captures.
     #[command(subcommand)]
     Attachment(cresset_attachments::commands::AttachmentCommand),
@@ -262,7 +262,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
             let config = Config::load(config)?;
             publish::commands::run(&Client::new(&config.api.socket), arguments, config.hub.publish.unread_text, output)
         }
-        Command::Alert(command) => alert::run(&client(config)?, command, output),
+        Command::Alert(command) => cresset_alerts::commands::run(&client(config)?, command, output),
         Command::Attachment(command) => cresset_attachments::commands::run(&client(config)?, command, output),
         Command::Withdraw(arguments) => withdrawals::commands::withdraw(&client(config)?, arguments, output),
         Command::Withdrawals(arguments) => withdrawals::commands::list(&client(config)?, arguments, output),

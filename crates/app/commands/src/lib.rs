@@ -4,7 +4,6 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-pub mod alert;
 pub mod exploited;
 pub mod lookup;
 pub mod output;

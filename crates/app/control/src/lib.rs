@@ -6,7 +6,6 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod accounts;
-pub mod alerts;
 pub mod benign;
 pub mod console;
 pub mod contacts;

@@ -12,7 +12,9 @@
 mod acknowledge;
 mod author;
 mod background;
+pub mod commands;
 mod compose;
+mod control;
 mod early_warning;
 mod error;
 mod false_positive;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
+use axum::{Json, Router};
 use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
@@ -26,6 +26,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::author::Author;
+use crate::control;
 use crate::error::{AlertError, no_alert};
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, form_from_json};
 use crate::service::{Alerts, FORMATS};
@@ -49,6 +50,10 @@ impl HubFeature for Alerts {
     /// Withdrawing an alert does more than clearing it, so it is left to operators.
     fn may_withdraw(&self, _: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
         Ok(self.publisher.known_versions(object)?.iter().all(|known| !FORMATS.contains(&known.media_type())))
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -6,7 +6,6 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-pub mod alerts;
 pub mod arguments;
 pub mod caller;
 pub mod client;

@@ -1,14 +1,15 @@
 //! Alerts and messages for a terminal.
 
-use cresset_alerts::{
-    Alert, AlertDetail, AlertEntry, DutyContact, EarlyWarningDraft, Escalation, HubName, MessageEntry, MessageKind,
-    Receipt, Sent,
-};
 use cresset_api::Table;
-use cresset_api::alerts::{AlertList, MessageList};
 use cresset_api::output::COLUMNS;
 use cresset_api::output::table::wrap;
 use cresset_hub::text::{clean, span, time};
+use cresset_interop::alert::{Alert, MessageKind};
+
+use crate::control::{AlertList, MessageList};
+use crate::views::{
+    AlertDetail, AlertEntry, DutyContact, EarlyWarningDraft, Escalation, HubName, MessageEntry, Receipt, Sent,
+};
 
 const BANNER: &str = "*** EXERCISE ***\n";
 

@@ -1,4 +1,4 @@
-//! Alerts, early warnings and messages, for the operator.
+//! The control routes behind `cresset alert`.
 
 use std::sync::Arc;
 
@@ -8,28 +8,46 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_alerts::{
-    AlertDetail, AlertEntry, AlertError, Alerts, Author, ClearForm, EarlyWarningDraft, FORM_BYTES_MAX, Filter, Sent,
-    form_from_json,
-};
-use cresset_api::alerts::{AlertList, MessageList};
 use cresset_api::http::{Asked, Refusal, asked, read};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::author::Author;
+use crate::error::AlertError;
+use crate::forms::{ClearForm, FORM_BYTES_MAX, form_from_json};
+use crate::service::Alerts;
+use crate::views::{AlertDetail, AlertEntry, EarlyWarningDraft, Escalation, Filter, MessageEntry, Sent};
+
+/// `GET /v1/alerts`
+#[derive(Serialize, Deserialize)]
+pub(crate) struct AlertList {
+    /// Newest first.
+    pub(crate) alerts: Vec<AlertEntry>,
+    /// All that were not acknowledged in time, whatever the filter.
+    pub(crate) escalations: Vec<Escalation>,
+}
+
+/// `GET /v1/messages`
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MessageList {
+    pub(crate) messages: Vec<MessageEntry>,
+}
+
 type Service = State<Arc<Alerts>>;
+
 type Reply<T> = Result<Json<T>, Failure>;
 
 /// A refusal, which for a form also lists the faulty fields.
-pub enum Failure {
-    Form(cresset_alerts::Invalid),
+pub(crate) enum Failure {
+    Form(cresset_interop::alert::Invalid),
     Other(Refusal),
 }
 
-pub fn routes(alerts: Arc<Alerts>) -> Router {
+pub(crate) fn routes(alerts: Arc<Alerts>) -> Router {
     Router::new()
         .route("/v1/alerts", get(list).post(send))
         .route("/v1/alerts/{id}", get(show))

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+/// The subcommands of `cresset alert`.
 #[derive(Debug, Subcommand)]
 pub enum AlertCommand {
     /// Send an alert or a sensor report.
@@ -58,6 +59,7 @@ pub enum AlertCommand {
     Ask {
         /// UUID of the object or alert that the request is about.
         about: Option<String>,
+        /// The message.
         #[command(flatten)]
         message: MessageArguments,
     },
@@ -65,6 +67,7 @@ pub enum AlertCommand {
     Answer {
         /// UUID of the request.
         request: String,
+        /// The message.
         #[command(flatten)]
         message: MessageArguments,
     },
@@ -72,6 +75,7 @@ pub enum AlertCommand {
     FalsePositive {
         /// UUID of the object.
         object: String,
+        /// The message.
         #[command(flatten)]
         message: MessageArguments,
     },

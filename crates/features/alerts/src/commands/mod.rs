@@ -1,22 +1,37 @@
 //! `cresset alert`.
 
-pub mod arguments;
+mod arguments;
 mod text;
 
-use cresset_alerts::{
-    AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, MessageKind, SensorForm, UpdateForm,
-};
 use cresset_api::client::{Client, Query, percent_encode};
 use cresset_api::{CommandError, ExitCode, Outcome, Output, files};
+use cresset_interop::alert::MessageKind;
 use serde_json::Value;
 
 use self::arguments::{Details, MessageArguments, SendArguments, UpdateArguments};
+use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm};
 
 pub use self::arguments::AlertCommand;
 
 const ALERTS: &str = "/v1/alerts";
 const MESSAGES: &str = "/v1/messages";
 
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &[
+    "cresset alert send --title \"Wiper in energy grids\" --severity high --label green --sector energy",
+    "cresset alert list --open",
+    "cresset alert show 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset alert ack 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset alert update 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --severity critical",
+    "cresset alert clear 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset alert early-warning 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --send",
+    "cresset alert ask 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --text \"Which versions?\"",
+    "cresset alert answer 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --text \"All before 4.2\"",
+    "cresset alert false-positive 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --text \"A public resolver\"",
+    "cresset alert messages --open",
+];
+
+/// Runs `cresset alert`.
 pub fn run(client: &Client, command: &AlertCommand, output: Output) -> Outcome {
     let filter = |open: bool, limit: usize| Query::default().with("open", Some(open)).with("limit", Some(limit));
     let message = |kind, about: Option<&String>, arguments| {
