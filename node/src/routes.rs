@@ -24,8 +24,6 @@ pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
         .all()
         .into_iter()
         .fold(own, |router, feature| router.merge(feature.control_routes()))
-        .merge(cresset_control::object_search::routes(gateways.context.clone()))
-        .merge(cresset_control::exploited::routes(gateways.exploited.lists.clone()))
         .merge(Router::new().route("/v1/console/link", post(link)).with_state(gateways.console.clone()))
         .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })
         .method_not_allowed_fallback(|| async {

@@ -22,7 +22,6 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::Client;
 use cresset_api::{ExitCode, Output};
-use cresset_commands::{exploited, lookup, related};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
@@ -132,9 +131,9 @@ pub(crate) enum Command {
     /// Find objects by words, or by an address, network, domain, URL or hash.
     Search(search::commands::arguments::SearchArguments),
     /// Show who reported a value, tag or topic, and what it is seen with.
-    Lookup(lookup::LookupArguments),
+    Lookup(cresset_analysis::commands::lookup::LookupArguments),
     /// List the objects that share values or techniques with one, and why.
-    Related(related::RelatedArguments),
+    Related(cresset_analysis::commands::related::RelatedArguments),
     /// Learn which hubs hold a value, without showing it to them.
     #[command(subcommand)]
     Match(cresset_matching::commands::MatchCommand),
@@ -150,7 +149,7 @@ pub(crate) enum Command {
     Sites(sites::commands::SitesCommand),
     /// Load and look up vulnerabilities that are known to be exploited (CISA KEV, EUVD).
     #[command(subcommand)]
-    Exploited(exploited::ExploitedCommand),
+    Exploited(cresset_analysis::commands::exploited::ExploitedCommand),
     /// List the objects that arrived or were published, newest first.
     List(list::commands::ListArguments),
     /// Show an object with its content and its place in the log.
@@ -273,14 +272,14 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Marking(arguments) => marking::run(arguments, output),
         Command::List(arguments) => list::commands::run(&client(config)?, arguments, output),
         Command::Search(arguments) => search::commands::run(&client(config)?, arguments, output),
-        Command::Lookup(arguments) => lookup::run(&client(config)?, arguments, output),
-        Command::Related(arguments) => related::run(&client(config)?, arguments, output),
+        Command::Lookup(arguments) => cresset_analysis::commands::lookup::run(&client(config)?, arguments, output),
+        Command::Related(arguments) => cresset_analysis::commands::related::run(&client(config)?, arguments, output),
         Command::Match(command) => cresset_matching::commands::run(&client(config)?, command, output),
         Command::Concerns(arguments) => cresset_constituents::commands::run(&client(config)?, arguments, output),
         Command::Report(arguments) => cresset_report::commands::run(&client(config)?, arguments, output),
         Command::Sites(command) => sites::commands::run(&client(config)?, command, output),
         Command::Benign(command) => benign::commands::run(&client(config)?, command, output),
-        Command::Exploited(command) => exploited::run(&client(config)?, command, output),
+        Command::Exploited(command) => cresset_analysis::commands::exploited::run(&client(config)?, command, output),
         Command::Show(arguments) => objects::commands::show(&client(config)?, arguments, output),
         Command::Log(LogArguments { command: Some(command), .. }) => match command {
             LogCommand::Fsck(arguments) => return fsck::run(&Config::load(config)?, arguments, output),

@@ -4,7 +4,4 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-pub mod exploited;
-pub mod lookup;
 pub mod output;
-pub mod related;

@@ -13,7 +13,6 @@ pub mod contributions;
 pub mod disk;
 pub mod documents;
 pub mod explain;
-pub mod exploited;
 pub mod export;
 #[cfg(test)]
 mod fixture;
@@ -25,7 +24,6 @@ mod limits;
 pub mod list;
 pub mod log;
 pub mod marking;
-pub mod object_search;
 pub mod objects;
 pub mod orders;
 pub mod plans;

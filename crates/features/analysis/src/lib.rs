@@ -5,6 +5,8 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+pub mod commands;
+pub mod control;
 mod error;
 pub mod exploited;
 pub mod export;

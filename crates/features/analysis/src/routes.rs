@@ -23,10 +23,10 @@ use utoipa_axum::routes;
 
 use crate::export::{Export, output};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
-use crate::pages;
 use crate::profile::{Profile, ProfileRequest, profile};
 use crate::related::{RelatedObjects, related};
 use crate::search::{SearchPage, SearchRequest, search};
+use crate::{control, pages};
 
 /// Bytes of a request that carries no list.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
@@ -63,6 +63,10 @@ impl HubFeature for AnalysisGateway {
 
     fn styles(&self) -> &'static str {
         concat!(include_str!("../assets/pivot.css"), include_str!("../assets/search.css"))
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self.context.clone())
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -17,7 +17,6 @@ pub mod http;
 pub mod inputs;
 pub mod orders;
 pub mod output;
-pub mod pivot;
 pub mod plans;
 pub mod reading;
 mod streaming;

@@ -1,9 +1,9 @@
 //! `cresset search --text WORDS`, and its filters.
 
+use cresset_analysis::control::OBJECTS_ROUTE;
 use cresset_analysis::export::Export;
 use cresset_analysis::search::{Hit, SearchPage, SearchRequest};
 use cresset_api::client::Client;
-use cresset_api::pivot::OBJECTS_ROUTE;
 use cresset_api::reading::AsAccount;
 use cresset_api::{Outcome, Output};
 use cresset_hub::text::{clean, mark_exercise};

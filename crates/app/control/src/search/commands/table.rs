@@ -1,10 +1,10 @@
 //! `cresset search --table`: which values of a list are known.
 
+use cresset_analysis::control::VALUES_ROUTE;
 use cresset_analysis::export::Export;
 use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable};
 use cresset_api::client::Client;
 use cresset_api::output::counted;
-use cresset_api::pivot::VALUES_ROUTE;
 use cresset_api::reading::AsAccount;
 use cresset_api::{Outcome, Output, Table, files};
 use cresset_hub::text::with_imports;

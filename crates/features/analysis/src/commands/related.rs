@@ -1,14 +1,16 @@
 //! `cresset related`: the objects that share values or techniques with one.
 
 use clap::Args;
-use cresset_analysis::ObjectRow;
-use cresset_analysis::related::{RelatedObject, RelatedObjects};
 use cresset_api::client::Client;
-use cresset_api::pivot::{RELATED_ROUTE, RelatedRequest};
 use cresset_api::reading::AsAccount;
 use cresset_api::{Outcome, Output, Table};
 use cresset_hub::text::{clean, mark_exercise, through, time};
 
+use crate::control::{RELATED_ROUTE, RelatedRequest};
+use crate::related::{RelatedObject, RelatedObjects};
+use crate::row::ObjectRow;
+
+/// The arguments of `cresset related`.
 #[derive(Debug, Args)]
 pub struct RelatedArguments {
     /// The object's UUID.
@@ -18,6 +20,7 @@ pub struct RelatedArguments {
     account: Option<String>,
 }
 
+/// Runs `cresset related`.
 pub fn run(client: &Client, arguments: &RelatedArguments, output: Output) -> Outcome {
     let request = RelatedRequest { uuid: arguments.uuid.clone() };
     let answer: RelatedObjects =

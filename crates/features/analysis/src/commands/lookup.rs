@@ -1,16 +1,17 @@
 //! `cresset lookup`: all that is known about one value, tag or topic.
 
 use clap::{ArgGroup, Args};
-use cresset_analysis::lookup::is_text;
-use cresset_analysis::profile::{Profile, ProfileRequest, ProfileVerdict};
 use cresset_api::client::Client;
-use cresset_api::pivot::PROFILE_ROUTE;
 use cresset_api::reading::AsAccount;
 use cresset_api::{ExitCode, Outcome, Output, Table};
 use cresset_hub::text::{clean, time};
 
-use crate::related::{reporter, title};
+use super::related::{reporter, title};
+use crate::control::PROFILE_ROUTE;
+use crate::lookup::is_text;
+use crate::profile::{Profile, ProfileRequest, ProfileVerdict};
 
+/// The arguments of `cresset lookup`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("subject").required(true).args(["value", "tag", "topic", "name"])))]
 pub struct LookupArguments {
@@ -33,6 +34,7 @@ pub struct LookupArguments {
     account: Option<String>,
 }
 
+/// Runs `cresset lookup`.
 pub fn run(client: &Client, arguments: &LookupArguments, output: Output) -> Outcome {
     let LookupArguments { value, tag, topic, name, limit, account } = arguments;
     let request = ProfileRequest {

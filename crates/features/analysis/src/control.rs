@@ -1,22 +1,41 @@
-//! Searching by words and filters, and looking up lists, as an account does over HTTPS.
+//! The control routes for searches, related objects and profiles. Each takes an [`AsAccount`].
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_analysis::export::output;
-use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
-use cresset_analysis::profile::{Profile, ProfileRequest};
-use cresset_analysis::related::RelatedObjects;
-use cresset_analysis::search::{SearchPage, SearchRequest, search};
 use cresset_api::http::{Answer, REQUEST_BYTES_MAX, read_json};
-use cresset_api::pivot::{OBJECTS_ROUTE, PROFILE_ROUTE, RELATED_ROUTE, RelatedRequest, VALUES_ROUTE};
 use cresset_api::reading::{AsAccount, read_as_account};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Output;
 use cresset_hub::error::ServiceError;
+use serde::{Deserialize, Serialize};
 
-pub fn routes(context: GatewayContext) -> Router {
+use crate::export::output;
+use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
+use crate::profile::{Profile, ProfileRequest};
+use crate::related::RelatedObjects;
+use crate::search::{SearchPage, SearchRequest, search};
+
+/// `POST` with a [`RelatedRequest`].
+pub(crate) const RELATED_ROUTE: &str = "/v1/search/related";
+/// `POST` with a [`ProfileRequest`].
+pub(crate) const PROFILE_ROUTE: &str = "/v1/search/profile";
+
+/// Whose related objects are wanted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RelatedRequest {
+    /// The object's UUID.
+    pub(crate) uuid: String,
+}
+
+/// `POST`: a [`SearchRequest`] [as an account](AsAccount).
+pub const OBJECTS_ROUTE: &str = "/v1/search/objects";
+/// `POST`: a [`LookupRequest`] likewise.
+pub const VALUES_ROUTE: &str = "/v1/search/values";
+
+pub(crate) fn routes(context: GatewayContext) -> Router {
     Router::new()
         .route(OBJECTS_ROUTE, post(objects))
         .route(VALUES_ROUTE, post(values))
@@ -45,7 +64,7 @@ async fn values(State(context): State<GatewayContext>, body: Body) -> Answer<Loo
 async fn related(State(context): State<GatewayContext>, body: Body) -> Answer<RelatedObjects> {
     let AsAccount { account, request } = read_json::<AsAccount<RelatedRequest>>(body, REQUEST_BYTES_MAX).await?;
     let found = read_as_account(&context, account.as_deref(), Output::INTERACTIVE, move |context, reader| {
-        Ok(cresset_analysis::related::related(context, reader, &request.uuid)?)
+        Ok(crate::related::related(context, reader, &request.uuid)?)
     });
     let hint = "`cresset list` shows the objects; TLP:RED opens only in the console";
     Ok(Json(found.await?.ok_or_else(|| ServiceError::not_found("that object").hint(hint))?))
@@ -54,7 +73,7 @@ async fn related(State(context): State<GatewayContext>, body: Body) -> Answer<Re
 async fn profile(State(context): State<GatewayContext>, body: Body) -> Answer<Profile> {
     let AsAccount { account, request } = read_json::<AsAccount<ProfileRequest>>(body, REQUEST_BYTES_MAX).await?;
     let found = read_as_account(&context, account.as_deref(), Output::INTERACTIVE, move |context, reader| {
-        Ok(cresset_analysis::profile::profile(context, reader, &request)?)
+        Ok(crate::profile::profile(context, reader, &request)?)
     });
     Ok(Json(found.await?))
 }
