@@ -1,1 +1,0 @@
-//! Responses as text.
