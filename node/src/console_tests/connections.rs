@@ -10,6 +10,7 @@ use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
 use cresset_gateway::HubFeature;
 use cresset_gateway::outbound::fixture::TestServer;
 use cresset_transfer::Transfers;
+use cresset_ui::{Layout, Site, fixture};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
@@ -80,13 +81,14 @@ async fn a_transfer_without_its_partner_shows_with_the_cause() {
     let node = &bench.hub.node;
     let section = serde_json::from_value(json!({ "partner": "north", "directory": "/nowhere" })).unwrap();
     let transfers = Arc::new(Transfers::new(&bench.context, &node.services, &[], &[section]));
-    node.control.status.transfers.register(&transfers);
+    let site = Arc::new(Site::new(&bench.context, None, Layout::default()));
+    let pages = cresset_ui::router(&site, transfers.clone().pages(), Router::new());
     node.control.status.targets.register(&(transfers.clone() as Arc<dyn HubFeature>));
 
     let stop = CancellationToken::new();
     let running = tokio::spawn(transfers.run(stop.clone()));
     assert!(page_with(&person, "Failing").await.contains("north<small>Transfer, pull</small>"));
-    let page = person.get("/transfers").await.text();
+    let page = fixture::Browser::signed_in(pages, &bench.context, &person.account).get("/transfers").await.text();
     assert!(page.contains("north<small>Incoming</small>") && page.contains("no partner <code>north</code>"), "{page}");
     stop.cancel();
     running.await.unwrap();

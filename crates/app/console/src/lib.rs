@@ -28,6 +28,8 @@ mod release;
 pub mod server;
 mod signin;
 mod situation;
+#[cfg(test)]
+mod tests;
 
 pub use app::{Console, ConsoleServices};
 pub use config::{ConsoleConfig, SignOnConfig};
