@@ -2,7 +2,8 @@
 
 use std::fmt::Display;
 
-use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::body::{Body, Bytes};
+use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Multipart, Request};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use cresset_hub::error::{ErrorKind, ServiceError};
@@ -11,7 +12,6 @@ use cresset_protocol::limits::REASON_BYTES_MAX;
 use url::form_urlencoded;
 
 use super::error::PageError;
-use super::multipart;
 use super::page::FORM_TOKEN;
 use super::viewer::Viewer;
 
@@ -19,6 +19,8 @@ use super::viewer::Viewer;
 const FORM_BYTES_MAX: usize = 32 << 20;
 /// Fields of one form.
 const FIELDS_MAX: usize = 10_000;
+/// Longest multipart boundary (RFC 2046 section 5.1.1).
+const BOUNDARY_BYTES_MAX: usize = 70;
 
 /// What somebody typed, and what is wrong with it. The field macros of `ui.html` show both.
 ///
@@ -163,8 +165,10 @@ impl<S: Sync> FromRequest<S> for Form {
             PageError::new(StatusCode::PAYLOAD_TOO_LARGE, message).hint("Release large files with `cresset publish`.")
         })?;
         let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        let form = match content_type.and_then(multipart::boundary) {
-            Some(boundary) => Self::from_parts(boundary, &body)?,
+        let form = match content_type.filter(|value| value.starts_with("multipart/form-data")) {
+            Some(content_type) => Self::from_multipart(content_type, body)
+                .await
+                .ok_or_else(|| PageError::bad_request("The form is malformed."))?,
             None => Self { fields: Fields::decode(&body), files: Vec::new() },
         };
         if !viewer.session.derives(FORM_TOKEN, form.fields.raw("token")) {
@@ -176,18 +180,63 @@ impl<S: Sync> FromRequest<S> for Form {
 }
 
 impl Form {
-    fn from_parts(boundary: &str, body: &[u8]) -> Result<Self, PageError> {
-        let parts = multipart::parse(boundary, body, FIELDS_MAX);
+    /// `None` if the body is malformed or exceeds a limit.
+    async fn from_multipart(content_type: &str, body: Bytes) -> Option<Self> {
+        if content_type.split_once("boundary=")?.1.trim_matches('"').len() > BOUNDARY_BYTES_MAX {
+            return None;
+        }
+        let mut request = Request::new(Body::from(body));
+        request.headers_mut().insert(header::CONTENT_TYPE, content_type.parse().ok()?);
+        DefaultBodyLimit::max(FORM_BYTES_MAX).apply(&mut request);
+        let mut parts = <Multipart as FromRequest<()>>::from_request(request, &()).await.ok()?;
         let mut form = Self { fields: Fields::default(), files: Vec::new() };
-        for part in parts.ok_or_else(|| PageError::bad_request("The form is malformed."))? {
-            let field = part.field.to_owned();
-            match part.file_name {
+        // The last round only finds the end of the body.
+        for _ in 0..=FIELDS_MAX {
+            let Some(part) = parts.next_field().await.ok()? else { return Some(form) };
+            let field = part.name()?.to_owned();
+            let file_name = part.file_name().map(str::to_owned);
+            let content = part.bytes().await.ok()?;
+            match file_name {
                 // A file field that was left empty.
-                Some("") => {}
-                Some(name) => form.files.push(Upload { field, name: name.to_owned(), bytes: part.content.to_vec() }),
-                None => form.fields.values.push((field, String::from_utf8_lossy(part.content).into_owned())),
+                Some(name) if name.is_empty() => {}
+                Some(name) => form.files.push(Upload { field, name, bytes: content.to_vec() }),
+                None => form.fields.values.push((field, String::from_utf8_lossy(&content).into_owned())),
             }
         }
-        Ok(form)
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIELD: &str = "--x\r\nContent-Disposition: form-data; name=\"to\"\r\n\r\nEE\r\n";
+
+    fn file(name: &str, content: &str) -> String {
+        format!("--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"{name}\"\r\n\r\n{content}\r\n")
+    }
+
+    async fn parse(body: &str) -> Option<Form> {
+        Form::from_multipart("multipart/form-data; boundary=x", body.to_owned().into()).await
+    }
+
+    #[tokio::test]
+    async fn fields_and_files_are_read() {
+        // Larger than axum's default limit of 2 MiB.
+        let content = "{\r\n\r\n}".repeat(400_000);
+        let form = parse(&format!("{FIELD}{}{}--x--\r\n", file("é.json", &content), file("", ""))).await.unwrap();
+        assert_eq!(form.fields.all("to"), ["EE"]);
+        assert!(form.files == [Upload { field: "file".into(), name: "é.json".into(), bytes: content.into() }]);
+    }
+
+    #[tokio::test]
+    async fn truncated_and_overlong_bodies_are_refused() {
+        let body = format!("{FIELD}{}--x--", file("a.json", "{}"));
+        for length in 0..body.len() {
+            assert!(parse(&body[..length]).await.is_none(), "{length}");
+        }
+        assert!(parse(&(FIELD.repeat(FIELDS_MAX) + "--x--")).await.is_some());
+        assert!(parse(&(FIELD.repeat(FIELDS_MAX + 1) + "--x--")).await.is_none());
     }
 }

@@ -4,7 +4,6 @@ mod error;
 mod form;
 mod guard;
 mod layout;
-mod multipart;
 mod page;
 mod pivot;
 mod role;
