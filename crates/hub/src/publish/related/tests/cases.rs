@@ -6,7 +6,7 @@ use cresset_interop::{Correction, Format, stix::StixFormat};
 use cresset_provenance::catalog::CatalogEntry;
 
 use super::*;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Counters, Follower};
 use crate::order::PublishOrder;
 use crate::publish::submit::{self, Request, Terms};
 use crate::publish::{Claim, MarkingAnswers, hold, plan_as_marked};
@@ -328,12 +328,21 @@ mod slow {
     use super::*;
 
     /// Waits until the followers have handled every change, so that none of their work counts towards the next request.
-    async fn counters_after_followers(hubs: &mut Hubs) -> crate::catalog::Counters {
+    async fn counters_after_followers(hubs: &mut Hubs) -> Counters {
         let catalog = hubs.origin.services.catalog.clone();
-        let head = catalog.encode_cursor(catalog.head().unwrap()).unwrap().into_bytes();
-        let is_at_head =
-            |name: &str| catalog.store.cursors.cursor(&format!("follower/{name}")).unwrap().as_ref() == Some(&head);
-        hubs.until(|_| ["cleanup", "erased-values", "related", "retention"].into_iter().all(is_at_head)).await;
+        let head = catalog.head().unwrap();
+        for key in [
+            "follower/cleanup",
+            "follower/erased-values",
+            "follower/related",
+            "follower/retention",
+            "withdrawal/cascade-feed",
+            "withdrawal/direct-feed",
+            "withdrawal/stricter-feed",
+        ] {
+            let follower = Follower::with_key(catalog.clone(), key);
+            hubs.until(|_| follower.position().unwrap() >= Some(head)).await;
+        }
         settled_counters(&catalog).await
     }
 
