@@ -2,7 +2,7 @@
 
 Both servers must then hold the same, field by field, and later deletions and a later TLP:RED must reach B.
 Use test servers: the check adds an organisation, a sharing group, a cluster and events to them, and changes no setting.
-See docs/guides/testnet.md.
+See docs/contributing/testnet.md.
 """
 
 import argparse

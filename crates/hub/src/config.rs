@@ -13,7 +13,7 @@ use crate::duration;
 /// Everything that the services of a hub are configured with.
 #[derive(Clone, Debug)]
 pub struct HubConfig {
-    /// The data directory: see `docs/guides/data-directory.md`.
+    /// The data directory: see `docs/reference/data-directory.md`.
     pub data_dir: PathBuf,
     /// Where the private signing keys are.
     pub keys: KeyStoreConfig,

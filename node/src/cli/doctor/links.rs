@@ -20,11 +20,11 @@ fn of_server(client: &Client, server: &ConnectorInfo) -> Vec<Finding> {
         Err(error) => return vec![Finding::fail("misp", format!("{}: {error}", server.name), "see the hub's log")],
     };
     if let Some(error) = test.error {
-        let remedy = "`cresset misp test` says more; docs/guides/synchronise-with-misp.md";
+        let remedy = "`cresset misp test` says more; docs/guides/misp.md";
         return vec![Finding::fail("misp", format!("{}: {error}", server.name), remedy)];
     }
     let warning = |warning: &String| {
-        Finding::warn("misp", format!("{}: {warning}", server.name), "see docs/guides/synchronise-with-misp.md")
+        Finding::warn("misp", format!("{}: {warning}", server.name), "see docs/guides/misp.md")
     };
     let answers = Finding::ok("misp", format!("{} answers: {}", server.name, test.version));
     std::iter::once(answers).chain(test.warnings.iter().map(warning)).collect()

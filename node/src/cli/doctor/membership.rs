@@ -46,7 +46,7 @@ pub(super) fn check(home: &DataDir, networks: &[String]) -> Vec<Finding> {
             findings.push(Finding::fail(
                 "roster",
                 error.to_string(),
-                "docs/guides/data-directory.md: import the chain again",
+                "docs/reference/data-directory.md: import the chain again",
             ));
             return findings;
         }
@@ -121,7 +121,7 @@ fn suspended(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Fi
                 format!("suspended by `{}` until {}: {}", clean(&body.role), time(body.until.0), clean(&body.reason));
             Finding::fail("suspension", words, "talk to that officer; it ends by itself")
         }),
-        Err(error) => Some(Finding::fail("suspension", error.to_string(), "docs/guides/data-directory.md")),
+        Err(error) => Some(Finding::fail("suspension", error.to_string(), "docs/reference/data-directory.md")),
     }
 }
 
@@ -129,7 +129,7 @@ fn suspended(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Fi
 fn stopped(home: &DataDir) -> Option<Finding> {
     let brake = match home.brake() {
         Ok(brake) => brake,
-        Err(error) => return Some(Finding::fail("brake", error.to_string(), "docs/guides/data-directory.md")),
+        Err(error) => return Some(Finding::fail("brake", error.to_string(), "docs/reference/data-directory.md")),
     };
     let releases = brake.releases.as_ref().map(|order| format!("releases are stopped by {order}"));
     let blocked = (!brake.blocked.is_empty()).then(|| format!("{} hubs are blocked here", brake.blocked.len()));

@@ -188,7 +188,7 @@ fn encryption(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Findi
             "they were wrapped by another token; without that one envelopes to this hub stay closed",
         ),
         Err(error) => {
-            Finding::fail("encryption keys", error.to_string(), "docs/guides/data-directory.md says what can be done")
+            Finding::fail("encryption keys", error.to_string(), "docs/reference/data-directory.md says what can be done")
         }
     }
 }
