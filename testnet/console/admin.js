@@ -34,7 +34,7 @@ export async function aConstituentIsAddedWithItsAssets({ browser, at }) {
   await press(viewer, "harbour-soc", "link");
   assert.match(await text(viewer), /sees victims only within these assets/);
   const findings = await inspect(viewer, "account");
-  await press(viewer, "Make a new key");
+  await press(viewer, "Create a new key");
   assert.deepEqual([...findings, ...(await inspect(viewer, "account-key"))], []);
   await close(page, viewer);
 }

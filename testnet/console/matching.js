@@ -20,7 +20,7 @@ export async function aValueIsMatchedApprovedAndRevealed({ browser, at, ee, chan
 
   const holder = await signIn(browser, ee, "duty-officer");
   await press(holder, "Matching", "link");
-  await shows(holder, /Austria\s+Up to 16 values\s+Waits for approval/);
+  await shows(holder, /Austria\s+Up to 16 values\s+Waiting for approval/);
   assert.doesNotMatch(await text(holder), /relay|unseen/);
   assert.deepEqual(await inspect(holder, "matching-approval"), []);
   await press(holder, "Approve the query of Austria");
@@ -31,7 +31,7 @@ export async function aValueIsMatchedApprovedAndRevealed({ browser, at, ee, chan
   await asker.getByLabel("Value and hub").selectOption({ index: 1 });
   await press(asker, "Reveal and ask");
   await shows(holder, /Revealed to you/);
-  await press(holder, "Your objects with it, and the request", "link");
+  await press(holder, "View the request and your matching objects", "link");
   assert.match(await text(holder), /What do you know about this value\?[^]*Seen at a port/);
   assert.deepEqual(await inspect(holder, "matching-revealed"), []);
   await close(asker, holder);

@@ -33,7 +33,7 @@ export async function anAddressTellsWhoSawItAndWithWhat({ browser, at }) {
   await press(page, "Search", "link");
   await page.getByLabel("Words or a value").fill("198.51.100[.]44");
   await press(page, "Find objects");
-  await press(page, "Who saw it, and with what", "link");
+  await press(page, "Who saw it, and related values", "link");
   assert.doesNotMatch(decodeURIComponent(page.url()), /100\W+44/, "sought values stay out of URLs");
   assert.match(await page.getByRole("region", { name: "Verdict" }).innerText(), /Active indicator/);
   const reporters = await page.getByRole("region", { name: "Reporters" }).innerText();

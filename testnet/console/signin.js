@@ -74,7 +74,7 @@ export async function certificatesAndSingleSignOnWork({ browser, lu }, test) {
     assert.match(await text(page), expected);
   }
   await page.goto("/signin/callback?code=1&state=2");
-  assert.match(await text(page), /not begun in this browser/);
+  assert.match(await text(page), /not started in this browser/);
   page.faults = page.faults.filter((fault) => !fault.startsWith(`request to ${provider.issuer}/authorize`));
   await close(holder, page);
 }

@@ -114,7 +114,7 @@ async fn an_approver_sees_what_a_submission_would_replace() {
 
     bench.publish(bundle(1, "2026-03-01T12:00:00.000Z"), 0).await;
     let text = page().await;
-    assert!(text.contains("would replace") && text.contains(ID) && text.contains("It cannot go out"));
+    assert!(text.contains("would replace") && text.contains(ID) && text.contains("It cannot be released"));
     let shown = node.control.submissions.contribution(&bench.context.accounts, number).unwrap();
     let replaced = json!([{ "id": ID, "object": uuid(1), "owner": "this hub's operators", "foreign": true }]);
     assert_eq!((shown.summary.taken, json!(shown.replaces)), (true, replaced));

@@ -70,7 +70,7 @@ const PAGES: &[Page] = &[
     ("search, 100 values", |round, held| search(round, held, VALUES), "100 of 100 values"),
     ("object", |round, held| get(&format!("/objects/{}", events::uuid(any(round, held)))), "Related objects"),
     ("release", |_, _| get("/release"), "Release a file"),
-    ("dry run and its plan", dry_run, "Rules that decided"),
+    ("dry run and its plan", dry_run, "Rules applied"),
     ("withdrawals", |_, _| get("/withdrawals"), "benchmark"),
     ("receipts", |round, _| get(&format!("/withdrawals/{}", events::uuid(round % WITHDRAWN))), "Receipts"),
     ("consortium", |_, _| get("/consortium"), "Duty contacts"),

@@ -49,7 +49,7 @@ pub(super) async fn act(viewer: Viewer, Path(id): Path<String>, Form { fields, .
 /// The form that the page of connections used to have.
 pub(super) async fn set_alert_role(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
     if !matches!(fields.text("action"), "grant" | "revoke") {
-        return Err(PageError::bad_request("A role is granted or revoked."));
+        return Err(PageError::bad_request("Choose whether to grant or revoke the role."));
     }
     let id = fields.text("account").to_owned();
     change(&viewer, &id, fields).await
@@ -110,11 +110,11 @@ fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), 
             rights::require_manageable(operator, account)?;
             (
                 action != "key" || rights::may_give_key(operator, account),
-                "A person's key is not for a colleague to see.",
+                "You cannot create an API key for another person.",
             )
         }
     };
-    let refuse = || PageError::forbidden(refusal).hint("The command `cresset account` can do it.");
+    let refuse = || PageError::forbidden(refusal).hint("Use `cresset account` instead.");
     is_allowed.then_some(()).ok_or_else(refuse)
 }
 

@@ -64,7 +64,7 @@ pub(super) async fn submit(
         "import" => import(&waiting, &viewer, fields).await,
         "keys" => {
             let keys = waiting.keys.take(&viewer.account.id, fields.text("ticket")).ok_or_else(|| {
-                PageError::bad_request("The keys were downloaded before, or have waited for more than an hour.")
+                PageError::bad_request("The keys were already downloaded, or the download expired after an hour.")
                     .hint("Import the file again, with new keys for the accounts that exist.")
             })?;
             let name = "attachment; filename=\"account-keys.csv\"";
@@ -108,7 +108,7 @@ async fn import(waiting: &Arc<Waiting>, viewer: &Viewer, mut form: Fields) -> Pa
         return page(waiting, viewer, form, None);
     }
     let (file, options) = waiting.files.take(&operator.id, form.text("ticket")).ok_or_else(|| {
-        PageError::bad_request("This dry run was confirmed before, or is no longer kept.").hint("Check the file again.")
+        PageError::bad_request("This dry run was already confirmed, or has expired.").hint("Check the file again.")
     })?;
     let kept = waiting.clone();
     // The keys are kept on that thread, which goes on if the browser leaves.

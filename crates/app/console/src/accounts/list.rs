@@ -17,7 +17,7 @@ const FILTERS: [(&str, &str); 6] = [
     ("person", "People"),
     ("organisation", "Systems"),
     ("auditor", "Auditors"),
-    ("expiring", "Key expires soon, or has"),
+    ("expiring", "Key expired or expiring soon"),
 ];
 
 #[derive(Template)]

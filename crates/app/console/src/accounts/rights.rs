@@ -12,7 +12,7 @@ use cresset_ui::{Fields, PageError};
 /// Why an operator cannot add, enable or change an account. Staff see TLP:AMBER and every sharing group, so those are theirs to grant.
 pub(super) fn obstacle(operator: &Account, account: &Account) -> Option<&'static str> {
     if account.publishes {
-        Some("An account that publishes can be the second person of a release, so only the command line manages it.")
+        Some("An account that can publish can also approve releases, so it is managed only on the command line.")
     } else if account.kind == ClientKind::Auditor {
         Some("An auditor reads the access log, which you cannot, so only the command line manages the account.")
     } else if account.cleared && !operator.cleared {

@@ -107,7 +107,7 @@ async fn nobody_gains_a_right_or_a_second_person() {
     }
     assert_eq!(all(), before);
     assert!(!analyst.get("/accounts").await.text().contains(&served));
-    assert!(operator.get(&beyond[0]).await.text().contains("only the command line manages it"));
+    assert!(operator.get(&beyond[0]).await.text().contains("managed only on the command line"));
 
     browser(&hub, &[Right::Publishes, Right::Cleared]).post("/accounts/new", &new("person", "cleared")).await;
     assert!(named(&hub, "twin").is_some_and(|twin| twin.cleared && !twin.publishes));

@@ -63,7 +63,7 @@ async fn a_value_has_a_page_that_hidden_objects_do_not_change_and_takes_a_sighti
 
     let sighting = format!("{path}/sighting");
     assert_eq!(analyst.post(&sighting, &[]).await.status, StatusCode::FORBIDDEN);
-    assert!(analyst.get(&path).await.text().contains("Nobody has reported one"));
+    assert!(analyst.get(&path).await.text().contains("No sightings have been reported"));
     assert_eq!(operator.post(&sighting, &[]).await.status, StatusCode::SEE_OTHER);
     assert!(analyst.get(&path).await.text().contains("This hub"));
 }

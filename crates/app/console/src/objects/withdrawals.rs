@@ -30,10 +30,10 @@ const DESTROYED: &str = "Destroyed object";
 const LISTED: usize = 50;
 const CLASSES: [(&str, &str); 5] = [
     ("", "Choose one"),
-    ("error", "Error: holders keep a hidden copy"),
-    ("personal-data", "Personal data: holders destroy it"),
-    ("source-protection", "Source protection: holders destroy it"),
-    ("legal-order", "Legal order: holders review it"),
+    ("error", "Error: recipients keep a hidden copy"),
+    ("personal-data", "Personal data: recipients destroy it"),
+    ("source-protection", "Source protection: recipients destroy it"),
+    ("legal-order", "Legal order: recipients review it"),
 ];
 
 type Register = State<Arc<WithdrawalRegister>>;

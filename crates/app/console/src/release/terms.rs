@@ -14,8 +14,7 @@ const LABELS: [(&str, &str); 6] = [
     ("amber+strict", "TLP:AMBER+STRICT"),
     ("red", "TLP:RED"),
 ];
-const HOLDS: [(&str, &str); 4] =
-    [("", "As this hub is configured"), ("0", "None"), ("300", "5 minutes"), ("3600", "1 hour")];
+const HOLDS: [(&str, &str); 4] = [("", "This hub's default"), ("0", "None"), ("300", "5 minutes"), ("3600", "1 hour")];
 
 /// The field `choices` of templates that include `release/terms.html`.
 pub(super) struct Choices {
@@ -53,7 +52,11 @@ impl Choices {
 /// Reads the fields, and records what is wrong with them.
 pub(super) fn read(form: &mut Fields) -> Terms {
     let known = |text: &str, options: &[(&str, &str)]| {
-        options.iter().any(|(value, _)| *value == text).then(|| text.to_owned()).ok_or("Choose one of the list.")
+        options
+            .iter()
+            .any(|(value, _)| *value == text)
+            .then(|| text.to_owned())
+            .ok_or("Choose an option from the list.")
     };
     Terms {
         to: form.all("to"),

@@ -93,7 +93,7 @@ async fn by_certificate(
     let form = door.form(&headers, &body)?;
     match door.certificate_holder(&extensions) {
         Some(account) => door.admit(account, SignInMethod::Certificate, form.text("next")).await,
-        None => door.refuse("Your browser has shown no certificate that belongs to an account here."),
+        None => door.refuse("Your browser did not present a certificate that belongs to an account here."),
     }
 }
 
@@ -113,7 +113,7 @@ async fn from_provider(State(door): State<Arc<SignIn>>, headers: HeaderMap, quer
     let (attempt, next) =
         door.site.cookie(&headers, "signin").and_then(|value| value.split_once('.')).unwrap_or_default();
     let Some(attempt) = Secret::parse(attempt).filter(|attempt| attempt.derives("state", query.text("state"))) else {
-        return door.refuse("This sign-in was not begun in this browser. Try again.");
+        return door.refuse("This sign-in was not started in this browser. Try again.");
     };
     let Some(code) = query.optional("code") else { return door.refuse("The identity provider did not sign you in.") };
     let subject = match provider.subject(&attempt, &door.callback(), &code).await {
@@ -175,7 +175,7 @@ impl SignIn {
 
     fn provider_failed(&self, reason: &str) -> PageResult {
         tracing::warn!(reason, "single sign-on with the identity provider failed");
-        let problem = "Single sign-on failed. The hub's operator finds the reason in its log.";
+        let problem = "Single sign-on failed. The hub's operator can find the reason in its log.";
         render_with(StatusCode::BAD_GATEWAY, &SignInPage { problem: Some(problem), ..self.page() })
     }
 }

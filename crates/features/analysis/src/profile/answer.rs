@@ -1,6 +1,7 @@
 //! What is known about a value, a tag or a topic.
 
 use cresset_protocol::ids::ObjectUuid;
+use cresset_ui::text::counted;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -141,9 +142,10 @@ impl ProfileCoverage {
     pub fn note(&self) -> String {
         let Self { objects, more, seen_with_objects, incomplete } = *self;
         let notes = [
-            more.then(|| format!("Only the newest {objects} objects are counted; older ones have it, too.")),
-            (seen_with_objects < objects)
-                .then(|| format!("What it is seen with is from the newest {seen_with_objects}.")),
+            more.then(|| format!("Only the newest {objects} objects are counted; older objects also match.")),
+            (seen_with_objects < objects).then(|| {
+                format!("Related values and topics are based on {}.", counted(seen_with_objects, "recent object"))
+            }),
             incomplete.then(|| "Some stored objects cannot be read.".to_owned()),
         ];
         Vec::from_iter(notes.into_iter().flatten()).join(" ")

@@ -191,7 +191,7 @@ impl Status for HolderView {
 impl Status for ReceivedQuery {
     fn status(&self) -> (&'static str, &'static str) {
         match self.state {
-            ReceivedState::Waiting => ("warn", "Waits for approval"),
+            ReceivedState::Waiting => ("warn", "Waiting for approval"),
             ReceivedState::Sending => ("info", "Being sent"),
             ReceivedState::Answered => ("ok", "Answered"),
             ReceivedState::Refused => ("bad", "Refused"),

@@ -103,7 +103,7 @@ async fn act(
             page.channel = ChannelRow::new(status, &viewer);
             return render_with(page.form.status(), &page);
         }
-        _ => return Err(PageError::bad_request("A subscription is saved, reset or tested.")),
+        _ => return Err(PageError::bad_request("Choose whether to save, reset or test the subscription.")),
     };
     if fields.is_valid() {
         let by = viewer.account.id;
@@ -157,7 +157,7 @@ fn topic_name(topic: Topic) -> String {
         Topic::Watch => "Watched values".to_owned(),
         Topic::Reviews => "Overdue reviews".to_owned(),
         Topic::Expiry => "Expiring keys and certificates".to_owned(),
-        Topic::Peers => "Hubs that are away".to_owned(),
+        Topic::Peers => "Disconnected hubs".to_owned(),
         other => text::label(other),
     }
 }

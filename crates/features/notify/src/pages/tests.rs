@@ -33,7 +33,11 @@ async fn an_operator_changes_what_an_inside_channel_reports() {
     let notifier = Arc::new(Notifier::new(&hub.context, alerts.clone(), Arc::new(Healthy), &configs).unwrap());
     let unconfigured = Arc::new(Notifier::new(&hub.context, alerts, Arc::new(Healthy), &[]).unwrap());
     assert!(
-        Browser::for_feature(&hub, unconfigured, &[]).get("/subscriptions").await.text().contains("notifies nobody")
+        Browser::for_feature(&hub, unconfigured, &[])
+            .get("/subscriptions")
+            .await
+            .text()
+            .contains("No notification channels")
     );
     let operator = Browser::for_feature(&hub, notifier.clone(), &[Right::Publishes]);
     let analyst = Browser::for_feature(&hub, notifier.clone(), &[]);

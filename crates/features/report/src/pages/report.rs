@@ -146,7 +146,9 @@ fn request(form: &mut Fields) -> ReportRequest {
     let default = ReportRequest::default();
     let audience = form.optional("audience");
     ReportRequest {
-        days: form.parse("days", |days| days.parse().map_err(|_| "Choose one of the list.")).unwrap_or(default.days),
+        days: form
+            .parse("days", |days| days.parse().map_err(|_| "Choose an option from the list."))
+            .unwrap_or(default.days),
         until: form.optional("until"),
         shared: audience.as_deref() == Some(HUBS),
         max_tlp: audience.filter(|audience| audience != HUBS),

@@ -70,8 +70,9 @@ impl Viewer {
     /// Call it first in every handler that changes something.
     pub fn require_operator(&self) -> Result<(), PageError> {
         let refusal = || {
-            PageError::forbidden("Your account may read, but not change anything.")
-                .hint("An operator can add an account that may: `cresset account add --kind person --publishes`.")
+            PageError::forbidden("Your account may read, but not change anything.").hint(
+                "An operator can add an account with that right: `cresset account add --kind person --publishes`.",
+            )
         };
         self.may_act().then_some(()).ok_or_else(refusal)
     }
