@@ -12,8 +12,7 @@ use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::{Fields, Form, Map, Page, PageError, PageResult, Tone, Viewer, render, text};
+use cresset_ui::{Fields, Form, Map, Page, PageError, PageResult, Tone, Viewer, object_id, render, text};
 use tokio::time::Instant;
 
 use crate::https::{ContentState, Download, Summary};
@@ -65,7 +64,7 @@ pub fn rows(attachments: &Attachments, reader: &Reader<'_>, selection: Selection
 }
 
 async fn list(service: Service, viewer: Viewer, query: Fields) -> PageResult {
-    let about = Some(query.text("about")).filter(|about| !about.is_empty()).map(uuid).transpose()?;
+    let about = Some(query.text("about")).filter(|about| !about.is_empty()).map(object_id).transpose()?;
     let skip = query.text("from").parse::<usize>().unwrap_or(0);
     let selection = Selection { about, skip, limit: PER_PAGE + 1 };
     let mut rows = read(service, &viewer, move |attachments, reader| rows(attachments, reader, selection)).await?;
@@ -76,7 +75,7 @@ async fn list(service: Service, viewer: Viewer, query: Fields) -> PageResult {
 }
 
 async fn show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    let id = uuid(&id)?;
+    let id = object_id(&id)?;
     let status =
         read(service, &viewer, move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?)));
     let row = Row { summary: status.await? };
@@ -85,7 +84,7 @@ async fn show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageR
 
 /// It is part of reading, so analysts may do it too.
 async fn fetch(service: Service, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
-    let id = uuid(&id)?;
+    let id = object_id(&id)?;
     read(service, &viewer, move |attachments, reader| attachments.fetch(reader, &id)).await?;
     Ok(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response())
 }
@@ -97,7 +96,7 @@ async fn content(
     method: Method,
     headers: HeaderMap,
 ) -> PageResult {
-    let id = uuid(&id)?;
+    let id = object_id(&id)?;
     let open =
         read(service, &viewer, move |attachments, reader| Download::open(attachments, reader, &id, &method, &headers));
     Ok(open.await?.response().await?)
@@ -116,10 +115,6 @@ async fn read<T: Send + 'static>(
         }
         done => Ok(done?),
     }
-}
-
-fn uuid(text: &str) -> Result<ObjectUuid, PageError> {
-    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| PageError::not_found())
 }
 
 impl Row {

@@ -21,6 +21,6 @@ pub mod text;
 
 pub use components::{Bars, Columns, Map, Shade, Sparkline, Tone};
 pub use frame::{
-    Fields, Form, Layout, Page, PageError, PageResult, Pivot, Pivots, Purpose, Role, Secret, Sessions, Site, Upload,
-    Viewer, render, render_with, router,
+    CSV, Fields, Form, Layout, Page, PageError, PageResult, Pivot, Pivots, Purpose, Role, Secret, Sessions, Site,
+    Upload, Viewer, file_response, object_id, render, render_with, router,
 };

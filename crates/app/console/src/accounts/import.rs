@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::State;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
 use cresset_hub::access::AccountId;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Upload, Viewer, render, render_with};
+use cresset_ui::{CSV, Fields, Form, Page, PageError, PageResult, Upload, Viewer, file_response, render, render_with};
 use zeroize::Zeroizing;
 
 use super::cache::OperatorCache;
@@ -67,9 +66,7 @@ pub(super) async fn submit(
                 PageError::bad_request("The keys were already downloaded, or the download expired after an hour.")
                     .hint("Import the file again, with new keys for the accounts that exist.")
             })?;
-            let name = "attachment; filename=\"account-keys.csv\"";
-            let headers = [(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, name)];
-            Ok((headers, keys.as_str().to_owned()).into_response())
+            Ok(file_response("account-keys.csv", CSV, keys.as_str().to_owned()))
         }
         _ => dry_run(&waiting, &viewer, fields, files).await,
     }

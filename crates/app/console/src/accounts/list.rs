@@ -1,11 +1,9 @@
 //! Finds accounts. The search is posted, because names and networks must stay out of URLs.
 
 use askama::Template;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use axum::response::IntoResponse;
 use cresset_gateway::accounts::{AccountKind, AccountQuery};
 use cresset_hub::access::AccountId;
-use cresset_ui::{Fields, Form, Page, PageResult, Viewer, render};
+use cresset_ui::{CSV, Fields, Form, Page, PageResult, Viewer, file_response, render};
 
 use super::present::{AccountRow, KEY_WARN_DAYS, admin};
 use crate::navigation;
@@ -55,9 +53,7 @@ pub(super) async fn export(viewer: Viewer, Form { fields, .. }: Form) -> PageRes
     viewer.require_operator()?;
     let admin = admin(&viewer);
     let table = viewer.blocking(move || Ok(admin.export(fields.optional("search")))).await?;
-    let headers =
-        [(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, "attachment; filename=\"constituents.csv\"")];
-    Ok((headers, table).into_response())
+    Ok(file_response("constituents.csv", CSV, table))
 }
 
 async fn list(viewer: Viewer, form: Fields) -> PageResult {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{AlertEntry, AlertForm, Alerts, Author, UpdateForm};
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, object_id, render_with};
 
-use super::forms::{self, Options, finish, prose, reject, uuid, words};
+use super::forms::{self, Options, finish, prose, reject, words};
 use super::present::ShowAlert;
 use crate::navigation;
 
@@ -92,7 +92,7 @@ pub(super) async fn update(
         acknowledge_by: fields.text("acknowledge_by").to_owned(),
         ..UpdateForm::default()
     };
-    match alerts.update(&Author::in_console(&viewer.account), uuid(&id)?, update).await {
+    match alerts.update(&Author::in_console(&viewer.account), object_id(&id)?, update).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -108,7 +108,7 @@ pub(super) async fn clear(
     Form { fields, .. }: Form,
 ) -> PageResult {
     let entry = own_entry(&alerts, &viewer, &id).await?;
-    match alerts.clear(&Author::in_console(&viewer.account), uuid(&id)?, prose(&fields, "reason")).await {
+    match alerts.clear(&Author::in_console(&viewer.account), object_id(&id)?, prose(&fields, "reason")).await {
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(mut error) => {
             if let cresset_alerts::AlertError::Invalid(invalid) = &mut error {
@@ -127,7 +127,7 @@ pub(super) async fn clear(
 
 async fn own_entry(alerts: &Arc<Alerts>, viewer: &Viewer, id: &str) -> Result<AlertEntry, PageError> {
     viewer.require_operator()?;
-    let id = uuid(id)?;
+    let id = object_id(id)?;
     let alerts = alerts.clone();
     let entry = viewer.read(move |reader| alerts.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.own { Ok(entry) } else { Err(PageError::forbidden("Only the hub that sent an alert can change it.")) }

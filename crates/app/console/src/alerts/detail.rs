@@ -7,9 +7,9 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertDetail, AlertEntry, Alerts, Author, SensorReport};
 use cresset_attachments::pages::Row;
-use cresset_ui::{Form, Map, Page, PageError, PageResult, Viewer, render, text};
+use cresset_ui::{Form, Map, Page, PageError, PageResult, Viewer, object_id, render, text};
 
-use super::forms::{page_error, uuid};
+use super::forms::page_error;
 use super::present::{self, ShowAlert, ShowMessage};
 use crate::attachments::{self, Service};
 use crate::navigation;
@@ -36,7 +36,7 @@ pub(super) async fn show(
     viewer: Viewer,
     Path(id): Path<String>,
 ) -> PageResult {
-    let id = uuid(&id)?;
+    let id = object_id(&id)?;
     let listed = alerts.clone();
     let entry = viewer.read(move |reader| listed.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.alert.is_none() {
@@ -70,13 +70,13 @@ pub(super) async fn acknowledge(
     Form { fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let entry = alerts.acknowledge(&Author::in_console(&viewer.account), uuid(&id)?).await.map_err(page_error)?;
+    let entry = alerts.acknowledge(&Author::in_console(&viewer.account), object_id(&id)?).await.map_err(page_error)?;
     let next = if fields.has("from", "inbox") { "/inbox".to_owned() } else { entry.path() };
     Ok(Redirect::to(&next).into_response())
 }
 
 async fn opened(alerts: Arc<Alerts>, files: Service, viewer: &Viewer, id: &str) -> PageResult {
-    let id = uuid(id)?;
+    let id = object_id(id)?;
     let mut page = viewer.page(navigation::ALERTS, "");
     let reading = viewer.read(move |reader| {
         let detail = alerts.show(reader, &id)?.ok_or_else(PageError::not_found)?;

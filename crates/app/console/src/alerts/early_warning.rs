@@ -5,9 +5,9 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{Alerts, Author, EarlyWarningDraft, EarlyWarningForm};
-use cresset_ui::{Fields, Form, Page, PageResult, Viewer, render_with, text};
+use cresset_ui::{Fields, Form, Page, PageResult, Viewer, object_id, render_with, text};
 
-use super::forms::{finish, page_error, prose, reject, uuid};
+use super::forms::{finish, page_error, prose, reject};
 use crate::navigation;
 
 #[derive(Template)]
@@ -34,7 +34,7 @@ pub(super) async fn send(
     let description = prose(&fields, "description");
     let note = prose(&fields, "note");
     let warning = EarlyWarningForm { title: fields.text("title").to_owned(), description, note };
-    match alerts.send_early_warning(&Author::in_console(&viewer.account), uuid(&id)?, warning).await {
+    match alerts.send_early_warning(&Author::in_console(&viewer.account), object_id(&id)?, warning).await {
         Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
             reject(&mut fields, error)?;
@@ -45,8 +45,10 @@ pub(super) async fn send(
 
 async fn draft_page(alerts: &Arc<Alerts>, viewer: &Viewer, alert: String, typed: Option<Fields>) -> PageResult {
     let author = Author::in_console(&viewer.account);
-    let draft =
-        alerts.prepare_early_warning(&author, uuid(&alert)?, EarlyWarningForm::default()).await.map_err(page_error)?;
+    let draft = alerts
+        .prepare_early_warning(&author, object_id(&alert)?, EarlyWarningForm::default())
+        .await
+        .map_err(page_error)?;
     let prepared =
         || Fields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
     let form = typed.unwrap_or_else(prepared);

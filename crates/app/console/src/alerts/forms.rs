@@ -5,7 +5,6 @@ use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertError, AlertKind, SECTORS, Sent, Severity};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
-use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{self, sector_name};
 use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
@@ -52,10 +51,6 @@ pub(super) fn page_error(error: AlertError) -> PageError {
         AlertError::Service(error) if error.kind == ErrorKind::NotFound => PageError::not_found(),
         AlertError::Service(error) => error.into(),
     }
-}
-
-pub(super) fn uuid(text: &str) -> Result<ObjectUuid, PageError> {
-    ObjectUuid::parse_hyphenated(text).map_err(|_| PageError::not_found())
 }
 
 /// The words of a field that holds several.

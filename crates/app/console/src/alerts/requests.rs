@@ -6,9 +6,9 @@ use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{Alerts, Author, Filter, MessageEntry, MessageForm, MessageKind};
 use cresset_matching::Holding;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render, render_with};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, object_id, render, render_with};
 
-use super::forms::{self, Options, finish, prose, reject, uuid};
+use super::forms::{self, Options, finish, prose, reject};
 use super::present::{self, ShowMessage};
 use crate::navigation;
 
@@ -86,7 +86,7 @@ pub(super) async fn answer(
 ) -> PageResult {
     viewer.require_operator()?;
     let kind = MessageKind::Answer.to_string();
-    let about = uuid(&id)?.hyphenated();
+    let about = object_id(&id)?.hyphenated();
     let text = prose(&fields, "text");
     let label = fields.text("label").to_owned();
     let message = MessageForm { kind, about: about.clone(), text, label, to: fields.all("to"), unit: String::new() };
@@ -107,7 +107,7 @@ fn ask_page(viewer: &Viewer, form: Fields) -> PageResult {
 }
 
 async fn thread_page(alerts: Arc<Alerts>, viewer: &Viewer, id: &str, form: Fields) -> PageResult {
-    let id = uuid(id)?;
+    let id = object_id(id)?;
     let mut page = viewer.page(navigation::ALERTS, "");
     let context = viewer.context().clone();
     let read = viewer.read(move |reader| {

@@ -1,8 +1,6 @@
 //! What a person may see of an object, as a file.
 
 use axum::extract::Path;
-use axum::http::header;
-use axum::response::IntoResponse;
 use cresset_control::objects::convert::converted;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::AuthorisedView;
@@ -10,10 +8,8 @@ use cresset_interop::files::{FileKind, file_of};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
-use cresset_ui::{Fields, PageError, PageResult, Viewer};
+use cresset_ui::{Fields, PageError, PageResult, Viewer, file_response, object_id};
 use tokio::time::Instant;
-
-use super::naming::object_id;
 
 /// The formats that objects convert to: media type, name in requests, and name for people.
 const CONVERSIONS: [(&str, &str, &str); 2] = [(MISP_MEDIA_TYPE, "misp", "MISP"), (STIX_MEDIA_TYPE, "stix", "STIX")];
@@ -40,11 +36,7 @@ pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: 
         return Err(PageError::not_found());
     };
     // Never a type that a browser would show: the content is somebody else's.
-    let headers = [
-        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
-    ];
-    Ok((headers, content).into_response())
+    Ok(file_response(&name, "application/octet-stream", content))
 }
 
 /// Its name, which begins with the strictest TLP in it, and its content. An empty `format` is the object's own.

@@ -6,7 +6,6 @@ use cresset_hub::text::mark_exercise;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_ui::PageError;
 use cresset_ui::text::country;
 
 use super::units::UNTITLED;
@@ -36,11 +35,6 @@ impl Named {
         };
         Ok(Some(Self { title: mark_exercise(title, open.as_ref().is_some_and(Grant::shows_exercise)), handle, tlp }))
     }
-}
-
-/// The UUID in a path. One that is invalid names nothing.
-pub(super) fn object_id(text: &str) -> Result<ObjectUuid, PageError> {
-    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| PageError::not_found())
 }
 
 /// The country of the hub that published an object, unless policy withholds it.

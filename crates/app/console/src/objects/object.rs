@@ -18,12 +18,12 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::FieldRoles;
 use cresset_ui::text::counted;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Tone, Viewer, render};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Tone, Viewer, object_id, render};
 use tokio::time::Instant;
 
 use super::content::{Content, Kind};
 use super::download::conversions;
-use super::naming::{CLOSED, Named, object_id, origin};
+use super::naming::{CLOSED, Named, origin};
 use super::outline::{Names, shortened};
 use super::sightings::{Sightings, Tally};
 use super::units::{self, UnitRow};

@@ -10,9 +10,7 @@ use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_ui::text::country;
-use cresset_ui::{Form, PageError, PageResult, Viewer};
-
-use super::naming::object_id;
+use cresset_ui::{Form, PageError, PageResult, Viewer, object_id};
 
 /// The source that sightings from this form name.
 const SOURCE: &str = "console";

@@ -2,12 +2,10 @@
 
 use askama::Template;
 use axum::extract::State;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use axum::response::IntoResponse;
 use cresset_control::log::types::LogAnswer;
 use cresset_hub::log::anchoring::Level;
 use cresset_ui::text::{country, sentence};
-use cresset_ui::{Fields, Page, PageError, PageResult, Role, Tone, Viewer, render, render_with};
+use cresset_ui::{Fields, Page, PageError, PageResult, Role, Tone, Viewer, file_response, render, render_with};
 
 use crate::navigation;
 use crate::operations::{AccessEntry, Leaf, Operations};
@@ -72,8 +70,7 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
 pub(super) async fn proof(State(operations): State<Operations>, viewer: Viewer, query: Fields) -> PageResult {
     let index: u64 = query.text("leaf").parse().map_err(|_| PageError::bad_request("Invalid leaf index."))?;
     let proof = viewer.blocking(move || Ok(operations.logs.proof(query.optional("origin").as_deref(), index)?)).await?;
-    let name = format!("attachment; filename=\"leaf-{index}.tlog-proof\"");
-    Ok(([(CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()), (CONTENT_DISPOSITION, name)], proof).into_response())
+    Ok(file_response(&format!("leaf-{index}.tlog-proof"), "text/plain; charset=utf-8", proof))
 }
 
 pub(super) async fn accesses(State(operations): State<Operations>, viewer: Viewer, query: Fields) -> PageResult {

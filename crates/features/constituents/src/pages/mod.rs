@@ -5,15 +5,13 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::routing::get;
 use cresset_analysis::pages::SEARCH;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{Marks, Output};
 use cresset_policy::Surface;
-use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
+use cresset_ui::{CSV, Fields, Page, PageError, PageResult, Viewer, file_response, object_id, render};
 
 use crate::audience::{Audience, Constituent};
 use crate::csv::{audience_csv, items_csv};
@@ -133,7 +131,7 @@ async fn of_account_as_csv(
 }
 
 async fn audience(concerns: Arc<Concerns>, viewer: &Viewer, id: &str, output: Output) -> Result<Audience, PageError> {
-    let id = ObjectUuid::parse_hyphenated(id).map_err(|_| PageError::not_found())?;
+    let id = object_id(id)?;
     let hint = "Check the address. Withdrawn objects and TLP:RED are not compared with constituents' assets.";
     viewer
         .read_for(output, move |reader| {
@@ -160,8 +158,7 @@ async fn newest(
 }
 
 fn download(name: &str, id: &str, text: String) -> Response {
-    let disposition = format!("attachment; filename=\"{name}-{id}.csv\"");
-    ([(CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()), (CONTENT_DISPOSITION, disposition)], text).into_response()
+    file_response(&format!("{name}-{id}.csv"), CSV, text)
 }
 
 impl Cell {

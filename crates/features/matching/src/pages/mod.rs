@@ -15,7 +15,7 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with, text};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, object_id, render_with, text};
 
 use crate::service::Matching;
 use crate::views::{
@@ -85,7 +85,7 @@ async fn ask(State(matching): Service, viewer: Viewer, Form { mut fields, .. }: 
 
 async fn query(State(matching): Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     viewer.require_operator()?;
-    let id = uuid(&id)?;
+    let id = object_id(&id)?;
     query_page(&matching, &viewer, id, Fields::default()).await
 }
 
@@ -96,7 +96,7 @@ async fn reveal(
     Form { mut fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let id = uuid(&id)?;
+    let id = object_id(&id)?;
     let Some((to, value)) = fields.text("match").split_once(' ') else {
         fields.reject("match", "Choose a value and a hub.");
         return query_page(&matching, &viewer, id, fields).await;
@@ -119,7 +119,7 @@ async fn decide(
     Form { fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let id = uuid(&id)?;
+    let id = object_id(&id)?;
     let approves = fields.has("decision", "approve");
     if !approves && !fields.has("decision", "refuse") {
         return Err(PageError::bad_request("Choose whether to approve or to refuse."));
@@ -159,10 +159,6 @@ fn reject(form: &mut Fields, error: ServiceError) -> Result<(), PageError> {
     }
     form.reject("", text::sentence(error.problem().one_line()));
     Ok(())
-}
-
-fn uuid(text: &str) -> Result<ObjectUuid, PageError> {
-    ObjectUuid::parse_hyphenated(text).map_err(|_| PageError::not_found())
 }
 
 impl Status for Verdict {

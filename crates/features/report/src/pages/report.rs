@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::extract::State;
-use axum::http::header;
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -13,7 +12,7 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render_with};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, file_response, render_with};
 
 use crate::html::Sections;
 use crate::model::Report;
@@ -94,10 +93,8 @@ async fn act(
     let outcome = match reports.report(viewer.account.principal(), &request, COUNT_WAIT).await {
         Ok(report) if is_shared => share(planner.ok_or_else(PageError::not_found)?, &viewer, report).await?,
         Ok(report) => {
-            let name = format!("attachment; filename=\"situation-report-{}.html\"", report.last_day);
-            let headers =
-                [(header::CONTENT_TYPE, "text/html; charset=utf-8".to_owned()), (header::CONTENT_DISPOSITION, name)];
-            return Ok((headers, report.html()?).into_response());
+            let name = format!("situation-report-{}.html", report.last_day);
+            return Ok(file_response(&name, "text/html; charset=utf-8", report.html()?));
         }
         Err(error) => Err(error),
     };

@@ -3,6 +3,7 @@
 mod error;
 mod form;
 mod guard;
+mod http;
 mod layout;
 mod page;
 mod pivot;
@@ -14,6 +15,7 @@ mod viewer;
 pub use error::{PageError, PageResult};
 pub use form::{Fields, Form, Upload};
 pub use guard::router;
+pub use http::{CSV, file_response, object_id};
 pub use layout::Layout;
 pub use page::{Page, render, render_with};
 pub use pivot::{Pivot, Pivots};

@@ -1,11 +1,10 @@
 //! What both search forms share: running the query, reporting its errors and exporting its results.
 
-use axum::http::header;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::pad_search;
 use cresset_hub::access::Reader;
-use cresset_ui::{Fields, PageError, Viewer};
+use cresset_ui::{Fields, PageError, Viewer, file_response};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -53,6 +52,5 @@ pub(super) fn file<T: Serialize>(answer: &T, export: Export, to_csv: fn(&T) -> S
             ("application/json", "search.json", json)
         }
     };
-    let disposition = format!("attachment; filename=\"{name}\"");
-    Ok(([(header::CONTENT_TYPE, media_type), (header::CONTENT_DISPOSITION, &disposition)], content).into_response())
+    Ok(file_response(name, media_type, content))
 }

@@ -11,14 +11,13 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::http::StatusCode;
 use axum::routing::get;
 use cresset_gateway::{HubInfo, NavEntry, NavGroup};
 use cresset_policy::input::contribution_tier;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::{self, format_title};
-use cresset_ui::{Bars, Page, PageError, PageResult, Viewer, render};
+use cresset_ui::{Bars, CSV, Page, PageError, PageResult, Viewer, file_response, render};
 
 use self::row::Row;
 use crate::activity::Activity;
@@ -77,11 +76,8 @@ async fn download(State(activity): State<Arc<Activity>>, viewer: Viewer) -> Page
             .hint("Try again in a minute.")
     })?;
     let (hubs, contributors) = rows(&viewer.context().hub, &counted.participation);
-    let headers = [
-        (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
-        (header::CONTENT_DISPOSITION, "attachment; filename=\"participation.csv\""),
-    ];
-    Ok((headers, csv::write(hubs.iter().chain(&contributors), &text::iso(counted.at))).into_response())
+    let table = csv::write(hubs.iter().chain(&contributors), &text::iso(counted.at));
+    Ok(file_response("participation.csv", CSV, table))
 }
 
 /// Every hub of the roster and every contributor, by name: a ranking would reward volume.
