@@ -344,7 +344,7 @@ async fn the_sites_page_says_who_declared_and_who_refused() {
     }
     let page = person.get("/sites").await.text();
     for expected in
-        ["Declared by at.hub.example", "Guarded: <code>bank.example", "Refused all sites (user ", "too many"]
+        ["Declared by at.hub.example", "Protected: <code>bank.example", "Refused all sites (user ", "too many"]
     {
         assert!(page.contains(expected), "{expected}: {page}");
     }
