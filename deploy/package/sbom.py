@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 CHECKOUT = Path(__file__).resolve().parents[2]
-# Crates that end in -sys keep the licence of their C library one directory down.
-LICENCE_FILES = [f"{depth}{name}*" for depth in ("", "*/") for name in ("LICEN[CS]E", "COPYING", "NOTICE")]
+# Crates that end in -sys keep the licence of their C library one directory down, as cresset-ui does for its icons and map.
+LICENCE_FILES = [f"{depth}{name}*" for depth in ("", "*/") for name in ("LICEN[CS]E", "COPYING", "NOTICE", "THIRD-PARTY")]
 
 
 def metadata() -> Any:
