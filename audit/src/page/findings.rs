@@ -1,7 +1,8 @@
 //! Findings by kind with what to do, and what deserves a question although it does not change the verdict.
 
+use askama::Template;
+
 use super::activity::Activity;
-use super::html::{escape, prose, section};
 use super::verdict::tone;
 use crate::history::State;
 use crate::report::Report;
@@ -11,32 +12,36 @@ use crate::words::{count, list};
 /// Findings of one kind that the page quotes.
 const QUOTED_MAX: usize = 5;
 
+#[derive(Template)]
+#[template(path = "findings.html")]
+struct FindingsSection<'a> {
+    has_faults: bool,
+    cards: Vec<FindingCard<'a>>,
+}
+
+struct FindingCard<'a> {
+    tone: &'static str,
+    title: String,
+    action: &'a str,
+    details: Vec<String>,
+}
+
 pub(super) fn render(report: &Report, activity: Option<&Activity<'_>>) -> String {
-    let mut cards: Vec<String> =
-        Verdict::ALL.into_iter().rev().filter_map(|verdict| of_verdict(report, verdict)).collect();
-    let faults = cards.len();
+    let mut cards: Vec<_> = Verdict::ALL.into_iter().rev().filter_map(|verdict| of_verdict(report, verdict)).collect();
+    let has_faults = !cards.is_empty();
     if let Some(activity) = activity {
         cards.extend(of_activity(activity));
     }
     let unsigned = report.bundles.iter().filter(|bundle| bundle.signed.is_none()).count() as u64;
     if unsigned > 0 && report.verdict() < Verdict::Diverged {
         let title = format!("{} without the exporting hub's signature", count(unsigned, "bundle"));
-        cards.push(card(
-            "note",
-            &title,
-            "",
-            "Ask for a signed archive if you need proof of who handed it over. The logs in it are signed.",
-        ));
+        let action = "Ask for a signed archive if you need proof of who handed it over. The logs in it are signed.";
+        cards.push(card("note", &title, action));
     }
-    let lead = match (faults, cards.len()) {
-        (_, 0) => "The verification found no fault, and there is nothing to do.",
-        (0, _) => "The verification found no fault, but there is something to follow up.",
-        _ => "The gravest comes first.",
-    };
-    section("Findings and what to do", lead, &cards.concat())
+    FindingsSection { has_faults, cards }.to_string()
 }
 
-fn of_verdict(report: &Report, verdict: Verdict) -> Option<String> {
+fn of_verdict(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
     let (title, action) = match verdict {
         Verdict::Invalid => (
             "Verification failed",
@@ -64,7 +69,7 @@ fn of_verdict(report: &Report, verdict: Verdict) -> Option<String> {
         Verdict::Witnessed => return None,
     };
     let remedy = report.confirmation.as_ref().and_then(|confirmation| confirmation.remedy.as_deref());
-    let action = remedy.filter(|_| verdict == Verdict::SignedOnly).map_or_else(|| action.to_owned(), prose);
+    let action = remedy.filter(|_| verdict == Verdict::SignedOnly).unwrap_or(action);
     let findings = report.findings.iter().filter(|finding| finding.verdict == verdict.name());
     let mut details: Vec<String> = findings.map(|finding| report.finding_in_words(finding)).collect();
     if details.is_empty() {
@@ -80,15 +85,14 @@ fn of_verdict(report: &Report, verdict: Verdict) -> Option<String> {
         details.truncate(QUOTED_MAX);
         details.push(more);
     }
-    let items: String = details.iter().map(|detail| format!("<li>{}</li>", escape(detail))).collect();
-    Some(card(tone(verdict), title, &format!("<ul class=\"detail\">{items}</ul>"), &action))
+    Some(FindingCard { tone: tone(verdict), title: title.to_owned(), action, details })
 }
 
-fn of_activity(activity: &Activity<'_>) -> Vec<String> {
+fn of_activity(activity: &Activity<'_>) -> Vec<FindingCard<'static>> {
     let mut cards = Vec::new();
     if activity.red_to_unnamed > 0 {
-        let action = "List the cases with <code>cresset-audit releases --tlp red --unnamed</code>, and ask the sender.";
-        cards.push(card("bad", "TLP:RED went to a hub that was not named", "", action));
+        let action = "List the cases with `cresset-audit releases --tlp red --unnamed`, and ask the sender.";
+        cards.push(card("bad", "TLP:RED went to a hub that was not named", action));
     }
     let states = [
         (
@@ -107,16 +111,12 @@ fn of_activity(activity: &Activity<'_>) -> Vec<String> {
     for (state, tone, title, action) in states {
         let hubs = activity.hubs_in(state);
         if !hubs.is_empty() {
-            cards.push(card(tone, &format!("{title} {}", list(hubs)), "", action));
+            cards.push(card(tone, &format!("{title} {}", list(hubs)), action));
         }
     }
     cards
 }
 
-/// `details` and `action` are HTML.
-fn card(tone: &str, title: &str, details: &str, action: &str) -> String {
-    format!(
-        "<div class=\"finding {tone}\">\n<h3>{}</h3>\n<p><b>What to do:</b> {action}</p>{details}\n</div>\n",
-        escape(title)
-    )
+fn card(tone: &'static str, title: &str, action: &'static str) -> FindingCard<'static> {
+    FindingCard { tone, title: title.to_owned(), action, details: Vec::new() }
 }

@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use askama::Template;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 
 use super::activity::Activity;
-use super::html::{escape, formatted, minute, section, tlp_class, tlp_label};
+use super::text;
 use super::withdrawals::ground;
 use crate::report::Report;
 use crate::terms::{MemberKind, terms};
-use crate::words::{count, list, thousands};
+use crate::words::{count, list};
 
 /// What one bar can stand for, and how its start is written.
 const INTERVALS: [(u64, &str, &str); 7] = [
@@ -27,25 +28,33 @@ const BARS_MAX: u64 = 96;
 /// The latest events are listed, the others counted.
 const EVENTS_MAX: usize = 12;
 
+#[derive(Template)]
+#[template(path = "timeline.html")]
+struct TimelineSection {
+    chart: Option<BarChart>,
+    omitted: Option<String>,
+    events: Vec<(String, String)>,
+}
+
+struct BarChart {
+    unit: &'static str,
+    highest: u64,
+    labels: BTreeSet<Tlp>,
+    /// The segments of each bar, with their height in percent.
+    bars: Vec<Vec<(Tlp, String)>>,
+    ticks: [String; 3],
+}
+
 pub(super) fn render(report: &Report, activity: &Activity<'_>) -> String {
     let mut events = events(report, activity);
     events.sort_by_key(|(time, _)| *time);
     let earlier = events.len().saturating_sub(EVENTS_MAX);
-    let item = |(time, text): &(u64, String)| {
-        format!("<li><time>{}</time> <span>{}</span></li>\n", minute(*time), escape(text))
-    };
-    let mut items: String = events.iter().skip(earlier).map(item).collect();
-    if earlier > 0 {
-        items.insert_str(
-            0,
-            &format!("<li><time>Before that</time> <span>{}</span></li>\n", count(earlier as u64, "earlier event")),
-        );
-    }
-    let body = format!("{}<ol class=\"events\">\n{items}</ol>", chart(activity).unwrap_or_default());
-    section("Time line", "All times are UTC, by the clock of the hub that logged them.", &body)
+    let omitted = (earlier > 0).then(|| count(earlier as u64, "earlier event"));
+    let events = events.into_iter().skip(earlier).map(|(time, event)| (text::minute(time), event)).collect();
+    TimelineSection { chart: chart(activity), omitted, events }.to_string()
 }
 
-fn chart(activity: &Activity<'_>) -> Option<String> {
+fn chart(activity: &Activity<'_>) -> Option<BarChart> {
     let first = activity.releases.first()?.0;
     let last = activity.releases.last()?.0;
     let (step, unit, format) = INTERVALS.into_iter().find(|(step, ..)| last / step - first / step < BARS_MAX)?;
@@ -57,27 +66,12 @@ fn chart(activity: &Activity<'_>) -> Option<String> {
     }
     let of_bar = |bar: u64| counts.range((bar, Tlp::Clear)..=(bar, Tlp::Red));
     let highest = (0..bars).map(|bar| of_bar(bar).map(|(_, count)| count).sum::<u64>()).max()?;
-    let bar = |bar| {
-        let part = |((_, tlp), count): (&(u64, Tlp), &u64)| {
-            format!(
-                "<i class=\"{}\" style=\"height:{:.1}%\"></i>",
-                tlp_class(*tlp),
-                100.0 * *count as f64 / highest as f64
-            )
-        };
-        format!("<div>{}</div>", of_bar(bar).map(part).collect::<String>())
-    };
-    let tick = |bar: u64| format!("<span>{}</span>", formatted(start.saturating_add(bar).saturating_mul(step), format));
-    let labels: BTreeSet<Tlp> = counts.keys().map(|(_, tlp)| *tlp).collect();
-    Some(format!(
-        "<figure>\n<figcaption><b>Releases per {unit}, by their strictest label</b> {}</figcaption>\n\
-         <div class=\"chart\" role=\"img\" aria-label=\"At most {highest} releases per {unit}\"><span>{}</span>{}</div>\n\
-         <div class=\"axis\">{}</div>\n</figure>\n",
-        labels.into_iter().map(tlp_label).collect::<Vec<_>>().join(" "),
-        thousands(highest),
-        (0..bars).map(bar).collect::<String>(),
-        [0, bars / 2, bars - 1].map(tick).concat(),
-    ))
+    let percent = |count: u64| format!("{:.1}", 100.0 * count as f64 / highest as f64);
+    let segments = |bar: u64| of_bar(bar).map(|((_, tlp), count)| (*tlp, percent(*count))).collect::<Vec<_>>();
+    let tick = |bar: u64| text::formatted(start.saturating_add(bar).saturating_mul(step), format);
+    let ticks = [0, bars / 2, bars - 1].map(tick);
+    let labels = counts.keys().map(|(_, tlp)| *tlp).collect();
+    Some(BarChart { unit, highest, labels, bars: (0..bars).map(segments).collect(), ticks })
 }
 
 fn events(report: &Report, activity: &Activity<'_>) -> Vec<(u64, String)> {

@@ -2,17 +2,42 @@
 
 use std::cmp::Reverse;
 
+use askama::Template;
 use cresset_protocol::log::leaf::WithdrawReason;
 
 use super::activity::{Activity, Response, Withdrawal};
-use super::html::{escape, minute, section, within};
-use super::items::facts;
+use super::text::{self, within};
 use crate::history::State;
+use crate::names::Names;
 use crate::words::{count, list, thousands};
 
 /// Rows of the table: unanswered withdrawals first, then the latest.
 const ROWS_MAX: usize = 20;
-const COLUMNS: [&str; 5] = ["Withdrawn", "Ground", "Stopped serving", "Destroyed", "Open"];
+
+#[derive(Template)]
+#[template(path = "withdrawals.html")]
+struct WithdrawalsSection<'a> {
+    lead: String,
+    rows: Vec<WithdrawalRow<'a>>,
+    omitted: u64,
+}
+
+struct WithdrawalRow<'a> {
+    withdrawal: &'a Withdrawal<'a>,
+    owner: &'a str,
+    ground: &'static str,
+    must_destroy: bool,
+    stopped: Compliance,
+    destroyed: Compliance,
+    /// What is still open, each with its CSS class.
+    open: Vec<(&'static str, String)>,
+}
+
+/// How many recipients took a step, and how long the slowest needed.
+struct Compliance {
+    hubs: usize,
+    slowest: Option<String>,
+}
 
 pub(super) const fn ground(class: WithdrawReason) -> &'static str {
     match class {
@@ -24,11 +49,7 @@ pub(super) const fn ground(class: WithdrawReason) -> &'static str {
 }
 
 pub(super) fn render(activity: &Activity<'_>) -> String {
-    const TITLE: &str = "Withdrawals";
     let mut withdrawals: Vec<&Withdrawal<'_>> = activity.withdrawals.iter().collect();
-    if withdrawals.is_empty() {
-        return section(TITLE, "The records show no withdrawal of shared material in this period.", "");
-    }
     let responses = || activity.withdrawals.iter().flat_map(|withdrawal| withdrawal.holders.values());
     let mut delays: Vec<u64> =
         responses().filter(|response| has_stopped(response)).filter_map(|response| response.stopped_after).collect();
@@ -47,75 +68,42 @@ pub(super) fn render(activity: &Activity<'_>) -> String {
     };
     let unknown = responses().filter(|response| response.state == State::Unknown).count() as u64;
     if unknown > 0 {
-        lead += &format!(" In {} the recipient's records are not at hand.", count(unknown, "case"));
+        lead += &format!(" In {} the recipient's records are not available.", count(unknown, "case"));
     }
     withdrawals
         .sort_by_key(|withdrawal| (withdrawal.hubs_in(State::Unanswered).next().is_none(), Reverse(withdrawal.time)));
-    let rows: String = withdrawals.iter().take(ROWS_MAX).map(|withdrawal| row(activity, withdrawal)).collect();
-    let more = match withdrawals.len().saturating_sub(ROWS_MAX) {
-        0 => String::new(),
-        more => format!(
-            "<p class=\"lead\">And {} more: <code>cresset-audit releases --csv</code> lists all.</p>",
-            thousands(more as u64)
-        ),
-    };
-    let headings = COLUMNS.map(|column| format!("<th scope=\"col\">{column}</th>")).concat();
-    section(
-        TITLE,
-        &lead,
-        &format!("<table class=\"list\">\n<thead><tr>{headings}</tr></thead>\n<tbody>\n{rows}</tbody></table>\n{more}"),
-    )
+    let rows = withdrawals.iter().take(ROWS_MAX).map(|withdrawal| row(&activity.history.names, withdrawal)).collect();
+    WithdrawalsSection { lead, rows, omitted: withdrawals.len().saturating_sub(ROWS_MAX) as u64 }.to_string()
 }
 
 fn has_stopped(response: &Response<'_>) -> bool {
     matches!(response.state, State::StoppedServing | State::Kept | State::Destroyed)
 }
 
-fn row(activity: &Activity<'_>, withdrawal: &Withdrawal<'_>) -> String {
-    let names = &activity.history.names;
+fn compliance(delays: &[Option<u64>]) -> Compliance {
+    Compliance { hubs: delays.len(), slowest: delays.iter().flatten().max().copied().map(within) }
+}
+
+fn row<'a>(names: &'a Names, withdrawal: &'a Withdrawal<'a>) -> WithdrawalRow<'a> {
     let responses = || withdrawal.holders.values();
-    let share = |delays: Vec<Option<u64>>| {
-        let slowest = delays.iter().flatten().max().map(|delay| format!("<small>within {}</small>", within(*delay)));
-        format!("<b>{} of {}</b>{}", delays.len(), withdrawal.holders.len(), slowest.unwrap_or_default())
-    };
     let stopped = responses().filter(|response| has_stopped(response)).map(|response| response.stopped_after);
     let destroyed =
         responses().filter(|response| response.state == State::Destroyed).map(|response| response.destroyed_after);
-    let destroyed = match destroyed.collect::<Vec<_>>() {
-        none if none.is_empty() && withdrawal.class == WithdrawReason::Error => {
-            "<small>not required</small>".to_owned()
-        }
-        some => share(some),
-    };
+    let stopped = compliance(&Vec::from_iter(stopped));
+    let destroyed = compliance(&Vec::from_iter(destroyed));
+    let must_destroy = withdrawal.class != WithdrawReason::Error;
     let mut open = Vec::new();
     for (state, class, words) in [(State::Unanswered, "alert", "No response"), (State::Unknown, "", "No evidence")] {
         let hubs = list(withdrawal.hubs_in(state).map(|hub| names.short(hub)));
-        open.extend((!hubs.is_empty()).then(|| format!("<span class=\"{class}\">{words}: {}</span>", escape(&hubs))));
+        open.extend((!hubs.is_empty()).then(|| (class, format!("{words}: {hubs}"))));
     }
     for (hub, response) in withdrawal.holders.iter().filter(|(_, response)| response.state == State::Kept) {
-        open.push(escape(&format!("{} keeps it: {}", names.short(hub), response.kept_on.unwrap_or_default())));
+        open.push(("", format!("{} keeps it: {}", names.short(hub), response.kept_on.unwrap_or_default())));
     }
     let waiting = list(withdrawal.hubs_in(State::StoppedServing).map(|hub| names.short(hub)));
-    if !waiting.is_empty() && withdrawal.class != WithdrawReason::Error {
-        open.push(format!("Not yet destroyed: {}", escape(&waiting)));
+    if !waiting.is_empty() && must_destroy {
+        open.push(("", format!("Not yet destroyed: {waiting}")));
     }
-    let owner = escape(names.long(&withdrawal.owner));
-    let object = withdrawal.release.object.hyphenated();
-    let released = format!("{}, released {}", facts(withdrawal.release), minute(withdrawal.release.time));
-    let cells = [
-        format!(
-            "<b>{owner}</b>, {}<small><code>{object}</code></small><small>{released}</small>",
-            minute(withdrawal.time)
-        ),
-        ground(withdrawal.class).to_owned(),
-        share(stopped.collect()),
-        destroyed,
-        if open.is_empty() { "Nothing".to_owned() } else { open.join("<br>") },
-    ];
-    let cells: String = COLUMNS
-        .iter()
-        .zip(cells)
-        .map(|(column, cell)| format!("<td data-label=\"{column}\"><div>{cell}</div></td>"))
-        .collect();
-    format!("<tr>{cells}</tr>\n")
+    let owner = names.long(&withdrawal.owner);
+    WithdrawalRow { withdrawal, owner, ground: ground(withdrawal.class), must_destroy, stopped, destroyed, open }
 }

@@ -60,7 +60,7 @@ fn the_report_shows_how_long_a_warning_took() {
     assert!(!text.contains("receives the acknowledgement"), "{text}");
     months.run("replay ALL --html page.html").expect(0, &[]);
     let html = std::fs::read_to_string(months.path("page.html")).unwrap();
-    assert!(html.contains("12 min 5 s") && html.contains("&lt;cnw&gt;") && !html.contains("<cnw>"), "{html}");
+    assert!(html.contains("12 min 5 s") && html.contains("&#60;cnw&#62;") && !html.contains("<cnw>"), "{html}");
     let json = months.run("replay ALL --json").json();
     let steps = json["alerts"]["timelines"][0]["steps"].as_array().unwrap();
     assert_eq!(

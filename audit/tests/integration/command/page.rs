@@ -22,7 +22,7 @@ fn the_page_tells_the_story_and_loads_nothing() {
         "confirmed in 2 of 3 cases",
         "<b>2 of 3</b><small>within 2 seconds</small>",
         "<b>1 of 3</b><small>within 72 hours</small>",
-        "EE keeps it: =court order &lt;script&gt;",
+        "EE keeps it: =court order &#60;script&#62;",
         // TLP:RED from AT to AT, EE, FI and LU.
         r#"Austria</th><td class="self"></td><td class="zero">0</td><td class="zero">0</td><td class="shade4">1</td>"#,
         "Limits of the evidence",
@@ -45,7 +45,10 @@ fn records_that_fail_give_findings_and_no_figures() {
     with_manifest(&mut bundle, |manifest| manifest.created.0 += 1);
     months.write("forged", &bundle);
     let html = page(&months, "forged.tar", 40);
-    assert!(html.contains("Do not rely on these records") && html.contains("tell the consortium's officers"), "{html}");
+    assert!(
+        html.contains("Do not rely on these records") && html.contains("tell the consortium&#39;s officers"),
+        "{html}"
+    );
     assert!(!html.contains("<table") && !html.contains("followed the rules"), "{html}");
     assert!(!page(&months, "at.tar --hub EE", 12).contains("followed the rules"));
 }

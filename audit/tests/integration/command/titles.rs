@@ -33,10 +33,21 @@ fn titles_are_shown_as_unverified_text_and_change_no_result() {
     months.run(&format!("journey {} titled.tar", object.hyphenated())).expect(0, &[facts, "Unverified title: =Wiper"]);
     months.run("replay titled.tar --html page.html").expect(0, &[]);
     let page = std::fs::read_to_string(months.path("page.html")).unwrap();
-    assert!(page.contains("Title, unverified") && page.contains("=Wiper &lt;b&gt;wave"), "{page}");
+    assert!(page.contains("Title, unverified") && page.contains("=Wiper &#60;b&#62;wave"), "{page}");
 
     let plain = months.run("releases at.tar --json").expect(0, &["cresset export --titles"]);
     assert_eq!(plain.rows(&["format", "unverified_title"])[0], "misp null");
+}
+
+#[test]
+fn markup_in_a_title_stays_text_on_the_page() {
+    let months = Months::pass();
+    write_with(&months, "hostile", AT, &line(&months.february.object, r#"</td><img a="b" c='d'>&lt; `{{ style }}`"#));
+    months.run("replay hostile.tar --html page.html").expect(0, &[]);
+    let page = std::fs::read_to_string(months.path("page.html")).unwrap();
+    let escaped = "<div>&#60;/td&#62;&#60;img a=&#34;b&#34; c=&#39;d&#39;&#62;&#38;lt; `{{ style }}`</div>";
+    assert!(page.contains(escaped) && !page.contains("<img"), "{page}");
+    assert!(page.contains(r#"content="default-src 'none'; style-src 'unsafe-inline'""#), "{page}");
 }
 
 #[test]
