@@ -4,7 +4,7 @@ use cresset_protocol::csv::unguard;
 
 use super::record::Separator;
 use super::workbook;
-use crate::extract::windows_1252;
+use crate::extract::{CodePage, LegacyText};
 use crate::intake::{IntakeError, decode};
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
@@ -31,7 +31,7 @@ pub struct Row {
     pub cells: Vec<String>,
 }
 
-/// Reads CSV as spreadsheets save it, in UTF-8, UTF-16 or Windows-1252, or the first sheet of an Excel or OpenDocument file.
+/// Reads CSV as spreadsheets save it, in UTF-8, UTF-16 or a detected code page, or the first sheet of an Excel or OpenDocument file.
 ///
 /// # Errors
 /// A file beyond the limits or in another encoding, a stray quotation mark, and a row that is wider than the header.
@@ -84,7 +84,14 @@ fn text_of(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {
         return Ok(sheets.into_iter().find(|sheet| !sheet.is_hidden).map(|sheet| sheet.text).unwrap_or_default());
     }
     let bytes = decode(file, bytes_max).map_err(with_hint)?;
-    let text = String::from_utf8(bytes).unwrap_or_else(|error| windows_1252(error.as_bytes()).into_owned());
+    let text = match LegacyText::of(&bytes).map(|legacy| legacy.detect()) {
+        None => String::from_utf8_lossy(&bytes),
+        Some(detection) => {
+            // Callers cannot name a code page, so the most common one wins a tie.
+            let western = detection.rival.filter(|rival| *rival == CodePage::western());
+            western.unwrap_or(detection.code_page).decode(&bytes).into()
+        }
+    };
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 

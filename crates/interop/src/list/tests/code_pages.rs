@@ -86,6 +86,21 @@ fn a_comment_arrives_intact_or_the_hub_asks() {
 }
 
 #[test]
+fn a_table_is_read_in_its_detected_code_page() {
+    let cases = [
+        ("cp1250", "Fałszywa płatność"),
+        ("cp1251", "Фалшива страница"),
+        ("cp1252", "Campaña de suplantación"),
+        ("cp1253", "Ψεύτικη σελίδα"),
+    ];
+    for (code_page, comment) in cases {
+        let file = encoded(code_page, &format!("name;comment\r\nbank;{comment}\r\n"));
+        let table = crate::read_rows(file, 1 << 20, |heading| heading == "name").unwrap();
+        assert_eq!(table.rows[0].cells, ["bank", comment]);
+    }
+}
+
+#[test]
 fn rules_with_a_stamp_in_another_code_page_are_refused() {
     assert!(refusal(&encoded("cp1250", "// ZASTRZEŻONE\nrule a { condition: true }")).starts_with("it is not UTF-8"));
 }
