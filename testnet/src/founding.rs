@@ -1,5 +1,6 @@
 //! Founding a consortium and enrolling its hubs, with the programs and the files that officers would exchange.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -45,6 +46,16 @@ pub(crate) fn found(
     Ok(Founded { consortium, group })
 }
 
+/// Drafts, signs and assembles a version of the roster, and returns the chain's file.
+fn next_roster(office: &Office<'_>, consortium: &str, version: u64, options: &[&OsStr]) -> Result<PathBuf> {
+    let body = office.topology.root.join(format!("roster-{version}.body.cbor"));
+    let mut next = office.programs.command("cresset-pki");
+    next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
+    run(office.with_chain(&mut next, version - 1, consortium), &[0])?;
+    office.sign_and_assemble(&body, version, consortium)?;
+    Ok(office.roster(version))
+}
+
 /// Lists the next generation of a hub's log in a version of the roster; gives the chain's file.
 pub(crate) fn list_generation(
     programs: &Programs,
@@ -53,13 +64,7 @@ pub(crate) fn list_generation(
     version: u64,
     request: &Path,
 ) -> Result<PathBuf> {
-    let office = Office { programs, topology };
-    let body = topology.root.join(format!("roster-{version}.body.cbor"));
-    let mut next = programs.command("cresset-pki");
-    next.args(["roster", "next", "--generation"]).arg(request).arg("--out").arg(&body);
-    run(office.with_chain(&mut next, version - 1, consortium), &[0])?;
-    office.sign_and_assemble(&body, version, consortium)?;
-    Ok(office.roster(version))
+    next_roster(&Office { programs, topology }, consortium, version, &["--generation".as_ref(), request.as_os_str()])
 }
 
 /// Lists the new keys of a hub in a version of the roster; gives the chain's file.
@@ -71,13 +76,12 @@ pub(crate) fn list_renewal(
     request: &Path,
     changeover: &str,
 ) -> Result<PathBuf> {
-    let office = Office { programs, topology };
-    let body = topology.root.join(format!("roster-{version}.body.cbor"));
-    let mut next = programs.command("cresset-pki");
-    next.args(["roster", "next", "--changeover", changeover, "--renewal"]).arg(request).arg("--out").arg(&body);
-    run(office.with_chain(&mut next, version - 1, consortium), &[0])?;
-    office.sign_and_assemble(&body, version, consortium)?;
-    Ok(office.roster(version))
+    next_roster(
+        &Office { programs, topology },
+        consortium,
+        version,
+        &["--changeover".as_ref(), changeover.as_ref(), "--renewal".as_ref(), request.as_os_str()],
+    )
 }
 
 /// Replaces a hub's welcome bundle with one for its renewal request, under a roster version.
@@ -100,13 +104,7 @@ pub(crate) fn extend_roster(
     consortium: &str,
     version: u64,
 ) -> Result<PathBuf> {
-    let office = Office { programs, topology };
-    let body = topology.root.join(format!("roster-{version}.body.cbor"));
-    let mut next = programs.command("cresset-pki");
-    next.args(["roster", "next", "--renew", "--out"]).arg(&body);
-    run(office.with_chain(&mut next, version - 1, consortium), &[0])?;
-    office.sign_and_assemble(&body, version, consortium)?;
-    Ok(office.roster(version))
+    next_roster(&Office { programs, topology }, consortium, version, &["--renew".as_ref()])
 }
 
 /// Makes a version of the roster in which a hub has a role; gives the chain's file.

@@ -212,10 +212,7 @@ pub fn key_of_peer(peer: &PeerId) -> Option<SpkiDigest> {
 const SHA2_256: u64 = 0x12;
 
 pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
-    use aws_lc_rs::digest;
-    let mut out = [0; 32];
-    out.copy_from_slice(digest::digest(&digest::SHA256, bytes).as_ref());
-    out
+    cresset_protocol::hash::sha256(&[bytes])
 }
 
 fn intersect(a: VersionRange, b: VersionRange) -> Option<VersionRange> {

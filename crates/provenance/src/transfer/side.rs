@@ -7,7 +7,7 @@ use super::Embedded;
 use crate::db::{Db, MOVE_KEY, StoreLock, StoreOptions};
 use crate::erasure::{KEK, RESTORED, segments};
 use crate::error::{Result, StoreError};
-use crate::files::{create_private, sync_folder, write_whole};
+use crate::files::{create_private, read_if_present, sync_folder, write_whole};
 use crate::open::open_embedded;
 use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, Pages, Writes};
 use crate::record::{IDENTITY_KEY, Identity};
@@ -220,13 +220,6 @@ fn fence_files(dir: &Path) -> Result<Vec<Row>> {
     }
     files.sort();
     Ok(files)
-}
-
-fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>> {
-    match std::fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(StoreError::io(path)),
-    }
 }
 
 fn write(dir: &Path, name: &str, content: &[u8]) -> Result<()> {
