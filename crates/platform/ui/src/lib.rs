@@ -14,12 +14,12 @@ extern crate self as cresset_ui;
 
 mod components;
 #[cfg(feature = "test-util")]
-#[expect(clippy::unwrap_used, reason = "only tests use it")]
+#[allow(clippy::unwrap_used)]
 pub mod fixture;
 mod frame;
 pub mod text;
 
-pub use components::{Bars, Columns, Map, Shade, Sparkline, Tone};
+pub use components::{Bars, Columns, Map, Pager, Shade, Sparkline, Tone};
 pub use frame::{
     CSV, Fields, Form, Layout, Page, PageError, PageResult, Pivot, Pivots, Purpose, Role, Secret, Sessions, Site,
     Upload, Viewer, file_response, object_id, render, render_with, router,

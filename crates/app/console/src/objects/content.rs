@@ -14,12 +14,11 @@ use cresset_interop::observable::CveId;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::{Unit, UnitKind};
-use cresset_ui::{Fields, PageError, Viewer};
+use cresset_ui::{Fields, PageError, Pager, Viewer};
 
 use super::advisory::{Advisory, Vulnerability};
 use super::indicators::{self as rows, IndicatorRow};
 use super::outline::{Outline, Prose};
-use super::pager::Pager;
 use super::rules::Rule;
 use super::units::{self, UnitRow};
 

@@ -7,7 +7,6 @@ mod indicators;
 mod naming;
 mod object;
 mod outline;
-pub(crate) mod pager;
 #[cfg(test)]
 mod pivot_tests;
 mod rules;

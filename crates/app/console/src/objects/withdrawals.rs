@@ -16,10 +16,9 @@ use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::text::{counted, sentence, utc};
-use cresset_ui::{Fields, Form, Page, PageError, PageResult, Tone, Viewer, object_id, render_with};
+use cresset_ui::{Fields, Form, Page, PageError, PageResult, Pager, Tone, Viewer, object_id, render_with};
 
 use super::naming::Named;
-use super::pager::Pager;
 use super::withdrawn::to_unblock;
 use crate::navigation;
 use crate::operations::{Operations, WithdrawalList, WithdrawalRegister};

@@ -40,7 +40,7 @@ pub(crate) use self::log::{AccessEntry, Leaf};
 pub use self::pending::PendingPlans;
 pub(crate) use self::policy::{PolicyInForce, Preview};
 pub(crate) use self::queue::Queues;
-pub(crate) use self::release::{HubPlan, Outcome, Plan, PlannedObject, Released, Source, Terms};
+pub(crate) use self::release::{HubPlan, Outcome, Plan, PlannedObject, Source, Terms};
 pub(crate) use self::status::{Check, Connection, Member, Verdict};
 pub(crate) use self::waiting::{Case, Decision, Question, Waiting, WaitingKind};
 pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};

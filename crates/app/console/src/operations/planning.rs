@@ -24,7 +24,7 @@ use super::pending::{Input, Origin, PendingPlan};
 use super::plans::PlanIndex;
 use super::policy::outcomes;
 use super::queue::Queues;
-use super::release::{Approval, HubPlan, Plan, PlannedObject, Released, ReleasedObject, Source, Terms};
+use super::release::{Approval, HubPlan, Plan, PlannedObject, Source, Terms};
 use super::waiting::WaitingKind;
 
 /// Objects of one plan: a person reads it.
@@ -127,7 +127,7 @@ impl Planner {
         id: u64,
         digest: &str,
         is_text_read: bool,
-    ) -> Result<Released, ServiceError> {
+    ) -> Result<PublishAnswer, ServiceError> {
         let plan = self.confirmed(reader, id, digest)?;
         if self.asks_about_text(&plan) && !is_text_read {
             return Err(ServiceError::usage("the list has text that the hub does not understand")
@@ -139,10 +139,7 @@ impl Planner {
         if !self.plans.pending.remove(id) {
             return Err(absent());
         }
-        match self.execute(reader, &plan) {
-            Ok(answer) => Ok(released(answer)),
-            Err(error) => self.plans.pending.add(plan).and(Err(error)),
-        }
+        self.execute(reader, &plan).or_else(|error| self.plans.pending.add(plan).and(Err(error)))
     }
 
     fn asks_about_text(&self, plan: &PendingPlan) -> bool {
@@ -396,17 +393,4 @@ fn warnings(object: &PublishedObject, (maker, name): &(u32, String)) -> Vec<Stri
         format!("{} get nothing of this version, and hold version {}", earlier.hubs.join(", "), earlier.version)
     }));
     warnings
-}
-
-fn released(answer: PublishAnswer) -> Released {
-    let object = |object: PublishedObject| ReleasedObject {
-        recipients: object.hubs.iter().filter(|hub| !hub.released.is_empty()).map(|hub| hub.country.clone()).collect(),
-        is_logged: object.release.is_some(),
-        refused: object.refused.or(object.not_released.map(|why| why.reason)),
-        uuid: object.uuid,
-    };
-    Released {
-        hold: answer.hold.map(|hold| (hold.id, UnixSeconds(hold.due))),
-        objects: answer.objects.into_iter().map(object).collect(),
-    }
 }

@@ -7,7 +7,7 @@ use cresset_control::publish::holds::Holds;
 use cresset_control::publish::types::UndoRequest;
 use cresset_control::review::Reviews;
 use cresset_control::review::types::ReviewOrder;
-use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{self, HeldPublish};
 use cresset_hub::publish::read_with_warnings;
@@ -73,7 +73,7 @@ impl Queues {
         let Some(item) = self.item(kind, id)? else { return Ok(None) };
         let Some(summary) = self.line(reader, &item)? else { return Ok(None) };
         let view = match (&item.entry, self.object(&item).zip(self.load(&item))) {
-            (Entry::Received(case), _) => self.handle(case)?.map_or(Ok(None), |handle| reader.open(&handle))?,
+            (Entry::Received(case), _) => self.reviews.handle(case)?.map_or(Ok(None), |handle| reader.open(&handle))?,
             (_, Some((object, whole))) => object.open(reader, whole)?,
             (_, None) => None,
         };
@@ -194,7 +194,7 @@ impl Queues {
         item: &Item,
         case: &ReceivedCase,
     ) -> Result<Option<Waiting>, ServiceError> {
-        let Some(handle) = self.handle(case)? else { return Ok(None) };
+        let Some(handle) = self.reviews.handle(case)? else { return Ok(None) };
         let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
         let quiet = reader.without_red();
         let title = match quiet.superseded_grant(&handle)? {
@@ -208,10 +208,6 @@ impl Queues {
         let reason = if grant.is_unrestricted() { case.words.clone() } else { case.reason.code().replace('-', " ") };
         let Item { kind, id, since, due, .. } = *item;
         Ok(Some(Waiting { kind, id, title, tlp: grant.strictest_tlp(), source, reason, since, due }))
-    }
-
-    fn handle(&self, case: &ReceivedCase) -> Result<Option<ObjectHandle>, ServiceError> {
-        self.reviews.handle(case)
     }
 
     /// The first object of an item whose document is in a queue.

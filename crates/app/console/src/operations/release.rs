@@ -142,28 +142,6 @@ pub(crate) struct Outcome {
     pub(crate) changes: Vec<&'static str>,
 }
 
-/// What became of a plan.
-#[derive(Clone, Debug)]
-pub(crate) struct Released {
-    /// Its number among the publishes on hold, and when it goes out.
-    pub(crate) hold: Option<(u64, UnixSeconds)>,
-    /// Its objects.
-    pub(crate) objects: Vec<ReleasedObject>,
-}
-
-/// What became of one object.
-#[derive(Clone, Debug)]
-pub(crate) struct ReleasedObject {
-    /// Hyphenated UUID.
-    pub(crate) uuid: String,
-    /// Countries of the hubs that get any of it.
-    pub(crate) recipients: Vec<String>,
-    /// Whether it is in the log.
-    pub(crate) is_logged: bool,
-    /// Why nothing of it was released.
-    pub(crate) refused: Option<String>,
-}
-
 impl Outcome {
     /// What its rule says.
     pub(crate) fn words(&self) -> String {

@@ -2,11 +2,10 @@
 
 use askama::Template;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Fields, Page, PageResult, Viewer, render_with};
+use cresset_ui::{Fields, Page, PageResult, Pager, Viewer, render_with};
 
 use super::terms::{self, Choices};
 use crate::navigation;
-use crate::objects::pager::Pager;
 use crate::objects::units::{self, UnitRow};
 use crate::operations::{Case, Question, Waiting, WaitingKind};
 

@@ -6,12 +6,13 @@ use axum::response::{IntoResponse, Redirect};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
+use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{Fields, Form, Page, PageError, PageResult, Viewer, render, render_with};
 
 use super::{case, plan, terms};
 use crate::navigation;
-use crate::operations::{Decision, Operations, Released, Source, Terms, WaitingKind};
+use crate::operations::{Decision, Operations, Source, Terms, WaitingKind};
 
 type Address = Path<(String, String)>;
 
@@ -26,7 +27,7 @@ struct ClosedPage {
 #[template(path = "release/released.html")]
 struct ReleasedPage {
     page: Page,
-    released: Released,
+    objects: Vec<PublishedObject>,
 }
 
 enum Action {
@@ -43,7 +44,7 @@ enum Action {
 enum Done {
     /// The path of the page that shows the result.
     See(String),
-    Released(Released),
+    Released(Vec<PublishedObject>),
 }
 
 pub(super) async fn show(
@@ -71,11 +72,11 @@ pub(super) async fn act(
             let method = viewer.method;
             match viewer.read(move |reader| Ok(action.run(&operations, reader, method, kind, id))).await? {
                 Ok(Done::See(path)) => return Ok(Redirect::to(&path).into_response()),
-                Ok(Done::Released(released)) => {
-                    let is_logged = released.objects.iter().any(|object| object.is_logged);
+                Ok(Done::Released(objects)) => {
+                    let is_logged = objects.iter().any(|object| object.release.is_some());
                     let page =
                         viewer.page(navigation::RELEASE, if is_logged { "Released" } else { "Nothing was released" });
-                    return render(&ReleasedPage { page, released });
+                    return render(&ReleasedPage { page, objects });
                 }
                 Err(error) => form.refuse("", error)?,
             }
@@ -161,10 +162,22 @@ impl Action {
             }
             Self::Release { digest, is_text_read } => {
                 match releases.release(reader, method, id, &digest, is_text_read)? {
-                    Released { hold: Some((number, _)), .. } => Done::See(WaitingKind::Hold.path(number)),
-                    released => Done::Released(released),
+                    PublishAnswer { hold: Some(hold), .. } => Done::See(WaitingKind::Hold.path(hold.id)),
+                    released => Done::Released(released.objects),
                 }
             }
         })
+    }
+}
+
+impl ReleasedPage {
+    /// Why nothing of the object was released.
+    fn refusal(object: &PublishedObject) -> Option<&str> {
+        object.refused.as_deref().or(object.not_released.as_ref().map(|why| why.reason.as_str()))
+    }
+
+    fn recipients(object: &PublishedObject) -> String {
+        let hubs = object.hubs.iter().filter(|hub| !hub.released.is_empty());
+        Vec::from_iter(hubs.map(|hub| hub.country.as_str())).join(", ")
     }
 }

@@ -1,12 +1,11 @@
 //! A plan: the dry run, who has approved it, and its confirmation.
 
 use askama::Template;
-use cresset_ui::{Fields, Page, PageResult, Viewer, render_with};
+use cresset_ui::{Fields, Page, PageResult, Pager, Viewer, render_with};
 
 use super::matrix::Matrix;
 use super::terms::{self, Choices};
 use crate::navigation;
-use crate::objects::pager::Pager;
 use crate::operations::{Plan, user_number};
 
 #[derive(Template)]

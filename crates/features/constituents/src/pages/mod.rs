@@ -11,7 +11,7 @@ use cresset_analysis::pages::SEARCH;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{Marks, Output};
 use cresset_policy::Surface;
-use cresset_ui::{CSV, Fields, Page, PageError, PageResult, Viewer, file_response, object_id, render};
+use cresset_ui::{CSV, Fields, Page, PageError, PageResult, Pager, Viewer, file_response, object_id, render};
 
 use crate::audience::{Audience, Constituent};
 use crate::csv::{audience_csv, items_csv};
@@ -33,9 +33,7 @@ struct AudiencePage {
     object: ObjectHead,
     total: usize,
     excluded: usize,
-    /// From 1.
-    number: usize,
-    pages: usize,
+    pager: Pager,
     rows: Vec<(Constituent, Cell)>,
 }
 
@@ -83,15 +81,14 @@ async fn of_object(
     let audience = audience(concerns, &viewer, &id, Output::INTERACTIVE).await?;
     let total = audience.count();
     let excluded = audience.excluded();
-    let pages = total.div_ceil(ACCOUNTS_PER_PAGE).max(1);
-    let number = query.text("page").parse().unwrap_or(1_usize).clamp(1, pages);
+    let pager = Pager::of(&query, total, ACCOUNTS_PER_PAGE, false);
     let row = |mut one: Constituent| {
         let cell = Cell::new(std::mem::take(&mut one.reasons), one.readable);
         (one, cell)
     };
-    let rows = audience.constituents((number - 1) * ACCOUNTS_PER_PAGE..number * ACCOUNTS_PER_PAGE).map(row).collect();
+    let rows = audience.constituents(pager.range()).map(row).collect();
     let page = viewer.page(SEARCH, "Constituents concerned");
-    render(&AudiencePage { page, object: audience.object, total, excluded, number, pages, rows })
+    render(&AudiencePage { page, object: audience.object, total, excluded, pager, rows })
 }
 
 async fn of_object_as_csv(State(concerns): State<Arc<Concerns>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {

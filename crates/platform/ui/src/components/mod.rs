@@ -2,7 +2,9 @@
 
 mod chart;
 mod map;
+mod pager;
 mod projection;
 
 pub use chart::{Bars, Columns, Sparkline};
 pub use map::{Map, Shade, Tone};
+pub use pager::Pager;

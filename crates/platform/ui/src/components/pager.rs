@@ -1,36 +1,39 @@
-//! Paging through the units of a document.
+//! Paging through a long list.
 
 use std::ops::Range;
 
-use cresset_ui::Fields;
+use crate::frame::Fields;
 
 /// Units on one page.
 const UNITS_PER_PAGE: usize = 100;
 
-/// The field `pager` of templates that include `objects/pager.html`.
-pub(crate) struct Pager {
+/// The field `pager` of templates that include `ui/pager.html`.
+pub struct Pager {
     /// From 1.
-    pub(crate) page: usize,
-    pub(crate) pages: usize,
-    pub(crate) total: usize,
+    pub page: usize,
+    /// The number of pages, at least 1.
+    pub pages: usize,
+    /// The number of items on all pages.
+    pub total: usize,
     /// Whether TLP:RED was opened. Other pages of it are then asked for by POST too, so that no link opens any.
-    pub(crate) is_opened: bool,
+    pub is_opened: bool,
     per_page: usize,
 }
 
 impl Pager {
     /// At the page that a request names, or the nearest one.
-    pub(crate) fn new(request: &Fields, total: usize, is_opened: bool) -> Self {
+    pub fn new(request: &Fields, total: usize, is_opened: bool) -> Self {
         Self::of(request, total, UNITS_PER_PAGE, is_opened)
     }
 
     /// The same for items of which another number fills a page.
-    pub(crate) fn of(request: &Fields, total: usize, per_page: usize, is_opened: bool) -> Self {
+    pub fn of(request: &Fields, total: usize, per_page: usize, is_opened: bool) -> Self {
         let pages = total.div_ceil(per_page).max(1);
         Self { page: request.text("page").parse().unwrap_or(1usize).clamp(1, pages), pages, total, is_opened, per_page }
     }
 
-    pub(crate) fn range(&self) -> Range<usize> {
+    /// The positions of the items on this page.
+    pub fn range(&self) -> Range<usize> {
         (self.page - 1) * self.per_page..(self.page * self.per_page).min(self.total)
     }
 }
