@@ -3,6 +3,7 @@
 //! Peers are named by the domain in the roster, refusals by our own reason words: labels are bounded by both.
 
 mod transfers;
+mod values;
 
 use std::fmt;
 
@@ -15,10 +16,10 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 
+use self::values::{Labels, signed};
+
 /// Every one is always there, so that an alert can rely on it.
 const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
-
-type Labels = Vec<(&'static str, String)>;
 
 /// The page in the OpenMetrics text format.
 pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
@@ -225,10 +226,6 @@ fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::
     ] {
         registry.register(name, help, ConstCounter::new(value));
     }
-}
-
-fn signed(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

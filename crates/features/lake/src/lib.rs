@@ -13,6 +13,7 @@ mod config;
 mod control;
 mod error;
 mod export;
+mod feature;
 mod job;
 mod service;
 mod static_log;

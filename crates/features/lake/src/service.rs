@@ -3,29 +3,26 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use axum::Router;
-use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
+use cresset_gateway::GatewayContext;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Content, LakeConfig};
-use crate::control;
 use crate::export::{Exporter, Memory, Origin, Summary};
-use crate::job::{Job, LakeStatus, Updates};
+use crate::job::{Job, LakeStatus};
 use crate::target::Directory;
 
 /// Writes lakes. It has no HTTPS routes.
 pub struct Lakes {
     context: GatewayContext,
     log: Arc<LocalLog>,
-    jobs: Vec<Arc<Job>>,
+    pub(crate) jobs: Vec<Arc<Job>>,
     /// Held by an export by command.
     exporting: Mutex<()>,
-    stop: CancellationToken,
+    pub(crate) stop: CancellationToken,
 }
 
 /// An export by command.
@@ -42,7 +39,7 @@ pub struct ExportRequest {
 }
 
 impl Lakes {
-    /// Nothing is written before [`HubFeature::run`]. A section that cannot be used shows as a failing target, and never stops the hub.
+    /// Nothing is written before [`run`](cresset_gateway::HubFeature::run). A section that cannot be used shows as a failing target, and never stops the hub.
     pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[LakeConfig]) -> Self {
         let job =
             |(position, config)| Arc::new(Job::new(context, log, config, configs.get(..position).unwrap_or_default()));
@@ -82,27 +79,5 @@ impl Lakes {
             stop: &self.stop,
         };
         Ok(exporter.update(&mut Memory::default(), self.context.access.feed_head()?)?)
-    }
-}
-
-impl HubFeature for Lakes {
-    fn targets(&self) -> Vec<TargetStatus> {
-        self.status().into_iter().map(|status| status.target).collect()
-    }
-
-    fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self)
-    }
-
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let updates = |job: &Arc<Job>| (job.handle.clone(), Updates { job: job.clone(), stop: stop.clone() });
-        let jobs = connector::run(self.jobs.iter().map(updates).collect(), stop.clone());
-        Box::pin(async move {
-            let end_exports = async {
-                stop.cancelled().await;
-                self.stop.cancel();
-            };
-            tokio::join!(jobs, end_exports);
-        })
     }
 }

@@ -3,25 +3,19 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use axum::Router;
-use cresset_gateway::accounts::Account;
+use cresset_gateway::GatewayContext;
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::storage::Storage;
-use cresset_gateway::{GatewayContext, HubFeature, TargetStatus};
-use cresset_hub::access::{Follower, Output};
+use cresset_hub::access::Follower;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
-use cresset_interop::misp::server::EventName;
 use cresset_protocol::ids::ObjectUuid;
-use futures::future::BoxFuture;
 use thiserror::Error;
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::api::ApiState;
 use crate::connector::{Connector, ConnectorConfig, Connectors};
@@ -30,17 +24,17 @@ use crate::copies::ServerCopy;
 use crate::local_tags::{LocalTags, LocalTagsError};
 use crate::reader::Events;
 use crate::taxonomies::TaxonomyError;
-use crate::{api, control, copies, erasure, taxonomies};
+use crate::{api, copies, erasure, taxonomies};
 
 /// Events that are taken in at a time, by the API and the connectors together: each is wholly in memory.
 pub const UPLOADS_MAX: usize = 2;
 
 /// MISP's REST API and the sync connectors.
 pub struct MispGateway {
-    api: Arc<ApiState>,
-    connectors: Connectors,
-    follower: Follower,
-    storage: Storage,
+    pub(crate) api: Arc<ApiState>,
+    pub(crate) connectors: Connectors,
+    pub(crate) follower: Follower,
+    pub(crate) storage: Storage,
 }
 
 /// Why the gateway does not open.
@@ -129,37 +123,6 @@ impl GatewayData for MispGateway {
             recipients.extend(connector.as_recipient(object)?);
         }
         Ok(recipients)
-    }
-}
-
-impl HubFeature for MispGateway {
-    fn routes(self: Arc<Self>) -> OpenApiRouter {
-        api::routes().with_state(self.api.clone())
-    }
-
-    fn may_withdraw(&self, account: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
-        let request = Arc::new(());
-        let reader = self.events().reader(account, Output::INTERACTIVE, Arc::downgrade(&request)).for_event(object);
-        let own = reader.own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
-        // Otherwise it came through another gateway.
-        let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };
-        // A colleague's hidden event is like an absent one. Nobody sees a withdrawn one, whose class may have to be raised.
-        Ok(own.account == account.id || own.authors().contains(&account.id) || reader.sees(object)?)
-    }
-
-    fn targets(&self) -> Vec<TargetStatus> {
-        self.connectors.all().map(|connector| connector.health()).collect()
-    }
-
-    fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self)
-    }
-
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let clearing = self.follower.removals(|removals| erasure::clear(self.events(), &self.storage, removals));
-            futures::future::join(self.connectors.run(stop.clone()), stop.run_until_cancelled(clearing)).await;
-        })
     }
 }
 

@@ -15,6 +15,7 @@ pub mod contributions;
 mod control;
 mod copies;
 mod erasure;
+mod feature;
 mod gateway;
 mod ids;
 mod local_tags;

@@ -1,17 +1,11 @@
 //! The streams of a hub.
 
-use std::sync::Arc;
-
-use axum::Router;
-use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
+use cresset_gateway::{GatewayContext, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
 use cresset_protocol::ids::ObjectUuid;
-use futures::future::BoxFuture;
-use tokio_util::sync::CancellationToken;
 
 use crate::config::SiemConfig;
-use crate::control;
 use crate::ledger::Ledger;
 use crate::status::{SharedStatus, StreamList};
 use crate::stream::Stream;
@@ -19,7 +13,7 @@ use crate::stream::Stream;
 /// Runs one stream for each `[[siem]]` entry. It has no HTTPS routes.
 pub struct SiemGateway {
     context: GatewayContext,
-    entries: Vec<(SiemConfig, SharedStatus)>,
+    pub(crate) entries: Vec<(SiemConfig, SharedStatus)>,
 }
 
 impl SiemGateway {
@@ -39,20 +33,6 @@ impl SiemGateway {
             (status.handle.clone(), Stream::new(config.clone(), &self.context, status.clone()))
         };
         self.entries.iter().map(stream).collect()
-    }
-}
-
-impl HubFeature for SiemGateway {
-    fn targets(&self) -> Vec<TargetStatus> {
-        self.entries.iter().map(|(_, status)| status.handle.status()).collect()
-    }
-
-    fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self)
-    }
-
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move { connector::run(self.streams(), stop).await })
     }
 }
 

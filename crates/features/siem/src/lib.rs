@@ -14,6 +14,7 @@ mod config;
 mod control;
 mod ecs;
 mod error;
+mod feature;
 mod gateway;
 mod ledger;
 mod mapping;

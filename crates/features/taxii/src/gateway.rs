@@ -3,17 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use cresset_gateway::{ErrorFormat, GatewayContext, HubFeature, TargetStatus, connector};
-use futures::future::{BoxFuture, join};
+use cresset_gateway::GatewayContext;
 use tokio::task::block_in_place;
-use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::api::{self, Server};
-use crate::client::{Poller, Scheduled, SourceConfig};
-use crate::control;
+use crate::client::{Poller, SourceConfig};
 use crate::read::Library;
 use crate::write::Writer;
 
@@ -23,8 +18,8 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
 /// The TAXII server and the pollers.
 pub struct TaxiiGateway {
-    server: Arc<Server>,
-    pollers: Vec<Arc<Poller>>,
+    pub(crate) server: Arc<Server>,
+    pub(crate) pollers: Vec<Arc<Poller>>,
 }
 
 impl TaxiiGateway {
@@ -46,7 +41,7 @@ impl TaxiiGateway {
         &self.pollers
     }
 
-    async fn upkeep(&self) {
+    pub(crate) async fn upkeep(&self) {
         let Server { library, statuses, .. } = &*self.server;
         loop {
             match block_in_place(|| statuses.expire().and_then(|()| library.timeline.advance())) {
@@ -58,31 +53,5 @@ impl TaxiiGateway {
                 }
             }
         }
-    }
-}
-
-impl HubFeature for TaxiiGateway {
-    fn routes(self: Arc<Self>) -> OpenApiRouter {
-        api::routes().with_state(self.server.clone())
-    }
-
-    fn error_format(&self) -> Option<ErrorFormat> {
-        Some(api::ERROR_FORMAT)
-    }
-
-    fn targets(&self) -> Vec<TargetStatus> {
-        self.pollers.iter().map(|poller| poller.handle.status()).collect()
-    }
-
-    fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self)
-    }
-
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let pollers: Vec<_> =
-            self.pollers.iter().map(|poller| (poller.handle.clone(), Scheduled(poller.clone()))).collect();
-        Box::pin(async move {
-            join(stop.run_until_cancelled(self.upkeep()), connector::run(pollers, stop.clone())).await;
-        })
     }
 }

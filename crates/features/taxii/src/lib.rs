@@ -12,6 +12,7 @@ mod api;
 pub mod client;
 pub mod commands;
 mod control;
+mod feature;
 mod gateway;
 mod read;
 #[cfg(test)]

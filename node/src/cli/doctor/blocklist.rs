@@ -3,8 +3,7 @@
 use cresset_api::client::Client;
 use cresset_feeds::BlockListStatus;
 use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, growth_finding};
-
-use super::Finding;
+use cresset_token::Check as Finding;
 
 const CHECK: &str = "blocklist";
 

@@ -19,8 +19,8 @@ use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::text::{span, time};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::unreadable::Unreadable;
+use cresset_token::Check as Finding;
 
-use super::Finding;
 use crate::config::Config;
 
 pub(super) fn daemon(answer: &Result<StatusAnswer, ClientError>) -> Finding {

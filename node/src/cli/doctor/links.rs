@@ -2,8 +2,7 @@
 
 use cresset_api::client::{Client, percent_encode};
 use cresset_misp::connector::{ConnectionTest, ConnectorInfo, ConnectorList};
-
-use super::Finding;
+use cresset_token::Check as Finding;
 
 /// Asks through the running hub, which has the way there.
 pub(super) fn check(client: &Client) -> Vec<Finding> {
@@ -23,9 +22,8 @@ fn of_server(client: &Client, server: &ConnectorInfo) -> Vec<Finding> {
         let remedy = "`cresset misp test` says more; docs/guides/misp.md";
         return vec![Finding::fail("misp", format!("{}: {error}", server.name), remedy)];
     }
-    let warning = |warning: &String| {
-        Finding::warn("misp", format!("{}: {warning}", server.name), "see docs/guides/misp.md")
-    };
+    let warning =
+        |warning: &String| Finding::warn("misp", format!("{}: {warning}", server.name), "see docs/guides/misp.md");
     let answers = Finding::ok("misp", format!("{} answers: {}", server.name, test.version));
     std::iter::once(answers).chain(test.warnings.iter().map(warning)).collect()
 }

@@ -12,9 +12,8 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_protocol::membership::snapshot::{Validity, VerifiedRoster};
+use cresset_token::Check as Finding;
 use rustls::pki_types::CertificateDer;
-
-use super::Finding;
 
 const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the welcome of the officers";
 /// A roster is renewed in good time.

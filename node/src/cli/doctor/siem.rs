@@ -2,8 +2,7 @@
 
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_siem::SiemConfig;
-
-use super::Finding;
+use cresset_token::Check as Finding;
 
 pub(super) fn check(config: &SiemConfig) -> Finding {
     let about = format!("siem `{}`", config.name);

@@ -1,8 +1,8 @@
 //! The back end.
 
 use cresset_protocol::diagnostic::Diagnostic;
+use cresset_token::Check as Finding;
 
-use super::Finding;
 use crate::config::Config;
 use crate::storage::{self, StorageError};
 

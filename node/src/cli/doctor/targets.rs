@@ -3,9 +3,8 @@
 use cresset_api::output::target;
 use cresset_control::status::targets::warning;
 use cresset_gateway::{Direction, TargetStatus};
+use cresset_token::Check as Finding;
 use cresset_transfer::{export, import};
-
-use super::Finding;
 
 /// Judges by the last attempt: `doctor` sends nothing to anybody.
 pub(super) fn check(target: &TargetStatus) -> Finding {

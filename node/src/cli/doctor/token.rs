@@ -10,9 +10,10 @@ use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::csr::HubKeyNames;
-use cresset_token::{Examination, KeyName, KeyStore, KeyStoreConfig, KeyStoreError, Pkcs11Config, Verdict};
+use cresset_token::{
+    Check as Finding, Examination, KeyName, KeyStore, KeyStoreConfig, KeyStoreError, Pkcs11Config, Verdict,
+};
 
-use super::Finding;
 use crate::config::Config;
 use crate::key_stores::KeyStores;
 
@@ -187,9 +188,11 @@ fn encryption(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Findi
             error.to_string(),
             "they were wrapped by another token; without that one envelopes to this hub stay closed",
         ),
-        Err(error) => {
-            Finding::fail("encryption keys", error.to_string(), "docs/reference/data-directory.md says what can be done")
-        }
+        Err(error) => Finding::fail(
+            "encryption keys",
+            error.to_string(),
+            "docs/reference/data-directory.md says what can be done",
+        ),
     }
 }
 

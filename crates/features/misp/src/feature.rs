@@ -1,0 +1,48 @@
+//! Connects the MISP API and connectors to the node.
+
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_gateway::accounts::Account;
+use cresset_gateway::{HubFeature, TargetStatus};
+use cresset_hub::access::Output;
+use cresset_hub::error::ServiceError;
+use cresset_interop::misp::server::EventName;
+use cresset_protocol::ids::ObjectUuid;
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::gateway::MispGateway;
+use crate::{api, control, erasure};
+
+impl HubFeature for MispGateway {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        api::routes().with_state(self.api.clone())
+    }
+
+    fn may_withdraw(&self, account: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
+        let request = Arc::new(());
+        let reader = self.events().reader(account, Output::INTERACTIVE, Arc::downgrade(&request)).for_event(object);
+        let own = reader.own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
+        // Otherwise it came through another gateway.
+        let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };
+        // A colleague's hidden event is like an absent one. Nobody sees a withdrawn one, whose class may have to be raised.
+        Ok(own.account == account.id || own.authors().contains(&account.id) || reader.sees(object)?)
+    }
+
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.connectors.all().map(|connector| connector.health()).collect()
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let clearing = self.follower.removals(|removals| erasure::clear(self.events(), &self.storage, removals));
+            futures::future::join(self.connectors.run(stop.clone()), stop.run_until_cancelled(clearing)).await;
+        })
+    }
+}

@@ -1,0 +1,25 @@
+//! Connects the streams to the node.
+
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_gateway::{HubFeature, TargetStatus, connector};
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+
+use crate::control;
+use crate::gateway::SiemGateway;
+
+impl HubFeature for SiemGateway {
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.entries.iter().map(|(_, status)| status.handle.status()).collect()
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        control::routes(self)
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move { connector::run(self.streams(), stop).await })
+    }
+}
