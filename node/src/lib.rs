@@ -13,7 +13,7 @@ pub use cresset_network::transport;
 mod config;
 #[cfg(test)]
 mod console_tests;
-mod gateways;
+mod features;
 mod key_stores;
 mod metrics;
 mod monitoring;

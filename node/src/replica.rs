@@ -18,7 +18,7 @@ use thiserror::Error;
 use tokio::sync::Notify;
 
 use crate::config::Config;
-use crate::gateways::Gateways;
+use crate::features::{FeatureError, Features};
 use crate::startup::{Node, StartError};
 
 /// A view that may lack older commits is not served: it could show what was withdrawn, or admit a disabled account.
@@ -28,7 +28,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The read-only services and gateways under one state of roster and keys.
 pub(crate) struct ReplicaView {
-    pub(crate) gateways: Gateways,
+    pub(crate) features: Features,
     node: Node,
     replica: Replica,
     /// The files that `node` was built from.
@@ -67,7 +67,7 @@ impl ReplicaView {
         let accounts = Arc::new(Accounts::open(backend.national(&config.hub))?);
         let node = Node::read_only(config, backend, keys)?;
         let view = Self {
-            gateways: open_gateways(config, &node, accounts)?,
+            features: open_features(config, &node, accounts)?,
             node,
             replica,
             membership,
@@ -94,7 +94,7 @@ impl ReplicaView {
     /// Keeps the view current. Returns when roster or keys have changed, so that it has to be opened again.
     pub(crate) async fn follow(self: &Arc<Self>) {
         let mut tasks = tokio::task::JoinSet::new();
-        tasks.spawn(self.gateways.context.access.clone().evict_removed());
+        tasks.spawn(self.features.context.access.clone().evict_removed());
         while !self.is_outdated.load(Ordering::SeqCst) {
             let _ = tokio::time::timeout(REFRESH_PERIOD, self.pending.changed.notified()).await;
             let view = self.clone();
@@ -123,8 +123,8 @@ impl ReplicaView {
             self.node.submissions.unload();
         }
         if self.pending.files.swap(false, Ordering::SeqCst) {
-            self.gateways.context.accounts.reload()?;
-            self.gateways.misp.reload_local_tags()?;
+            self.features.context.accounts.reload()?;
+            self.features.misp.reload_local_tags()?;
             self.is_outdated.fetch_or(membership_files(&self.replica)? != self.membership, Ordering::SeqCst);
         }
         if self.pending.anything.swap(false, Ordering::SeqCst) {
@@ -164,7 +164,7 @@ pub(crate) enum OpenError {
     #[error(transparent)]
     Accounts(#[from] AccountError),
     #[error(transparent)]
-    Misp(#[from] cresset_misp::OpenError),
+    Feature(#[from] FeatureError),
 }
 
 impl OpenError {
@@ -182,8 +182,19 @@ impl OpenError {
 }
 
 /// The routes, without the connections to other servers, which only the writer makes.
-fn open_gateways(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Gateways, cresset_misp::OpenError> {
+fn open_features(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Features, FeatureError> {
     let folder = node.services.backend.national(&config.hub);
-    let gateways = Gateways::open(node, accounts, folder, &config.national, Vec::new())?;
-    Ok(gateways.with_csaf(config.csaf_provider.clone(), Vec::new()))
+    let config = Config {
+        csaf: Vec::new(),
+        exploited: Vec::new(),
+        lake: Vec::new(),
+        notify: Vec::new(),
+        siem: Vec::new(),
+        taxii: Vec::new(),
+        transfer_in: Vec::new(),
+        transfer_out: Vec::new(),
+        matching: None,
+        ..config.clone()
+    };
+    Features::open(node, accounts, folder, &config, Vec::new())
 }

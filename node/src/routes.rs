@@ -1,4 +1,4 @@
-//! The routes of the control API: those of the hub, of the gateways and of the console.
+//! The routes of the control API: those of the hub, of the features and of the console.
 
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ use cresset_console::Console;
 use cresset_control::console::types::Link;
 use cresset_hub::error::ServiceError;
 
-use crate::gateways::Gateways;
+use crate::features::Features;
 use crate::startup::Node;
 
-pub(crate) fn router(node: &Node, gateways: &Gateways) -> Router {
+pub(crate) fn router(node: &Node, features: &Features, console: Option<Arc<Console>>) -> Router {
     let Node { control, services, .. } = node;
-    let block_lists = gateways.feeds.block_lists.clone();
-    let own = control.routes(services, &gateways.context, &gateways.misp, block_lists, gateways.data(node));
-    gateways
-        .all()
-        .into_iter()
-        .fold(own, |router, feature| router.merge(feature.control_routes()))
-        .merge(Router::new().route("/v1/console/link", post(link)).with_state(gateways.console.clone()))
+    let block_lists = features.block_lists.clone();
+    let own = control.routes(services, &features.context, &features.misp, block_lists, features.data.clone());
+    features
+        .all
+        .iter()
+        .fold(own, |router, feature| router.merge(feature.clone().control_routes()))
+        .merge(Router::new().route("/v1/console/link", post(link)).with_state(console))
         .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })
         .method_not_allowed_fallback(|| async {
             refuse(ErrorCode::Refused, 405, "that route does not take this method")

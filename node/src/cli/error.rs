@@ -26,6 +26,7 @@ use cresset_token::{KeyStoreError, PinError};
 use thiserror::Error;
 
 use crate::config::ConfigError;
+use crate::features::FeatureError;
 use crate::startup::StartError;
 use crate::storage::StorageError;
 
@@ -146,6 +147,15 @@ pub(crate) enum NodeError {
 impl From<ClientError> for NodeError {
     fn from(error: ClientError) -> Self {
         Self::Command(error.into())
+    }
+}
+
+impl From<FeatureError> for NodeError {
+    fn from(error: FeatureError) -> Self {
+        match error {
+            FeatureError::Misp(error) => Self::Misp(error),
+            FeatureError::Store(error) => Self::Store(error),
+        }
     }
 }
 

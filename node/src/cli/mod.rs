@@ -38,7 +38,7 @@ use self::enrol::EnrolCommand;
 use self::error::{NodeError, Outcome};
 use self::help::HELP;
 use crate::config::{Config, DEFAULT_PATH};
-use crate::gateways::Gateways;
+use crate::features::Features;
 use crate::service::user::ServiceUser;
 use crate::telemetry::{self, LogFormat};
 
@@ -307,7 +307,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Transfer(command) => cresset_transfer::commands::run(&client(config)?, command, output),
         Command::Taxii(command) => cresset_taxii::commands::run(&client(config)?, command, output),
         Command::Misp(command) => cresset_misp::commands::run(&client(config)?, command, output),
-        Command::Openapi => output.finish(&Gateways::describe(), |api| api.to_pretty_json().unwrap_or_default()),
+        Command::Openapi => output.finish(&Features::describe(), |api| api.to_pretty_json().unwrap_or_default()),
         Command::Roster(RosterCommand::Import { file }) => roster::commands::import(&client(config)?, file, output),
         Command::Roster(RosterCommand::Consent(arguments)) => {
             roster::commands::consent(&client(config)?, arguments, output)

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use cresset_api::ExitCode;
 use cresset_api::caller::Caller;
+use cresset_console::Console;
 use cresset_control::socket;
-use cresset_control::status::conditions::HubConditions;
 use cresset_crypto::Verifier;
 use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::Accounts;
@@ -38,7 +38,7 @@ use self::standby::Occasion;
 use super::signer;
 use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
-use crate::gateways::Gateways;
+use crate::features::Features;
 use crate::key_stores::KeyStores;
 use crate::monitoring::{self, Role};
 use crate::service::notify::notify;
@@ -209,7 +209,7 @@ async fn live(
 ) -> Result<End, NodeError> {
     let authority = config.timestamp_authority()?;
     let mut node = Node::start(config, backend.clone(), keys).await?;
-    let (gateways, https) = match open_gateways(config, &node) {
+    let Opened { features, console, https } = match open_features(config, &node) {
         Ok(opened) => opened,
         Err(error) => {
             node.stop().await;
@@ -222,28 +222,26 @@ async fn live(
     let stop = CancellationToken::new();
     let mut servers = JoinSet::new();
 
-    let control_api = crate::routes::router(&node, &gateways).into_make_service_with_connect_info::<Caller>();
+    let control_api =
+        crate::routes::router(&node, &features, console.clone()).into_make_service_with_connect_info::<Caller>();
     let control_api = axum::serve(control, control_api).with_graceful_shutdown(stop.clone().cancelled_owned());
     servers.spawn(control_api.into_future());
     let https_handle = axum_server::Handle::new();
     if let Some((listener, tokens)) = https {
-        servers.spawn(listener.serve(gateways.router(tokens), https_handle.clone()));
+        servers.spawn(listener.serve(features.router(tokens), https_handle.clone()));
     }
-    let evicting = gateways.context.access.clone().evict_removed();
+    let evicting = features.context.access.clone().evict_removed();
     servers.spawn(stop.clone().run_until_cancelled_owned(evicting).map(|_| Ok(())));
     let discarding =
-        gateways.context.submissions.clone().discard_erased(gateways.context.access.follower("submissions"));
+        features.context.submissions.clone().discard_erased(features.context.access.follower("submissions"));
     servers.spawn(stop.clone().run_until_cancelled_owned(discarding).map(|_| Ok(())));
-    if let Some(console) = gateways.console.clone() {
+    if let Some(console) = console {
         servers.spawn(console.run(stop.clone()).map(Ok));
     }
-    node.control.status.block_lists.register(&gateways.feeds.block_lists);
-    node.control.status.transfers.register(&gateways.transfers);
-    for gateway in gateways.all() {
-        node.control.status.targets.register(&gateway);
-        servers.spawn(gateway.run(stop.clone()).map(Ok));
+    for feature in &features.all {
+        node.control.status.targets.register(feature);
+        servers.spawn(feature.clone().run(stop.clone()).map(Ok));
     }
-    servers.spawn(node.attachments.clone().run(stop.clone()).map(Ok));
     if let Some(authority) = authority {
         let log = node.services.log.clone();
         let status = node.control.status.timestamps.clone();
@@ -252,9 +250,9 @@ async fn live(
         node.control.status.targets.register(&timestamper);
         servers.spawn(timestamper.run(stop.clone()).map(Ok));
     }
-    let domain = domain(&gateways);
+    let domain = domain(&features);
     // They would keep the database open.
-    drop(gateways);
+    drop(features);
     servers.spawn(
         stop.clone().run_until_cancelled_owned(follow_names(node.services.log.membership.changes())).map(|_| Ok(())),
     );
@@ -290,39 +288,35 @@ async fn follow_names(mut changes: watch::Receiver<Arc<Snapshot>>) {
     }
 }
 
-fn domain(gateways: &Gateways) -> String {
-    gateways.context.hub.domain().unwrap_or_else(|| "localhost".to_owned())
+fn domain(features: &Features) -> String {
+    features.context.hub.domain().unwrap_or_else(|| "localhost".to_owned())
 }
 
-/// The HTTPS listener with the verifier of its bearer tokens.
-type Https = (Listener, Option<TokenVerifier>);
+/// What the writer serves.
+struct Opened {
+    features: Features,
+    console: Option<Arc<Console>>,
+    /// The HTTPS listener with the verifier of its bearer tokens.
+    https: Option<(Listener, Option<TokenVerifier>)>,
+}
 
-/// Builds the gateways, and binds the HTTPS address if there is one.
-fn open_gateways(config: &Config, node: &Node) -> Result<(Gateways, Option<Https>), NodeError> {
+/// Builds the features, and binds the addresses that are configured.
+fn open_features(config: &Config, node: &Node) -> Result<Opened, NodeError> {
     let folder = node.services.accounts_folder.clone();
     let accounts = Arc::new(Accounts::open_as_writer(folder.clone(), &config.hub.fence_dir())?);
-    let gateways = Gateways::open(node, accounts, folder.clone(), &config.national, config.connectors())?
-        .with_connectors(node, config)
-        .with_csaf(config.csaf_provider.clone(), config.csaf.clone());
-    let conditions = HubConditions {
-        status: node.control.status.clone(),
-        accounts: gateways.context.accounts.clone(),
-        https_certificate: config.national.certificate.clone(),
-    };
-    let gateways = gateways.with_notify(&config.notify, Arc::new(conditions))?;
-    let subjects = node.services.subjects.with_gateways(gateways.data(node));
-    debug_assert_eq!(subjects.unattached_datasets(), [], "add their features to `Gateways::data`");
+    let features = Features::open(node, accounts, folder.clone(), config, config.connectors())?;
+    let subjects = node.services.subjects.with_gateways(features.data.clone());
+    debug_assert_eq!(subjects.unattached_datasets(), [], "add their features to `Features::data`");
     // A hub must start on a full disk.
     if let Err(error) = tokio::task::block_in_place(|| subjects.erase_restored_items()) {
         tracing::error!(%error, "cannot erase the items that a restore brought back; the next start tries again");
     }
-    let operations = gateways.operations(node);
     let folder = folder.with_store(node.services.store.clone());
-    let gateways = gateways.with_console(config, folder.clone(), operations)?;
-    let listener = Listener::open(&config.national, folder, &domain(&gateways), gateways.context.hub.now())?;
+    let console = features.open_console(node, config, folder.clone())?;
+    let listener = Listener::open(&config.national, folder, &domain(&features), features.context.hub.now())?;
     let listener = listener
-        .map(|listener| storage::announce(&config.hub, &gateways.context, storage::NATIONAL, listener))
+        .map(|listener| storage::announce(&config.hub, &features.context, storage::NATIONAL, listener))
         .transpose()?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
-    Ok((gateways, listener.map(|listener| (listener, tokens))))
+    Ok(Opened { features, console, https: listener.map(|listener| (listener, tokens)) })
 }

@@ -12,14 +12,13 @@ use cresset_console::{Console, ConsoleConfig};
 use cresset_control::console::types::LinkRequest;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts};
-use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::fixture::{Reply, Right};
 use cresset_hub::access::AccountId;
 use cresset_hub::config::HubConfig;
 use cresset_network::transport::spki_digest;
 use tower::ServiceExt;
 
-use crate::gateways::Gateways;
+use crate::features::Features;
 use crate::startup::fixture::TestNode;
 
 pub(super) const OPERATOR: Caller = Caller { uid: Some(1_001) };
@@ -52,11 +51,9 @@ impl Bench {
         let node = &hub.node;
         let directory = hub.config.data_dir.join("national");
         let accounts = Arc::new(Accounts::open(&directory).unwrap());
-        let config = GatewayConfig::default();
-        let gateways = Gateways::open(node, accounts, &directory, &config, Vec::new()).unwrap();
-        let operations = gateways.operations(node);
-        let console = Console::new(&gateways.context, console, gateways.console_services(operations)).unwrap();
-        Self { context: gateways.context.clone(), console, hub }
+        let features = Features::open(node, accounts, &directory, &hub.node_config, Vec::new()).unwrap();
+        let console = Console::new(&features.context, console, features.console_services(node)).unwrap();
+        Self { context: features.context.clone(), console, hub }
     }
 
     pub(super) fn account(&self, kind: AccountKind, rights: &[Right]) -> Arc<Account> {

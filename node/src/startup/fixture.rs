@@ -12,6 +12,7 @@ use crate::config::{Api, Config, Metrics};
 
 pub(crate) struct TestNode {
     pub(crate) node: Node,
+    pub(crate) node_config: Config,
     consortium: TestConsortium,
 }
 
@@ -54,7 +55,7 @@ impl TestNode {
         };
         let node = Node::start_at(&config, Default::default(), consortium.keys(), consortium.clock()).await.unwrap();
         until_signed(&node.services.log).await;
-        Self { node, consortium }
+        Self { node, node_config: config, consortium }
     }
 }
 

@@ -20,7 +20,7 @@ use tower::ServiceExt;
 use super::signals::Signals;
 use crate::cli::error::NodeError;
 use crate::config::Config;
-use crate::gateways::Gateways;
+use crate::features::Features;
 use crate::monitoring::Role;
 use crate::replica::ReplicaView;
 use crate::service::notify::notify;
@@ -42,7 +42,7 @@ pub(super) async fn serve(
         opened = source.open_first() => opened?,
         next = signals.next(config, "localhost") => return Ok(next),
     };
-    let hub = view.gateways.context.hub.clone();
+    let hub = view.features.context.hub.clone();
     let domain = hub.domain().unwrap_or_default();
     let folder = view.national(config);
     let listener =
@@ -56,7 +56,7 @@ pub(super) async fn serve(
     servers.spawn(listener.serve(Router::new().fallback(dispatch).with_state(current), handle.clone()));
     // Sessions and operators' actions are the writer's. A console on plain HTTP is for its own machine only.
     if let Some(console) = console.filter(|_| !config.console.is_plain()) {
-        let writer = Writer::new(&view.gateways.context.storage, CONSOLE);
+        let writer = Writer::new(&view.features.context.storage, CONSOLE);
         servers.spawn(console.serve(forwarding::forward_all(writer), handle.clone()));
     }
     notify("READY=1");
@@ -127,11 +127,11 @@ impl Source {
         let Self { config, postgres, keys } = self.clone();
         let open = move || {
             let view = Arc::new(ReplicaView::open(&config, &postgres, keys)?);
-            let gateways = &view.gateways;
-            let routes = gateways.router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
-            let scopes = RouteScopes::of(&Gateways::describe());
-            let writer = Writer::new(&gateways.context.storage, NATIONAL);
-            let routes = forwarding::forward_writes(routes, scopes, &gateways.all(), view.clone(), writer);
+            let features = &view.features;
+            let routes = features.router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
+            let scopes = RouteScopes::of(&Features::describe());
+            let writer = Writer::new(&features.context.storage, NATIONAL);
+            let routes = forwarding::forward_writes(routes, scopes, &features.all, view.clone(), writer);
             Ok((view, routes))
         };
         tokio::task::spawn_blocking(open).await.map_err(|error| NodeError::Runtime(error.into()))?

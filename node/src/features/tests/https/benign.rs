@@ -124,9 +124,9 @@ async fn each_cause_of_a_missing_value_is_explained() {
         with("secret.example", "Tag", json!([{ "name": "tlp:red" }])),
     ];
     bench.publish(actionable(attributes)).await;
-    let gateways = bench.gateways(&GatewayConfig::default());
-    let context = gateways.context;
-    let block_lists = gateways.feeds.block_lists.clone();
+    let features = bench.features(&GatewayConfig::default());
+    let context = features.context;
+    let block_lists = features.block_lists.clone();
     let listing = Listing { search: bench.alone.node.control.search.clone(), context, block_lists };
     let explain = |value: &str, min_score: u8| -> Explanation {
         let order = ListingOrder { values: vec![value.to_owned()], min_score, ..ListingOrder::default() };

@@ -45,7 +45,7 @@ struct Told {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_assistants_account_calls_nothing_but_its_endpoint() {
     let mut bench = Bench::open().await;
-    bench.router = bench.gateways(&GatewayConfig { mcp: true, ..GatewayConfig::default() }).router(None);
+    bench.router = bench.features(&GatewayConfig { mcp: true, ..GatewayConfig::default() }).router(None);
     bench.publish(event(STRICT, STRICT_TITLE, "tlp:amber+strict")).await;
     let added = bench.add("CERT Example", AccountKind::Organisation, &["need to know", "assistant"], None);
     let account = added.accounts[0].id.clone();

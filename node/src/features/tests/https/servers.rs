@@ -265,7 +265,7 @@ async fn what_is_taken_back_overrides_a_copy_that_was_tagged_on_the_server() {
     (file["type"], file["category"], file["data"]) =
         (json!("attachment"), json!("External analysis"), json!("c2VjcmV0"));
     let servers =
-        || bench.gateways(&GatewayConfig::default()).misp.copies(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
+        || bench.features(&GatewayConfig::default()).misp.copies(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
     let states = || Vec::from_iter(servers().unwrap().into_iter().map(|copy| copy.state));
     for expected in [&[0, 1, 2, 3][..], &[0, 2, 3], &[]] {
         if expected.is_empty() {

@@ -92,7 +92,7 @@ async fn events_that_cannot_be_pulled_hold_up_no_push() {
     let bench = Bench::open(Kind::Server).await;
     (2..=4).for_each(|number| bench.list(number, 1_790_000_000, DOWN));
     bench.publish(&event(1, "tlp:green")).await;
-    let misp = open_gateways(&bench.alone, bench.folder.path(), bench.config.clone()).misp;
+    let misp = open_features(&bench.alone, bench.folder.path(), bench.config.clone()).misp;
     let stop = CancellationToken::new();
     let running = tokio::spawn(misp.clone().run(stop.clone()));
     let pushed = async {
@@ -112,7 +112,7 @@ async fn an_event_without_room_shows_in_the_health_and_is_listed_again() {
     let bench = Bench::open(Kind::Server).await;
     // The last byte of a UUID chooses its shard of the state, which holds 2,000 events.
     let known: Vec<String> = (0..2_000).map(|number| format!("{number:08x}-0d3c-4a3d-9f5e-000000001001")).collect();
-    let storage = open_gateways(&bench.alone, bench.folder.path(), bench.config.clone()).context.storage.clone();
+    let storage = open_features(&bench.alone, bench.folder.path(), bench.config.clone()).context.storage.clone();
     let entry = SyncEntry::new(1_790_000_000, Outcome::Unchanged, "");
     let entries = known.iter().map(|event| (ObjectUuid::parse_hyphenated(event).unwrap(), entry.clone())).collect();
     SyncState::open(SyncState::location(&storage, "national"), "national").unwrap().record(entries).unwrap();

@@ -146,7 +146,7 @@ async fn a_token_stands_for_the_account_with_its_subject() {
         let request = Request::get("/users/view/me").header("authorization", format!("Bearer {token}"));
         router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap().status()
     };
-    let router = bench.gateways(&GatewayConfig::default()).router(Some(tokens));
+    let router = bench.features(&GatewayConfig::default()).router(Some(tokens));
     assert_eq!(ask(&router).await, StatusCode::FORBIDDEN, "nobody has this subject yet");
     let account = bench.add("CERT Example", AccountKind::Person, &[&format!("subject {SUBJECT}")], None);
     assert_eq!(ask(&router).await, StatusCode::OK);

@@ -115,7 +115,7 @@ impl Bench {
 async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     let (bench, _) = Bench::filled(1).await;
     bench.publish(layered()).await;
-    let access = bench.gateways(&GatewayConfig::default()).context.access;
+    let access = bench.features(&GatewayConfig::default()).context.access;
     let request = Arc::new(());
     let principal = bench.accounts.snapshot().all().next().unwrap().principal();
     let reader = access.reader(principal.clone(), Output::INTERACTIVE, Arc::downgrade(&request));
@@ -320,7 +320,7 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn hidden_events_change_no_listing_count_cursor_or_etag() {
         let (mut bench, key) = Bench::filled(5).await;
-        let access = bench.gateways(&GatewayConfig::default()).context.access;
+        let access = bench.features(&GatewayConfig::default()).context.access;
         let request = Arc::new(());
         let principal = bench.accounts.snapshot().all().next().unwrap().principal();
         let feed = || {

@@ -45,10 +45,11 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 use utoipa::openapi::OpenApi;
 
-use crate::gateways::Gateways;
+use crate::config::Config;
+use crate::features::Features;
 use crate::startup::fixture::TestNode;
 
-static DESCRIPTION: LazyLock<OpenApi> = LazyLock::new(Gateways::describe);
+static DESCRIPTION: LazyLock<OpenApi> = LazyLock::new(Features::describe);
 
 const OPERATOR: Operator = Operator { uid: Some(1_001) };
 const LAYERED: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000001";
@@ -106,12 +107,13 @@ impl Bench {
     }
 
     /// New gateways with empty caches, as after a restart.
-    fn gateways(&self, config: &GatewayConfig) -> Gateways {
-        Gateways::open(&self.alone.node, self.accounts.clone(), self.folder.path(), config, Vec::new()).unwrap()
+    fn features(&self, config: &GatewayConfig) -> Features {
+        let config = Config { national: config.clone(), ..self.alone.node_config.clone() };
+        Features::open(&self.alone.node, self.accounts.clone(), self.folder.path(), &config, Vec::new()).unwrap()
     }
 
     fn reopen(&mut self) {
-        self.router = self.gateways(&GatewayConfig::default()).router(None);
+        self.router = self.features(&GatewayConfig::default()).router(None);
     }
 
     /// Adds an account and gives its key.

@@ -19,7 +19,6 @@ use axum::routing::{any, get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_gateway::accounts::Accounts;
-use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::outbound::fixture::TestServer;
 use cresset_gateway::outbound::{AllowList, Egress};
 use cresset_hub::publish::hold;
@@ -39,7 +38,7 @@ use cresset_test_support::misp::{self, Role};
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
-use crate::gateways::Gateways;
+use crate::features::Features;
 use crate::startup::fixture::TestNode;
 
 const AT_HOME: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000aa";
@@ -236,12 +235,12 @@ struct Bench {
 
 fn open_connector(alone: &TestNode, directory: &std::path::Path, config: ConnectorConfig) -> Arc<Connector> {
     let name = config.name.clone();
-    open_gateways(alone, directory, config).misp.connectors().find(&name).unwrap().clone()
+    open_features(alone, directory, config).misp.connectors().find(&name).unwrap().clone()
 }
 
-fn open_gateways(alone: &TestNode, directory: &std::path::Path, config: ConnectorConfig) -> Gateways {
+fn open_features(alone: &TestNode, directory: &std::path::Path, config: ConnectorConfig) -> Features {
     let accounts = Arc::new(Accounts::open(directory).unwrap());
-    Gateways::open(&alone.node, accounts, directory, &GatewayConfig::default(), vec![config]).unwrap()
+    Features::open(&alone.node, accounts, directory, &alone.node_config, vec![config]).unwrap()
 }
 
 impl Bench {

@@ -25,8 +25,8 @@ async fn a_client_that_disconnects_keeps_its_permit_while_the_read_goes_on() {
     let (begin, begun) = oneshot::channel();
     let (end, ended) = mpsc::channel::<()>();
     let caller = Caller::new(account(&bench), permits.clone().acquire_owned().await.ok());
-    let gateways = bench.gateways(&GatewayConfig::default());
-    let read = gateways.misp.events().read(caller, Output::INTERACTIVE, move |_| {
+    let features = bench.features(&GatewayConfig::default());
+    let read = features.misp.events().read(caller, Output::INTERACTIVE, move |_| {
         begin.send(()).unwrap();
         ended.recv().unwrap();
     });
@@ -49,7 +49,7 @@ async fn what_is_cached_of_an_erased_object_is_dropped() {
     }
     let bench = Bench::open().await;
     bench.publish(layered()).await;
-    let access = bench.gateways(&GatewayConfig::default()).context.access;
+    let access = bench.features(&GatewayConfig::default()).context.access;
     let request = Arc::new(());
     let reader = access.reader(account(&bench).principal(), Output::INTERACTIVE, Arc::downgrade(&request));
     let handle = reader.current(&ObjectUuid::parse_hyphenated(LAYERED).unwrap()).unwrap().unwrap();

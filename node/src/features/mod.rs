@@ -1,0 +1,152 @@
+//! The list of features, and how they are built from the hub's services.
+
+mod console;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_alerts::Alerts;
+use cresset_analysis::AnalysisGateway;
+use cresset_analysis::exploited::ExploitedGateway;
+use cresset_attachments::AttachmentRoutes;
+use cresset_constituents::ConstituentsGateway;
+use cresset_control::status::conditions::HubConditions;
+use cresset_csaf::CsafGateway;
+use cresset_feeds::{BlockLists, FeedsGateway};
+use cresset_gateway::accounts::Accounts;
+use cresset_gateway::oidc::TokenVerifier;
+use cresset_gateway::{GatewayContext, HubFeature};
+use cresset_hub::state::folder::Folder;
+use cresset_hub::subject::GatewayData;
+use cresset_intelmq::IntelMqGateway;
+use cresset_lake::Lakes;
+use cresset_matching::Matching;
+use cresset_mcp::McpGateway;
+use cresset_misp::MispGateway;
+use cresset_misp::connector::ConnectorConfig;
+use cresset_notify::Notifier;
+use cresset_provenance::StoreError;
+use cresset_report::Reports;
+use cresset_siem::SiemGateway;
+use cresset_taxii::TaxiiGateway;
+use cresset_transfer::Transfers;
+use thiserror::Error;
+use utoipa::openapi::OpenApi;
+
+use crate::config::Config;
+use crate::startup::Node;
+
+/// The features of a running node. They keep its database open.
+pub(crate) struct Features {
+    pub(crate) context: GatewayContext,
+    pub(crate) all: Vec<Arc<dyn HubFeature>>,
+    /// Those that keep content beside the stored objects, or know who got one.
+    pub(crate) data: Vec<Arc<dyn GatewayData>>,
+    // The hub's own routes and pages also use these.
+    pub(crate) misp: Arc<MispGateway>,
+    pub(crate) block_lists: Arc<BlockLists>,
+    alerts: Arc<Alerts>,
+    matching: Arc<Matching>,
+    reports: Arc<Reports>,
+}
+
+/// A feature cannot load its stored state.
+#[derive(Debug, Error)]
+pub(crate) enum FeatureError {
+    #[error(transparent)]
+    Misp(#[from] cresset_misp::OpenError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl Features {
+    /// Constructs every feature, without starting its background work. `directory` holds their files.
+    pub(crate) fn open(
+        node: &Node,
+        accounts: Arc<Accounts>,
+        directory: impl Into<Folder>,
+        config: &Config,
+        misp_connectors: Vec<ConnectorConfig>,
+    ) -> Result<Self, FeatureError> {
+        let services = &node.services;
+        let status = &node.control.status;
+        let national = &config.national;
+        let context = GatewayContext {
+            submissions: node.submissions.clone(),
+            ..GatewayContext::new(services, accounts.clone(), national.default_pap.clone())
+        };
+        let taxonomies = national.taxonomies.as_deref();
+        let misp = MispGateway::open(&context, node.contributions.clone(), directory, taxonomies, misp_connectors)?;
+        let misp = Arc::new(misp.with_formats(&national.misp_formats));
+        let intelmq = Arc::new(IntelMqGateway::new(&context));
+        let alerts = Arc::new(Alerts::new(&context));
+        let matching = Arc::new(Matching::new(&context, alerts.clone(), config.matching.clone()));
+        let reports = Arc::new(Reports::new(&context, alerts.clone()));
+        let siem = Arc::new(SiemGateway::new(&context, &config.siem));
+        let transfers = Arc::new(Transfers::new(&context, services, &config.transfer_out, &config.transfer_in));
+        let feeds = Arc::new(FeedsGateway::new(&context));
+        let block_lists = feeds.block_lists.clone();
+        let conditions =
+            HubConditions { status: status.clone(), accounts, https_certificate: national.certificate.clone() };
+        let notifier = Arc::new(Notifier::new(&context, alerts.clone(), Arc::new(conditions), &config.notify)?);
+        status.block_lists.register(&block_lists);
+        status.transfers.register(&transfers);
+
+        let data: Vec<Arc<dyn GatewayData>> = vec![
+            misp.clone(),
+            node.submissions.clone(),
+            intelmq.clone(),
+            siem.clone(),
+            matching.clone(),
+            transfers.exports.clone(),
+            node.pending.clone(),
+            notifier.clone(),
+        ];
+        let all: Vec<Arc<dyn HubFeature>> = vec![
+            misp.clone(),
+            Arc::new(TaxiiGateway::new(&context, &config.taxii)),
+            siem,
+            Arc::new(CsafGateway::new(&context, config.csaf_provider.clone(), config.csaf.clone())),
+            Arc::new(Lakes::new(&context, &services.log, &config.lake)),
+            transfers,
+            intelmq,
+            Arc::new(McpGateway::new(&context, national)),
+            alerts.clone(),
+            matching.clone(),
+            Arc::new(ExploitedGateway::new(&context, &config.exploited)),
+            reports.clone(),
+            feeds,
+            Arc::new(ConstituentsGateway::new(&context)),
+            Arc::new(AnalysisGateway::new(&context)),
+            Arc::new(AttachmentRoutes::new(&context, node.attachments.clone())),
+            notifier,
+            node.attachments.clone(),
+        ];
+        Ok(Self { context, all, data, misp, block_lists, alerts, matching, reports })
+    }
+
+    /// Everything that the HTTPS listener serves.
+    pub(crate) fn router(&self, tokens: Option<TokenVerifier>) -> Router {
+        cresset_gateway::router(&self.context, tokens, &self.all)
+    }
+
+    /// The OpenAPI description of that, without a running node.
+    pub(crate) fn describe() -> OpenApi {
+        cresset_gateway::describe([
+            MispGateway::describe(),
+            TaxiiGateway::describe(),
+            CsafGateway::describe(),
+            IntelMqGateway::describe(),
+            McpGateway::describe(),
+            Alerts::describe(),
+            ExploitedGateway::describe(),
+            Reports::describe(),
+            FeedsGateway::describe(),
+            ConstituentsGateway::describe(),
+            AnalysisGateway::describe(),
+            AttachmentRoutes::describe(),
+        ])
+    }
+}
