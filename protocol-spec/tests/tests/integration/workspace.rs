@@ -6,8 +6,8 @@ use std::process::Command;
 use cresset_spec_tests::workspace;
 use serde_json::Value;
 
-/// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 40] = [
+/// What the members outside the layer folders may depend on; tests and benches too.
+const DIRECTION: &[(&str, &[&str])] = &[
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -19,185 +19,7 @@ const DIRECTION: [(&str, &[&str]); 40] = [
     // Its tests send a policy bundle.
     ("crates/network", &["protocol", "crypto", "token", "policy"]),
     ("crates/hub", &["protocol", "crypto", "token", "policy", "interop", "provenance", "network", "federation"]),
-    ("crates/platform/gateway", &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub"]),
-    ("crates/features/feeds", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/features/intelmq", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/features/taxii", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/features/misp", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/features/lake", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/features/siem", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/features/alerts", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
-    ("crates/features/analysis", &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway"]),
-    (
-        "crates/features/constituents",
-        &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "analysis"],
-    ),
-    (
-        "crates/features/report",
-        &["protocol", "cli", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis"],
-    ),
     ("crates/federation", &["protocol", "crypto"]),
-    (
-        "crates/features/transfer",
-        &["protocol", "crypto", "federation", "policy", "interop", "provenance", "hub", "gateway", "alerts"],
-    ),
-    (
-        "crates/features/matching",
-        &["protocol", "crypto", "policy", "interop", "hub", "gateway", "alerts", "provenance"],
-    ),
-    (
-        "crates/features/attachments",
-        &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub", "gateway"],
-    ),
-    ("crates/features/mcp", &["protocol", "policy", "interop", "hub", "gateway", "analysis"]),
-    (
-        "crates/features/notify",
-        &["protocol", "policy", "interop", "provenance", "hub", "gateway", "alerts", "analysis", "constituents"],
-    ),
-    (
-        "crates/app/console",
-        &[
-            "protocol",
-            "crypto",
-            "cli",
-            "policy",
-            "interop",
-            "provenance",
-            "hub",
-            "gateway",
-            "alerts",
-            "analysis",
-            "constituents",
-            "report",
-            "federation",
-            "transfer",
-            "matching",
-            "attachments",
-            "feeds",
-            "misp",
-            "notify",
-            "api",
-            "control",
-        ],
-    ),
-    (
-        "crates/platform/api",
-        &[
-            "protocol",
-            "policy",
-            "provenance",
-            "interop",
-            "network",
-            "hub",
-            "feeds",
-            "gateway",
-            "misp",
-            "alerts",
-            "analysis",
-            "constituents",
-            "report",
-            "federation",
-            "transfer",
-            "matching",
-            "attachments",
-            "notify",
-            "lake",
-        ],
-    ),
-    (
-        "crates/app/control",
-        &[
-            "protocol",
-            "crypto",
-            "timestamp",
-            "provenance",
-            "policy",
-            "interop",
-            "network",
-            "hub",
-            "feeds",
-            "gateway",
-            "misp",
-            "taxii",
-            "alerts",
-            "analysis",
-            "constituents",
-            "report",
-            "federation",
-            "transfer",
-            "matching",
-            "attachments",
-            "notify",
-            "lake",
-            "siem",
-            "api",
-        ],
-    ),
-    (
-        "crates/app/commands",
-        &[
-            "protocol",
-            "provenance",
-            "policy",
-            "interop",
-            "cli",
-            "hub",
-            "feeds",
-            "gateway",
-            "misp",
-            "taxii",
-            "alerts",
-            "analysis",
-            "constituents",
-            "report",
-            "federation",
-            "transfer",
-            "matching",
-            "attachments",
-            "notify",
-            "lake",
-            "siem",
-            "api",
-        ],
-    ),
-    (
-        "node",
-        &[
-            "protocol",
-            "timestamp",
-            "crypto",
-            "token",
-            "policy",
-            "interop",
-            "provenance",
-            "cli",
-            "network",
-            "hub",
-            "gateway",
-            "misp",
-            "taxii",
-            "csaf",
-            "feeds",
-            "intelmq",
-            "alerts",
-            "analysis",
-            "constituents",
-            "report",
-            "federation",
-            "transfer",
-            "matching",
-            "attachments",
-            "notify",
-            "console",
-            "mcp",
-            "lake",
-            "siem",
-            "api",
-            "control",
-            "commands",
-        ],
-    ),
-    ("crates/features/csaf", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("pki", &["protocol", "federation", "crypto", "token", "policy", "cli"]),
     ("audit", &["protocol", "federation", "timestamp", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.
@@ -215,6 +37,33 @@ const BANNED: [&str; 8] =
     ["ring", "snow", "libp2p-noise", "libp2p-tls", "libp2p-quic", "pkcs11", "serde_cbor", "openssl-probe"];
 
 const HEAVY: [&str; 4] = ["rocksdb", "openssl-sys", "aws-lc-sys", "libp2p"];
+
+/// The directories of the product's crates and of the test tools.
+fn members() -> Vec<String> {
+    let mut members = vec!["node".to_owned()];
+    let arguments = ["ls-files", "crates/*Cargo.toml"];
+    let output = Command::new("git").args(arguments).current_dir(workspace()).output().unwrap();
+    members.extend(String::from_utf8(output.stdout).unwrap().lines().map(|path| path.replace("/Cargo.toml", "")));
+    assert!(members.len() > DIRECTION.len(), "the crates were not found");
+    members.extend(DIRECTION.iter().map(|(member, _)| (*member).to_owned()).filter(|it| !it.starts_with("crates/")));
+    members
+}
+
+/// Whether the member in a directory may depend on `cresset-{name}`.
+fn may_depend(member: &str, name: &str) -> bool {
+    let is_in = |folder: &str| workspace().join(folder).join(name).join("Cargo.toml").exists();
+    let up_to_platform = is_in("crates") || is_in("crates/platform");
+    let up_to_features = up_to_platform || is_in("crates/features");
+    match member.rsplit_once('/').unwrap_or(("", member)) {
+        ("crates/platform", _) => is_in("crates") || name == "gateway",
+        ("crates/features", "alerts" | "analysis") => up_to_platform,
+        ("crates/features", "notify") if name == "constituents" => true,
+        ("crates/features", _) => up_to_platform || matches!(name, "alerts" | "analysis"),
+        ("crates/app", _) => up_to_features || name == "control",
+        ("", "node") => up_to_features || is_in("crates/app"),
+        _ => DIRECTION.iter().any(|(other, allowed)| *other == member && allowed.contains(&name)),
+    }
+}
 
 fn manifest(member: &str) -> toml::Table {
     let path = workspace().join(member).join("Cargo.toml");
@@ -278,10 +127,10 @@ fn testing_one_crate_compiles_no_dependency_again() {
 
 #[test]
 fn dependencies_point_one_way() {
-    for (member, allowed) in DIRECTION {
+    for member in &members() {
         for dependency in dependencies(member) {
             let Some(name) = dependency.strip_prefix("cresset-") else { continue };
-            assert!(allowed.contains(&name) || name == "test-support", "`{member}` must not depend on cresset-{name}");
+            assert!(may_depend(member, name) || name == "test-support", "`{member}` must not depend on cresset-{name}");
         }
     }
 }
@@ -289,7 +138,7 @@ fn dependencies_point_one_way() {
 #[test]
 fn each_engine_is_named_by_one_crate() {
     for (engine, owner) in SOLE_USER {
-        for (member, _) in DIRECTION {
+        for member in &members() {
             assert!(member == owner || !dependencies(member).contains(engine), "`{member}` names {engine}");
         }
     }
@@ -304,10 +153,12 @@ fn no_feature_names_the_store_or_the_catalog() {
         "provenance",
         "token",
         "hub",
-        "control",
-        "gateway/src/services.rs",
-        "gateway/src/storage.rs",
-        "attachments/src/backup.rs",
+        "app/control",
+        "platform/api/src/orders.rs",
+        "platform/api/src/plans.rs",
+        "platform/gateway/src/services.rs",
+        "platform/gateway/src/storage.rs",
+        "features/attachments/src/backup.rs",
     ];
     let mut grep = Command::new("git");
     grep.args(["grep", "-nE", pattern, "--", "crates/*.rs", ":!*tests*", ":!*fixture*"]);
