@@ -29,6 +29,10 @@ from connector_peers import Peers
 from harness import Hub, Network, check, eventually, hubs, program, testnet
 
 OUTPUTS = tomllib.loads(Path(__file__).with_name("canary_outputs.toml").read_text())
+OUTPUTS["command"] = defaultdict(dict)
+for command_file in Path(__file__).resolve().parents[2].glob("crates/*/*/commands.toml"):
+    for category, command_rows in tomllib.loads(command_file.read_text())["canary"].items():
+        OUTPUTS["command"][category] |= command_rows if isinstance(command_rows, dict) else dict.fromkeys(command_rows)
 ACCOUNTS = {
     "staff": "--kind person",
     "system": "--kind organisation",
@@ -86,8 +90,9 @@ class Findings:
     def compare(self, kind: str, actual: Iterable[str]) -> None:
         """Call it after the outputs of a kind were inspected, with those that the program has."""
         table = OUTPUTS[kind]
+        source = "the commands.toml files" if kind == "command" else "canary_outputs.toml"
         for name in set(actual) ^ {name for group in table.values() for name in group}:
-            self.faults[f"{kind} {name} is only in one of the program and canary_outputs.toml"] = ""
+            self.faults[f"{kind} {name} is only in one of the program and {source}"] = ""
         for name in table["content"]:
             self.expect_control(f"{kind} {name}")
         for name in table.get("other", []):

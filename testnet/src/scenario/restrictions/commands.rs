@@ -1,41 +1,39 @@
 //! Compares the program's commands with the cases, so that a new command cannot be forgotten.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
+use serde::Deserialize;
 
 use super::cases::Case;
 use crate::process::{Programs, run};
 
-/// Commands that read, set up, add or allow. A restore that undoes one of them serves nothing that was taken away.
-const NOT_RESTRICTING: &str = "\
-    account add, account enable, account export, account grant, account list, \
-    alert ack, alert answer, alert ask, alert early-warning, alert list, alert messages, alert send, alert show, \
-    attachment add, attachment approve, attachment drop, attachment get, attachment list, \
-    backup, benign allow, benign list, blocklist accept, blocklist status, \
-    completions, concerns, config check, console link, contacts, contacts copy, contacts renew, \
-    contribution list, contribution publish, contribution show, doctor, enrol finish, enrol request, evidence, \
-    exploited import, exploited list, exploited show, export, gate open, held, impact, init, \
-    lake export, lake status, legal-hold list, list, log, log export-tiles, log fsck, log prove, lookup, \
-    marking, match approve, match ask, match list, match reveal, match show, migrate, \
-    misp list, misp pull, misp push, misp status, misp test, next-generation, notify status, notify test, \
-    openapi, orders, peer unblock, peers, plan approve, plan show, \
-    policy check, policy explain, policy history, policy show, policy test, policy what-got, policy why-not, \
-    publish reassess, publish waiting, recover, related, release start, renew, report, restore, \
-    review list, review release, review show, roster consent, run, search, show, siem status, status, \
-    sites accept, sites list, subject allow, subject find, taxii poll, taxii status, \
-    transfer key, transfer resend, transfer resume, transfer status, withdrawals, withdrawals allow";
-
-/// Commands that are not run, each with one that survives in the same way: as a version, a withdrawal or a row of the journal.
-const COVERED_BY: &[(&str, &str)] = &[
-    ("alert false-positive", "alert clear"),
-    ("alert update", "alert clear"),
-    ("contacts state", "contacts erase"),
-    ("misp withdraw", "withdraw"),
-    ("policy rollback", "policy adopt"),
-    ("publish confirm", "publish"),
-    ("transfer import-roster", "benign add"),
+const TABLES: &[&str] = &[
+    include_str!("../../../../crates/app/control/commands.toml"),
+    include_str!("../../../../crates/features/alerts/commands.toml"),
+    include_str!("../../../../crates/features/analysis/commands.toml"),
+    include_str!("../../../../crates/features/attachments/commands.toml"),
+    include_str!("../../../../crates/features/constituents/commands.toml"),
+    include_str!("../../../../crates/features/feeds/commands.toml"),
+    include_str!("../../../../crates/features/lake/commands.toml"),
+    include_str!("../../../../crates/features/matching/commands.toml"),
+    include_str!("../../../../crates/features/misp/commands.toml"),
+    include_str!("../../../../crates/features/notify/commands.toml"),
+    include_str!("../../../../crates/features/report/commands.toml"),
+    include_str!("../../../../crates/features/siem/commands.toml"),
+    include_str!("../../../../crates/features/taxii/commands.toml"),
+    include_str!("../../../../crates/features/transfer/commands.toml"),
 ];
+
+/// The commands of one crate that need no case.
+#[derive(Deserialize)]
+struct CommandTable {
+    /// Commands that read, set up, add or allow. A restore that undoes one of them serves nothing that was taken away.
+    not_restricting: Vec<String>,
+    /// Commands that are not run, each with one that survives in the same way: as a version, a withdrawal or a row of the journal.
+    #[serde(default)]
+    covered_by: BTreeMap<String, String>,
+}
 
 /// Fails if the program has a command that is not classified, or lacks one that is. Returns the number of commands.
 pub(super) fn check<'c>(programs: &Programs, cases: impl Iterator<Item = &'c Case>) -> Result<usize> {
@@ -47,10 +45,14 @@ pub(super) fn check<'c>(programs: &Programs, cases: impl Iterator<Item = &'c Cas
         commands.iter().copied().rfind(|command| line.starts_with(&format!("{command} ")))
     };
     let tested: BTreeSet<&str> = cases.filter_map(command_of).collect();
-    let covered = COVERED_BY.iter().filter(|(_, other)| tested.contains(other)).map(|(command, _)| *command);
-    let known: BTreeSet<&str> = NOT_RESTRICTING.split(", ").chain(covered).chain(tested.iter().copied()).collect();
+    let tables = TABLES.iter().copied().map(toml::from_str).collect::<Result<Vec<CommandTable>, _>>()?;
+    let mut known = tested.clone();
+    for table in &tables {
+        let covered = table.covered_by.iter().filter(|(_, other)| tested.contains(other.as_str()));
+        known.extend(covered.map(|(command, _)| command).chain(&table.not_restricting).map(String::as_str));
+    }
     let unknown = &commands - &known;
-    ensure!(unknown.is_empty(), "give each of {unknown:?} a case, or list it in {} if it restricts nothing", file!());
+    ensure!(unknown.is_empty(), "give each of {unknown:?} a case, or list it in commands.toml if it restricts nothing");
     ensure!(known == commands, "these commands no longer exist: {:?}", &known - &commands);
     Ok(commands.len())
 }
