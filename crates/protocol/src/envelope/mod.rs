@@ -13,12 +13,11 @@ mod wire;
 
 pub use content::{ContentError, PlaintextFront, parse_front, plaintext_bytes};
 pub use grant::KeyGrantShare;
-pub use header::{
-    Addressing, EnvelopeHeader, EnvelopeKind, HeaderError, HeaderTerms, Relay, StanzaTerms, header_digest_of_wire,
-};
+pub use header::{Addressing, EnvelopeHeader, EnvelopeKind, HeaderTerms, Relay, StanzaTerms, header_digest_of_wire};
 pub use padding::padme;
-pub use segments::{BodyDigester, BodyLayout, LayoutError, SEGMENT_TAG_BYTES, SegmentDigests, segment_nonce};
-pub use stanza::{
-    STANZA_BYTES, STANZA_KEY_BYTES, Stanza, audience_context, direct_context, encryption_key_id, grant_context,
-    stanza_position,
+pub use segments::{
+    BodyDigester, BodyLayout, LayoutError, SEGMENT_TAG_BYTES, STANZA_BYTES, STANZA_KEY_BYTES, SegmentDigests,
+    segment_nonce,
 };
+pub use stanza::{Stanza, audience_context, direct_context, encryption_key_id, grant_context, stanza_position};
+pub use wire::HeaderError;

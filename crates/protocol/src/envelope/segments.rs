@@ -5,11 +5,11 @@ use std::ops::Range;
 
 use thiserror::Error;
 
-use super::stanza::STANZA_BYTES;
 use crate::domain;
 use crate::hash::Hasher;
 use crate::ids::SegmentRoot;
 use crate::limits::SEGMENT_BYTES;
+use crate::signing::EncryptionPublicKey;
 
 /// Authentication tag behind each segment.
 pub const SEGMENT_TAG_BYTES: usize = 16;
@@ -17,6 +17,12 @@ pub const SEGMENT_TAG_BYTES: usize = 16;
 const SEGMENT_PLAIN: u64 = SEGMENT_BYTES as u64;
 const PIECE: u8 = 0;
 const ROOT: u8 = 1;
+
+/// Length of the key inside a stanza.
+pub const STANZA_KEY_BYTES: usize = 32;
+
+/// Encapsulated key, encrypted key, tag.
+pub const STANZA_BYTES: usize = EncryptionPublicKey::LEN + STANZA_KEY_BYTES + 16;
 
 /// Where the parts of a body lie. Pure arithmetic over a checked header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

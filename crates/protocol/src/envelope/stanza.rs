@@ -3,15 +3,11 @@
 use std::fmt;
 
 use super::header::{HeaderTerms, StanzaTerms};
+use super::segments::STANZA_BYTES;
 use crate::domain;
 use crate::hash::sha256;
 use crate::ids::{ConsortiumId, EncryptionKeyId, GrantSerial, HubId, LogId};
 use crate::signing::{EncryptionPublicKey, WrongLength};
-
-/// Length of the key inside a stanza.
-pub const STANZA_KEY_BYTES: usize = 32;
-/// Encapsulated key, encrypted key, tag.
-pub const STANZA_BYTES: usize = EncryptionPublicKey::LEN + STANZA_KEY_BYTES + 16;
 
 /// A key encrypted for one recipient, or 32 zero bytes for a hub outside the audience: all stanzas look alike.
 #[derive(Clone, PartialEq, Eq)]

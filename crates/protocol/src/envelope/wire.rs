@@ -1,9 +1,9 @@
 //! The header's map as it is encoded: every key optional, because three forms share it.
 
 use minicbor::{Decode, Encode};
+use thiserror::Error;
 
-use super::header::HeaderError;
-use crate::codec::{self, Canonical};
+use crate::codec::{self, Canonical, CodecError};
 use crate::ids::{
     AudienceId, ConsortiumId, GrantSerial, KeyCommitment, KeyPeriod, LogId, RosterDigest, RosterVersion, SegmentRoot,
 };
@@ -105,4 +105,43 @@ fn join_map(count: u64, parts: &[&[u8]]) -> Vec<u8> {
         out.extend_from_slice(part);
     }
     out
+}
+
+/// Why bytes are no header, or a header not the leaf's.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum HeaderError {
+    /// Not canonical.
+    #[error("header is not canonical")]
+    Codec(#[from] CodecError),
+    /// Not a map.
+    #[error("header is not a map")]
+    NotAMap,
+    /// A header on the wire states its consortium or log itself.
+    #[error("header on the wire names a consortium or log")]
+    ImpliedKey,
+    /// Keys that the kind does not have, or lacks.
+    #[error("header keys do not fit its kind")]
+    Keys,
+    /// A kind that this version does not know.
+    #[error("unknown envelope kind {0}")]
+    UnknownKind(u8),
+    /// A suite that this version does not know.
+    #[error("unknown suite {0}")]
+    UnknownSuite(u16),
+    /// A relay rule that this version does not know.
+    #[error("unknown relay rule {0}")]
+    Relay(u8),
+    /// Not a padded length, or beyond the limit.
+    #[error("{0} is not an admissible padded length")]
+    Padded(u64),
+    /// Another segment size than the suite's.
+    #[error("segments of {0} bytes")]
+    SegmentBytes(u32),
+    /// No stanza, or too many.
+    #[error("{0} stanzas")]
+    Stanzas(u16),
+    /// The leaf binds another header.
+    #[error("leaf does not bind this header")]
+    NotBound,
 }

@@ -12,6 +12,7 @@ use super::chain::RosterChain;
 use super::enrolment::Evidence;
 use super::proof::check_age;
 use super::roster::RosterBody;
+pub use super::roster::{Associate, AssociateRole};
 use super::rules::{RosterFault, check_new_encryption_key};
 use super::snapshot::VerifiedRoster;
 use super::syntax::{is_name, is_role};
@@ -20,45 +21,6 @@ use crate::domain;
 use crate::ids::{ConsortiumId, Country, UnixSeconds};
 use crate::limits::{EVIDENCE_MAX, STATEMENT_BYTES_MAX};
 use crate::signing::{EncryptionPublicKey, SignatureVerifier};
-
-/// A member without a log, as the consortium knows it.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct Associate {
-    /// Its name in the roster, for example `court-of-auditors`; of an organisation, never of a person.
-    #[n(0)]
-    pub name: String,
-    /// What it is, and so what it may read.
-    #[n(1)]
-    pub role: AssociateRole,
-    /// Whose law governs it; `EU` for bodies of the Union.
-    #[n(2)]
-    pub jurisdiction: Country,
-    /// HPKE key.
-    #[n(3)]
-    pub encryption: EncryptionPublicKey,
-    /// When the officers want to vet it again.
-    #[n(4)]
-    pub vet_again: UnixSeconds,
-}
-
-/// What an associate is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
-#[cbor(index_only)]
-pub enum AssociateRole {
-    /// Runs the consortium's business.
-    #[n(0)]
-    Coordinator,
-    /// A body of the Union.
-    #[n(1)]
-    EuBody,
-    /// An organisation that the consortium works with.
-    #[n(2)]
-    Partner,
-    /// Audits the hubs.
-    #[n(3)]
-    Auditor,
-}
 
 /// What hubs may encrypt to associates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

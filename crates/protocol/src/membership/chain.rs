@@ -408,3 +408,21 @@ pub enum ChainError {
         active: usize,
     },
 }
+
+impl TwinEvidence {
+    /// Checks evidence from anywhere: two different rosters of one version, each valid in this chain.
+    ///
+    /// # Errors
+    /// [`RosterError`] of the half that has no place in the chain, or [`RosterError::Predecessor`] if they are no twins.
+    pub fn verify(
+        &self,
+        chain: &RosterChain,
+        now: UnixSeconds,
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<(), RosterError> {
+        let first = chain.verify_in_place(&self.first, now, verifier)?;
+        let second = chain.verify_in_place(&self.second, now, verifier)?;
+        let are_twins = first.version() == second.version() && first.digest() < second.digest();
+        if are_twins { Ok(()) } else { Err(RosterError::Predecessor) }
+    }
+}

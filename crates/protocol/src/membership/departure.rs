@@ -1,7 +1,7 @@
 //! Departure: a hub has left in order, and shows it to the officers (`protocol-spec/05-membership.md` section 18).
 
-use super::proven_leaf::{LeafFault, ProvenLeaf};
-use super::roster::{HubEntry, HubStatus};
+use super::proven_leaf::LeafFault;
+use super::roster::{HubEntry, HubStatus, ProvenLeaf};
 use super::snapshot::VerifiedRoster;
 use crate::ids::{HubId, UnixSeconds};
 use crate::log::public::{Destruction, PublicShare};

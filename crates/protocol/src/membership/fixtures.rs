@@ -5,7 +5,6 @@ use sha2::{Digest, Sha256};
 use super::VerifiedRoster;
 use super::digest::{consortium_id, p384_spki_digest, roster_digest, roster_signing_bytes};
 use super::enrolment::{DESIGNATION, EnrolmentBody, EnrolmentRequest, Evidence, Possession, possession_bytes};
-use super::proven_leaf::ProvenLeaf;
 use super::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
 use super::roster::*;
 use super::succession::SuccessionRequest;

@@ -1,34 +1,19 @@
 //! A leaf of a hub's log with everything that proves it: officers have no mirrors, so a hub that tells them something shows that it
 //! stands in its log for all to see.
 
-use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::roster::LogEntry;
-use crate::ids::{ConsortiumId, LogId, UnixSeconds};
+pub use super::roster::ProvenLeaf;
+use crate::ids::{ConsortiumId, UnixSeconds};
 use crate::log::checkpoint::{NoteError, Origin, OriginError, SignedCheckpoint};
 use crate::log::proof_file::{PROOF_FILE_BYTES_MAX, ProofFile, ProofFileError};
 use crate::log::public::{PublicShare, ShareError};
-use crate::log::record::{Opening, OpeningError};
+use crate::log::record::OpeningError;
 use crate::signing::{LogKeys, SignatureVerifier};
 
 /// Largest encoding: a proof file, and an opening of a few short fields.
 pub const PROVEN_LEAF_BYTES_MAX: usize = PROOF_FILE_BYTES_MAX + 1_024;
-
-/// A public leaf, opened, under a checkpoint of its log.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct ProvenLeaf {
-    /// The log that the hub writes.
-    #[n(0)]
-    pub log: LogId,
-    /// What the leaf says.
-    #[n(1)]
-    pub opening: Opening,
-    /// Text of a [`ProofFile`] for the leaf.
-    #[n(2)]
-    pub proof: String,
-}
 
 /// What a proven leaf says, and where it stands.
 pub(super) struct OpenedLeaf {

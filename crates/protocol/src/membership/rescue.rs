@@ -4,49 +4,22 @@
 //! whom it seats. Neither hubs nor root key suffice alone. The version is agreed to as a whole: nothing can be put into it
 //! afterwards.
 
-use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::digest::p384_key_of_pinned;
-use super::proven_leaf::{LeafFault, ProvenLeaf};
-use super::roster::HubStatus;
+use super::proven_leaf::LeafFault;
+pub use super::roster::{Consent, Endorsement, Rescue};
+use super::roster::{HubStatus, ProvenLeaf};
 use super::snapshot::VerifiedRoster;
 use crate::domain;
 use crate::hash::sha256;
 use crate::ids::{ConsortiumId, LogId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::log::public::{PublicShare, RosterShare};
-use crate::signing::{P384Signature, SignatureVerifier};
+use crate::signing::SignatureVerifier;
 
 /// Fewer active hubs than this rescue nothing: a consortium's first versions list one or two, and whoever holds their keys later
 /// could branch off there.
 pub const RESCUE_HUBS_MIN: usize = 3;
-
-/// What stands in for the signatures of a quorum that is lost.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct Rescue {
-    /// The root key's agreement.
-    #[n(0)]
-    pub endorsement: Endorsement,
-    /// The hubs' agreement, in ascending log id.
-    #[n(1)]
-    pub consents: Vec<Consent>,
-}
-
-/// The root key's signature, with the certificate that names the key: the roster pins its digest.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct Endorsement {
-    /// Root certificate, DER.
-    #[cbor(n(0), with = "minicbor::bytes")]
-    pub root_certificate: Vec<u8>,
-    /// Over [`rescue_signing_bytes`].
-    #[n(1)]
-    pub signature: P384Signature,
-}
-
-/// A hub's agreement: a ROSTER leaf of its log.
-pub type Consent = ProvenLeaf;
 
 /// What the root key signs: label, consortium id, version (8 bytes, big-endian), digest.
 pub fn rescue_signing_bytes(consortium: &ConsortiumId, version: RosterVersion, digest: &RosterDigest) -> Vec<u8> {

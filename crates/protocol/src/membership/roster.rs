@@ -6,13 +6,12 @@ use std::collections::BTreeSet;
 
 use minicbor::{Decode, Encode};
 
-use super::associate::Associate;
-use super::rescue::Rescue;
 use crate::ids::{
     ConsortiumId, Country, GroupId, HubId, LogId, PolicyDigest, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds,
 };
 use crate::log::key_period::LogKeyPeriod;
-use crate::signing::{EncryptionPublicKey, MlDsa65PublicKey, OfficerKeys, OfficerSignatures};
+use crate::log::record::Opening;
+use crate::signing::{EncryptionPublicKey, MlDsa65PublicKey, OfficerKeys, OfficerSignatures, P384Signature};
 use crate::suite::Suite;
 
 /// Body of one roster version: what officers sign.
@@ -315,4 +314,85 @@ impl SignedRoster {
         signatures.sort_by(|a, b| a.role.cmp(&b.role));
         Self { body, signatures, rescue: None }
     }
+}
+
+/// A member without a log, as the consortium knows it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Associate {
+    /// Its name in the roster, for example `court-of-auditors`; of an organisation, never of a person.
+    #[n(0)]
+    pub name: String,
+    /// What it is, and so what it may read.
+    #[n(1)]
+    pub role: AssociateRole,
+    /// Whose law governs it; `EU` for bodies of the Union.
+    #[n(2)]
+    pub jurisdiction: Country,
+    /// HPKE key.
+    #[n(3)]
+    pub encryption: EncryptionPublicKey,
+    /// When the officers want to vet it again.
+    #[n(4)]
+    pub vet_again: UnixSeconds,
+}
+
+/// What an associate is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(index_only)]
+pub enum AssociateRole {
+    /// Runs the consortium's business.
+    #[n(0)]
+    Coordinator,
+    /// A body of the Union.
+    #[n(1)]
+    EuBody,
+    /// An organisation that the consortium works with.
+    #[n(2)]
+    Partner,
+    /// Audits the hubs.
+    #[n(3)]
+    Auditor,
+}
+
+/// What stands in for the signatures of a quorum that is lost.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Rescue {
+    /// The root key's agreement.
+    #[n(0)]
+    pub endorsement: Endorsement,
+    /// The hubs' agreement, in ascending log id.
+    #[n(1)]
+    pub consents: Vec<Consent>,
+}
+
+/// The root key's signature, with the certificate that names the key: the roster pins its digest.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Endorsement {
+    /// Root certificate, DER.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub root_certificate: Vec<u8>,
+    /// Over [`rescue_signing_bytes`](super::rescue::rescue_signing_bytes).
+    #[n(1)]
+    pub signature: P384Signature,
+}
+
+/// A hub's agreement: a ROSTER leaf of its log.
+pub type Consent = ProvenLeaf;
+
+/// A public leaf, opened, under a checkpoint of its log.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct ProvenLeaf {
+    /// The log that the hub writes.
+    #[n(0)]
+    pub log: LogId,
+    /// What the leaf says.
+    #[n(1)]
+    pub opening: Opening,
+    /// Text of a [`ProofFile`](crate::log::proof_file::ProofFile) for the leaf.
+    #[n(2)]
+    pub proof: String,
 }

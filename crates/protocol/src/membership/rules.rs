@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
-use super::associate::Associate;
 use super::digest::p384_spki_digest;
 use super::group::document_len;
-use super::roster::{HubEntry, HubStatus, LogEntry, RosterBody};
+use super::roster::{Associate, HubEntry, HubStatus, LogEntry, RosterBody};
 use super::syntax::{exception_country, is_domain, is_host, is_name, is_role};
 use crate::ids::{Country, HubId, SpkiDigest};
 use crate::limits::{

@@ -5,13 +5,10 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 
-use super::chain::RosterChain;
 use super::digest::roster_digest;
 use super::roster::SignedRoster;
 use super::snapshot::VerifiedRoster;
-use super::verify::RosterError;
-use crate::ids::{RosterDigest, UnixSeconds};
-use crate::signing::SignatureVerifier;
+use crate::ids::RosterDigest;
 
 /// Rosters of one version that are held. The first two stay: they are what was acted upon. Of the others the newest do, and whoever passes
 /// a resolution on sends its twins right before it: so both are among them, however many thieves have signed.
@@ -37,22 +34,6 @@ impl TwinEvidence {
         } else {
             Self { first: b, second: a }
         }
-    }
-
-    /// Checks evidence from anywhere: two different rosters of one version, each valid in this chain.
-    ///
-    /// # Errors
-    /// [`RosterError`] of the half that has no place in the chain, or [`RosterError::Predecessor`] if they are no twins.
-    pub fn verify(
-        &self,
-        chain: &RosterChain,
-        now: UnixSeconds,
-        verifier: &dyn SignatureVerifier,
-    ) -> Result<(), RosterError> {
-        let first = chain.verify_in_place(&self.first, now, verifier)?;
-        let second = chain.verify_in_place(&self.second, now, verifier)?;
-        let are_twins = first.version() == second.version() && first.digest() < second.digest();
-        if are_twins { Ok(()) } else { Err(RosterError::Predecessor) }
     }
 }
 

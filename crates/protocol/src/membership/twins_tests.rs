@@ -3,7 +3,7 @@
 use super::super::chain::{Accepted, RosterChain, RosterFile};
 use super::super::fixtures::*;
 use super::super::roster::*;
-use super::super::verify::verify_next;
+use super::super::verify::{RosterError, verify_next};
 use super::*;
 use crate::codec;
 use crate::ids::*;

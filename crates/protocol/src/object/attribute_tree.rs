@@ -7,17 +7,24 @@ use std::sync::{Arc, OnceLock};
 use std::{panic, thread};
 
 use crate::ids::{NodeHash, ObjectRoot};
-use crate::object::cti::{Attribute, CtiObject, Unit};
+use crate::object::cti::CtiObject;
 use crate::object::layout::{Layout, ObjectError, SYSTEM_LEAVES};
-use crate::object::publish_share::PublishShare;
+use crate::object::publish_share::{PublishShare, PublishedObject};
 use crate::object::subtrees::{Node, Subtrees};
 pub use crate::object::tree_leaf::AttributeSeed;
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
+use crate::object::unit::{Attribute, Unit};
 use crate::object::units::Units;
-use crate::object::view::{Measured, View, ViewError};
 
 /// From this many leaves on, a second thread hashes the padding while the first hashes the units.
 const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;
+
+/// Measures what is written, and keeps it if it is little.
+#[derive(Default)]
+pub(super) struct Measured {
+    pub(super) len: u64,
+    pub(super) kept: Option<Vec<u8>>,
+}
 
 /// The tree over an object, with what is needed to disclose any part of it.
 pub struct AttributeTree<'a> {
@@ -75,31 +82,6 @@ impl<'a> AttributeTree<'a> {
     pub(crate) fn is_published_by(&self, share: &PublishShare) -> bool {
         let is_it = share.object_root == self.root && share.padded_count == self.padded_count();
         is_it && self.layout.regions.iter().all(|region| share.marking.at_least_as_strict_as(&region.marking))
-    }
-
-    /// A view that discloses everything: it ships the seed.
-    pub fn full_view(&self) -> View<'_> {
-        View::full(self)
-    }
-
-    /// A view of the units that `keep` names by their number in the object; all of them make it full.
-    ///
-    /// # Errors
-    /// [`ViewError::Empty`] where nothing is kept.
-    pub fn view(&self, keep: &dyn Fn(usize, &Unit) -> bool) -> Result<View<'_>, ViewError> {
-        self.view_attributes(&|number, unit, _| keep(number, unit))
-    }
-
-    /// As [`AttributeTree::view`], attribute by attribute; `keep` is asked about the unit itself too, with `None`. A unit
-    /// without any attribute left goes with them.
-    ///
-    /// # Errors
-    /// As [`AttributeTree::view`].
-    pub fn view_attributes(
-        &self,
-        keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
-    ) -> Result<View<'_>, ViewError> {
-        View::of(self, keep)
     }
 
     /// Hashes of the largest subtrees without a disclosed leaf, from left to right. `shown` tells of each unit, and then of each of its
@@ -173,4 +155,17 @@ impl std::fmt::Debug for AttributeTree<'_> {
 fn unit_leaf<'a>(unit: &'a Unit, marking: &'a [u8]) -> LeafContent<'a> {
     let attributes = unit.attributes.len() as u32;
     LeafContent::Unit { marking, kind: unit.kind, type_name: &unit.type_name, uuid: unit.uuid, attributes }
+}
+
+impl PublishedObject {
+    /// What an object and the tree over it say.
+    pub fn new(object: &CtiObject, tree: &AttributeTree<'_>) -> Self {
+        Self {
+            uuid: object.uuid,
+            version: object.version,
+            object_root: tree.object_root(),
+            padded_count: tree.padded_count(),
+            media_type: object.media_type.clone(),
+        }
+    }
 }

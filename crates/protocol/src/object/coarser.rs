@@ -6,36 +6,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use minicbor::{Decode, Encode};
-
-use crate::object::cti::{Attribute, PathStep, Unit};
-
-/// A way to say less. Ascending, within one kind of value, by how much is left out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
-#[cbor(index_only)]
-pub enum CoarserForm {
-    /// Of an address: its /24 (IPv4) or /48 (IPv6).
-    #[n(0)]
-    Network,
-    /// Of an address: the autonomous system that announces it, by the originator's table.
-    #[n(1)]
-    AutonomousSystem,
-    /// Of an address: the country of its network, by the originator's table.
-    #[n(2)]
-    Country,
-    /// Of a mailbox: its domain.
-    #[n(3)]
-    MailDomain,
-    /// Of a moment: the hour.
-    #[n(4)]
-    Hour,
-    /// Of a moment: the day.
-    #[n(5)]
-    Day,
-    /// Of any identifier: a name that only the originator can tell from it.
-    #[n(6)]
-    Pseudonym,
-}
+pub use crate::object::unit::CoarserForm;
+use crate::object::unit::{Attribute, PathStep, Unit};
 
 impl CoarserForm {
     /// Every form.

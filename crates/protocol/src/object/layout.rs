@@ -16,9 +16,9 @@ use crate::limits::{
     UNIT_PATHS_BYTES_MAX, UNIT_TYPE_BYTES_MAX,
 };
 use crate::object::coarser::{self, ValueNeeded};
-use crate::object::cti::{Attribute, Unit, path_octets};
 use crate::object::marking::{Marking, MarkingError};
 use crate::object::marking_numbers::MarkingNumbers;
+use crate::object::unit::{Attribute, Unit, path_octets};
 use crate::object::units::Units;
 
 /// Leaves of the system region.

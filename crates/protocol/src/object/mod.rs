@@ -16,6 +16,7 @@ pub mod redact;
 pub mod schema;
 mod subtrees;
 mod tree_leaf;
+mod unit;
 pub mod units;
 pub mod view;
 

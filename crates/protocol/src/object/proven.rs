@@ -224,9 +224,9 @@ mod tests {
     use super::*;
     use crate::ids::{ObjectUuid, ObjectVersion};
     use crate::object::attribute_tree::{AttributeSeed, AttributeTree};
-    use crate::object::cti::{Attribute, PathStep, Unit, UnitKind};
     use crate::object::marking::{Marking, Tlp};
     use crate::object::publish_share::PublishedObject;
+    use crate::object::unit::{Attribute, PathStep, Unit, UnitKind};
     use crate::object::units::Units;
     use crate::object::view::verify;
     use crate::suite::Suite;

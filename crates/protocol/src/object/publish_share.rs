@@ -7,8 +7,6 @@ use crate::codec::{self, CodecError};
 use crate::ids::{LogId, NodeHash, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
 use crate::leaves::leaf::LeafKind;
 use crate::limits::{ATTRIBUTE_TREE_LEAVES_MAX, MEDIA_TYPE_BYTES_MAX, PARENTS_MAX, SHARE_BYTES_MAX};
-use crate::object::attribute_tree::AttributeTree;
-use crate::object::cti::CtiObject;
 use crate::object::marking::Marking;
 use crate::suite::Suite;
 
@@ -77,19 +75,6 @@ pub struct PublishedObject {
     pub padded_count: u64,
     /// Media type of the native document.
     pub media_type: String,
-}
-
-impl PublishedObject {
-    /// What an object and the tree over it say.
-    pub fn new(object: &CtiObject, tree: &AttributeTree<'_>) -> Self {
-        Self {
-            uuid: object.uuid,
-            version: object.version,
-            object_root: tree.object_root(),
-            padded_count: tree.padded_count(),
-            media_type: object.media_type.clone(),
-        }
-    }
 }
 
 impl PublishShare {

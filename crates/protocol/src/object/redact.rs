@@ -2,9 +2,9 @@
 
 use crate::codec::encode;
 use crate::object::attribute_tree::AttributeTree;
-use crate::object::cti::{Attribute, Unit};
 use crate::object::publish_share::PublishShare;
 use crate::object::subtrees::{Node, Subtrees};
+use crate::object::unit::{Attribute, Unit};
 use crate::object::view::read::{Claimed, Openings, fold, in_memory};
 use crate::object::view::wire::{RedactedPart, ViewPayload, ViewUnit};
 use crate::object::view::{ViewError, verify};

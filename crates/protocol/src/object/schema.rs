@@ -7,7 +7,7 @@ mod misp;
 
 use std::ops::BitOr;
 
-use crate::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use crate::object::unit::{Attribute, PathStep, Unit, UnitKind};
 
 pub use misp::MispSchema;
 

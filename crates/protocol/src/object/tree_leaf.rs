@@ -7,7 +7,7 @@ use crate::codec::Appended;
 use crate::domain::{ATTRIBUTE, ATTRIBUTE_SALT};
 use crate::hash::{HmacKey, sha256};
 use crate::ids::{NodeHash, ObjectUuid};
-use crate::object::cti::{PathStep, UnitKind};
+use crate::object::unit::{PathStep, UnitKind};
 
 /// Length of a salt.
 pub(crate) const SALT_BYTES: usize = 32;

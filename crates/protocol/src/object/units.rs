@@ -8,9 +8,9 @@ mod page;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::object::cti::{Attribute, Unit, UnitKind, path_octets};
 use crate::object::marking::Marking;
 use crate::object::marking_numbers::MarkingNumbers;
+use crate::object::unit::{Attribute, Unit, UnitKind, path_octets};
 use page::Page;
 
 /// Octets of memory for units that are kept ready: most objects have no others.
@@ -243,8 +243,8 @@ mod tests {
     use proptest::collection::vec;
 
     use super::*;
-    use crate::object::cti::PathStep;
     use crate::object::marking::Tlp;
+    use crate::object::unit::PathStep;
 
     fn unit(number: u32, values: u32) -> Unit {
         let attribute = |value: u32| Attribute {

@@ -1,9 +1,10 @@
 //! Callers: what they handed in, and the best true answer for each.
 
-use super::lanes::Lane;
+use super::io::Lane;
+use super::lanes::Append;
 use super::start::Moment;
 use super::{Answer, Durability, Output, Ticket, Writer};
-use crate::ids::{LeafIndex, NodeHash, TreeSize};
+use crate::ids::{LeafIndex, TreeSize};
 use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX, WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 
 /// A caller without a final answer, or a durable append that nobody waits for.
@@ -20,14 +21,6 @@ pub(super) enum WaitingState {
     Queueing,
     Queued,
     Flushing { first: LeafIndex, persisted: bool },
-}
-
-/// Leaves of one caller on their way.
-pub(super) struct Append {
-    pub(super) ticket: Ticket,
-    pub(super) lane: Lane,
-    pub(super) leaves: Vec<NodeHash>,
-    pub(super) announced_bytes: usize,
 }
 
 impl Writer {

@@ -1,11 +1,22 @@
 //! What a writer is told, and what it says.
 
 use super::gate::{GateOpening, PeerView};
-use super::lanes::Lane;
 use super::start::{FenceValue, Head};
 use crate::ids::{HubId, LeafIndex, NodeHash, TreeSize, UnixSeconds};
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::merkle::Frontier;
+
+/// How urgent an append is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Lane {
+    /// Flushed at once, under a token bucket.
+    Urgent,
+    /// Flushed after an interval or when a flush is full.
+    Normal,
+    /// Flushed behind everything that waits, urgent or not, and before everything that comes: what was decided before a change
+    /// of the policy stands before it in the log, and what is decided after it behind.
+    Barrier,
+}
 
 /// Names one append until it is answered. Chosen by the executor, ascending, never re-used in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -4,21 +4,19 @@ use std::collections::VecDeque;
 
 use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX};
 
-use super::{Append, Moment, Pace};
+use super::io::Lane;
+use super::{Moment, Pace, Ticket};
+use crate::ids::NodeHash;
 
 /// Leaves of the normal lane that delay an urgent flush too little to be worth a signature of their own.
 const TAKEN_ALONG_MAX: usize = 64;
 
-/// How urgent an append is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Lane {
-    /// Flushed at once, under a token bucket.
-    Urgent,
-    /// Flushed after an interval or when a flush is full.
-    Normal,
-    /// Flushed behind everything that waits, urgent or not, and before everything that comes: what was decided before a change
-    /// of the policy stands before it in the log, and what is decided after it behind.
-    Barrier,
+/// Leaves of one caller on their way.
+pub(super) struct Append {
+    pub(super) ticket: Ticket,
+    pub(super) lane: Lane,
+    pub(super) leaves: Vec<NodeHash>,
+    pub(super) announced_bytes: usize,
 }
 
 pub(super) struct Lanes {

@@ -22,14 +22,13 @@ use crate::log::key_period::LogKeyPeriod;
 use crate::log::merkle::Frontier;
 
 pub use gate::{GateOpening, PeerView, answers_needed};
-pub use io::{Answer, Durability, Flush, Input, Output, Step, Ticket};
-pub use lanes::Lane;
+pub use io::{Answer, Durability, Flush, Input, Lane, Output, Step, Ticket};
 pub use start::{BootId, FenceValue, Head, Moment, Pace, Pending, Resume, WriterConfig};
 
-use callers::{Append, Waiting};
+use callers::Waiting;
 use flight::{InFlight, Stage};
 use gate::{Gate, GateVerdict};
-use lanes::Lanes;
+use lanes::{Append, Lanes};
 
 /// The state machine. See the module.
 pub struct Writer {

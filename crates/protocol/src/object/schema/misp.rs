@@ -4,7 +4,7 @@
 //! so it stands below policy. Parsing and rebuilding MISP documents is the job of `cresset-interop`.
 
 use super::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
-use crate::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use crate::object::unit::{Attribute, PathStep, Unit, UnitKind};
 
 /// The schema of MISP events.
 ///

@@ -12,8 +12,8 @@ use minicbor::{Decoder, Encoder, decode, encode};
 
 use super::octets_of;
 use crate::codec::Appended;
-use crate::object::cti::{Attribute, Path, PathStep, Unit, UnitKind};
 use crate::object::marking::Marking;
+use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind};
 
 /// A page is full with so many units, or octets before it is compressed. Whoever wants one of its units reads those before it.
 const UNITS_MAX: usize = 512;

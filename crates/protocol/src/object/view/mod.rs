@@ -15,16 +15,16 @@ use thiserror::Error;
 use crate::codec::CodecError;
 use crate::limits::{ATTRIBUTES_MAX, PATH_STEPS_MAX, UNIT_TYPE_BYTES_MAX};
 use crate::object::attribute_tree::AttributeTree;
-use crate::object::cti::{Attribute, CtiObject, Unit};
+use crate::object::cti::CtiObject;
 use crate::object::layout::ObjectError;
 use crate::object::publish_share::{PublishShare, PublishedObject};
 use crate::object::tree_leaf::AttributeSeed;
+use crate::object::unit::{Attribute, Unit};
 use crate::object::units::Units;
 use crate::suite::Suite;
 use wire::FullPart;
 
 pub use read::{read, verify};
-pub(in crate::object) use write::Measured;
 pub use write::View;
 
 /// A view whose every part is proven to belong to the published object.

@@ -5,9 +5,9 @@ use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 use crate::ids::{NodeHash, ObjectUuid};
 use crate::limits::{PATH_STEPS_MAX, UNIT_ATTRIBUTES_MAX};
-use crate::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_octets};
 use crate::object::marking::Marking;
 use crate::object::tree_leaf::{AttributeSeed, SALT_BYTES};
+use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind, path_octets};
 
 /// Keys of the payload's map.
 pub(super) const MARKINGS: u64 = 0;

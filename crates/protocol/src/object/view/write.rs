@@ -9,10 +9,10 @@ use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SentUnit, UN
 use super::{VerifiedView, ViewError};
 use crate::codec::{Appended, encode};
 use crate::ids::NodeHash;
-use crate::object::attribute_tree::AttributeTree;
-use crate::object::cti::{Attribute, Unit};
+use crate::object::attribute_tree::{AttributeTree, Measured};
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
+use crate::object::unit::{Attribute, Unit};
 
 /// Payloads up to this size are kept as they were written first.
 const KEPT_BYTES_MAX: usize = 16 << 20;
@@ -245,13 +245,6 @@ fn put(encoded: &mut Vec<u8>, unit: &SentUnit<'_>) {
     minicbor::encode(unit, Appended(encoded)).expect("writing to a Vec cannot fail");
 }
 
-/// Measures what is written, and keeps it if it is little.
-#[derive(Default)]
-pub(in crate::object) struct Measured {
-    len: u64,
-    kept: Option<Vec<u8>>,
-}
-
 impl Write for Measured {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.len += bytes.len() as u64;
@@ -264,5 +257,32 @@ impl Write for Measured {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+impl AttributeTree<'_> {
+    /// A view that discloses everything: it ships the seed.
+    pub fn full_view(&self) -> View<'_> {
+        View::full(self)
+    }
+
+    /// A view of the units that `keep` names by their number in the object; all of them make it full.
+    ///
+    /// # Errors
+    /// [`ViewError::Empty`] where nothing is kept.
+    pub fn view(&self, keep: &dyn Fn(usize, &Unit) -> bool) -> Result<View<'_>, ViewError> {
+        self.view_attributes(&|number, unit, _| keep(number, unit))
+    }
+
+    /// As [`AttributeTree::view`], attribute by attribute; `keep` is asked about the unit itself too, with `None`. A unit
+    /// without any attribute left goes with them.
+    ///
+    /// # Errors
+    /// As [`AttributeTree::view`].
+    pub fn view_attributes(
+        &self,
+        keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
+    ) -> Result<View<'_>, ViewError> {
+        View::of(self, keep)
     }
 }

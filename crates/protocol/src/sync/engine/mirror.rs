@@ -5,13 +5,19 @@ use std::sync::Arc;
 
 use super::budget::{Bucket, CHECKPOINT_BURST, CHECKPOINTS_PER_S, EVIDENCE_BURST, EVIDENCE_PER_S};
 use super::inquiry::Inquiry;
-use super::witness::Unjudged;
 use super::{Commit, FETCH_STALL_S, MirrorState, Output};
 use crate::ids::{HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
 use crate::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
+use crate::log::evidence::EvidenceShare;
 use crate::log::merkle::Frontier;
 use crate::sync::announcement::VerifiedAnnouncement;
+
+/// Evidence out of a hub's log that waits to be judged.
+pub(super) struct Unjudged {
+    pub(super) share: EvidenceShare,
+    pub(super) awaits_roster: bool,
+}
 
 pub(super) struct Mirror {
     pub(super) frontier: Frontier,

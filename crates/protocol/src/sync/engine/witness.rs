@@ -5,18 +5,13 @@ use std::collections::BTreeMap;
 
 use super::budget::UNJUDGED_MAX;
 use super::freeze::Judgement;
+use super::mirror::Unjudged;
 use super::{Commit, Engine, Output, Step};
 use crate::ids::LogId;
 use crate::log::evidence::EvidenceShare;
 use crate::log::heads::LogHead;
 use crate::log::public::PublicShare;
 use crate::sync::comparison::{NOTES_PER_REQUEST_MAX, WantedNote};
-
-/// Evidence out of a hub's log that waits to be judged.
-pub(super) struct Unjudged {
-    share: EvidenceShare,
-    awaits_roster: bool,
-}
 
 impl Engine {
     /// Acts on what a hub's log says about other logs. Comes before the leaves are stored: what they prove must not be lost
