@@ -5,8 +5,9 @@ use std::io::{Read, Seek, SeekFrom};
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::log::leaf::Leaf;
 
+use super::error::OpenError;
 use super::keys::ObjectKey;
-use super::open::{OpenError, OpenedEnvelope, Received};
+use super::open::{OpenedEnvelope, Received};
 
 /// What a revealed key shows.
 #[derive(Debug)]

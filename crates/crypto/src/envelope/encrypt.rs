@@ -3,25 +3,24 @@
 use std::io::{self, Write};
 use std::mem;
 
-use cresset_protocol::codec::{self, CodecError};
+use cresset_protocol::codec;
 use cresset_protocol::domain;
 use cresset_protocol::envelope::{
-    Addressing, ContentError, EnvelopeHeader, HeaderError, HeaderTerms, KeyGrantShare, LayoutError, Relay,
-    STANZA_KEY_BYTES, Stanza, StanzaTerms, direct_context, grant_context,
+    Addressing, EnvelopeHeader, HeaderTerms, KeyGrantShare, Relay, STANZA_KEY_BYTES, Stanza, StanzaTerms,
+    direct_context, grant_context,
 };
 use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, LogId, RosterDigest, RosterVersion};
 use cresset_protocol::limits::STANZAS_MAX;
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_protocol::suite::Suite;
-use thiserror::Error;
 
 use super::cipher::SegmentCipher;
-use super::keys::{AudienceKey, KeyDerivationError, ObjectKey};
+use super::error::EncryptError;
+use super::keys::{AudienceKey, ObjectKey};
 use super::payload::{Payload, Plaintext};
-use super::stream::StreamError;
-use crate::kem::{HpkeError, encrypt_stanza};
-use crate::random::{RandomnessError, random_secret};
+use crate::kem::encrypt_stanza;
+use crate::random::random_secret;
 
 /// What is to be encrypted, and where its leaf will stand.
 #[derive(Clone, Copy)]
@@ -228,60 +227,5 @@ pub(super) fn grant_share_fits(share: &KeyGrantShare, addressing: &Addressing, s
                 && share.roster_version == stanzas.roster_version
         }
         _ => false,
-    }
-}
-
-/// Why an envelope could not be made.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum EncryptError {
-    /// No recipient, or too many.
-    #[error("{0} recipients for one envelope")]
-    Recipients(usize),
-    /// Recipients not in strictly ascending hub id.
-    #[error("recipients are not in ascending hub id")]
-    Order,
-    /// The share of a grant does not describe it.
-    #[error("share of the grant does not describe it")]
-    GrantShare,
-    /// The share of a grant is not one.
-    #[error("share of the grant cannot be decoded")]
-    Codec(#[from] CodecError),
-    /// A grant carries nothing but its record.
-    #[error("a grant has no payload")]
-    GrantPayload,
-    /// Another length than announced, or other octets the second time.
-    #[error("payload changed while it was encrypted")]
-    Payload,
-    /// Too large.
-    #[error("content does not fit an envelope")]
-    Content(#[from] ContentError),
-    /// The header would be refused.
-    #[error("header would be refused")]
-    Header(#[from] HeaderError),
-    /// Body and header do not agree.
-    #[error("body does not fit its header")]
-    Layout(#[from] LayoutError),
-    /// A recipient's key is invalid, or encryption to it failed.
-    #[error("cannot encrypt to a recipient")]
-    Stanza(#[from] HpkeError),
-    /// Key derivation failed.
-    #[error("cannot derive keys")]
-    Keys(#[from] KeyDerivationError),
-    /// The cipher failed inside the library.
-    #[error("encryption failed")]
-    Cipher,
-    /// No randomness.
-    #[error(transparent)]
-    Randomness(#[from] RandomnessError),
-    /// The payload cannot be read, or the body not written.
-    #[error("cannot read the payload or write the envelope body")]
-    Stream(#[source] StreamError),
-}
-
-/// Gives back what was put into an [`io::Error`] on its way through a [`Payload`].
-impl From<io::Error> for EncryptError {
-    fn from(error: io::Error) -> Self {
-        error.downcast().unwrap_or_else(|error| Self::Stream(error.into()))
     }
 }

@@ -12,6 +12,7 @@
 mod cipher;
 mod complaint;
 mod encrypt;
+mod error;
 mod keys;
 mod open;
 mod payload;
@@ -21,11 +22,12 @@ mod stream;
 
 pub use complaint::{Finding, examine};
 pub use encrypt::{
-    DirectRecipients, Draft, EncryptError, Recipient, RosterTerms, encrypt_direct, encrypt_for_audience, encrypt_grant,
+    DirectRecipients, Draft, Recipient, RosterTerms, encrypt_direct, encrypt_for_audience, encrypt_grant,
 };
+pub use error::{EncryptError, OpenError};
 pub use keys::{AudienceKey, KeyDerivationError, ObjectKey};
 pub use open::{
-    OpenError, OpenedEnvelope, OpenedGrant, StanzaChoice, direct_object_key, open_direct, open_for_audience, open_grant,
+    OpenedEnvelope, OpenedGrant, StanzaChoice, direct_object_key, open_direct, open_for_audience, open_grant,
 };
 pub use payload::Payload;
 pub use reader::PayloadReader;

@@ -4,20 +4,19 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{
-    Addressing, ContentError, EnvelopeHeader, EnvelopeKind, HeaderError, KeyGrantShare, LayoutError, STANZA_BYTES,
-    SegmentDigests, Stanza, StanzaTerms, direct_context, grant_context, parse_front, stanza_position,
+    Addressing, EnvelopeHeader, KeyGrantShare, LayoutError, STANZA_BYTES, SegmentDigests, Stanza, StanzaTerms,
+    direct_context, grant_context, parse_front, stanza_position,
 };
-use cresset_protocol::ids::{AudienceId, HubId};
+use cresset_protocol::ids::HubId;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
-use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::cipher::SegmentCipher;
 use super::encrypt::grant_share_fits;
-use super::keys::{AudienceKey, KeyDerivationError, ObjectKey};
+use super::error::OpenError;
+use super::keys::{AudienceKey, ObjectKey};
 use super::reader::{LaterSegments, PayloadReader};
-use super::stream::StreamError;
 use crate::kem::{EncryptionKeyPair, open_stanza};
 
 /// What was inside, with its record checked against the leaf's C.
@@ -240,74 +239,5 @@ fn addressed(pair: &EncryptionKeyPair, context: &[u8], stanza: &Stanza) -> Resul
 impl<R> std::fmt::Debug for OpenedEnvelope<R> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("OpenedEnvelope").field("payload", &self.payload).finish_non_exhaustive()
-    }
-}
-
-/// Why an envelope does not open.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum OpenError {
-    /// Unknown suite, or a header that the leaf does not bind.
-    #[error("header refused")]
-    Header(#[from] HeaderError),
-    /// Not the body that the header names.
-    #[error("body refused")]
-    Layout(#[from] LayoutError),
-    /// Another kind of envelope than this call opens.
-    #[error("envelope is of kind {0:?}")]
-    Kind(EnvelopeKind),
-    /// A grant in a leaf that is no KEYGRANT.
-    #[error("grant in a {0} leaf")]
-    LeafKind(LeafKind),
-    /// For another audience than the key's.
-    #[error("envelope is for audience `{0}`")]
-    OtherAudience(AudienceId),
-    /// This hub is not among the recipients.
-    #[error("not addressed to this hub")]
-    NotAddressed,
-    /// The number of stanzas is not the number of active hubs.
-    #[error("{found} stanzas for {hubs} active hubs")]
-    StanzaCount {
-        /// Stanzas in the envelope.
-        found: u16,
-        /// Active hubs in the roster version.
-        hubs: usize,
-    },
-    /// The stanza does not open with this key.
-    #[error("stanza does not open with this key")]
-    Stanza,
-    /// The granted key does not have the audience id of the header.
-    #[error("granted key is not the audience's")]
-    GrantedKey,
-    /// The share of the grant contradicts its header.
-    #[error("share of the grant contradicts its header")]
-    GrantShare,
-    /// A grant that carries more than its record.
-    #[error("grant carries a payload")]
-    GrantPayload,
-    /// The key is not the one that the header commits to.
-    #[error("key does not fit the key commitment")]
-    KeyCommitment,
-    /// A segment does not decrypt.
-    #[error("segments do not decrypt")]
-    Decrypt,
-    /// The plaintext is malformed.
-    #[error("plaintext refused")]
-    Content(#[from] ContentError),
-    /// The record inside is not what the leaf commits to.
-    #[error("record does not fit the leaf's commitment")]
-    Commitment,
-    /// Key derivation failed.
-    #[error("cannot derive keys")]
-    Keys(#[from] KeyDerivationError),
-    /// The body cannot be read.
-    #[error("cannot read the envelope body")]
-    Read(#[source] StreamError),
-}
-
-/// Gives back what a [`PayloadReader`] put into an [`io::Error`].
-impl From<io::Error> for OpenError {
-    fn from(error: io::Error) -> Self {
-        error.downcast().unwrap_or_else(|error| Self::Read(error.into()))
     }
 }

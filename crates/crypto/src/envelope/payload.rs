@@ -9,7 +9,7 @@ use cresset_protocol::limits::SEGMENT_BYTES;
 use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
 
-use super::encrypt::EncryptError;
+use super::error::EncryptError;
 
 /// What an envelope carries. The key of an envelope depends on all of its content, so that a payload larger than a segment
 /// is written twice: once to find the key, once to be encrypted.

@@ -8,7 +8,7 @@ use cresset_protocol::envelope::{BodyLayout, ContentError, SEGMENT_TAG_BYTES, Se
 use zeroize::Zeroizing;
 
 use super::cipher::SegmentCipher;
-use super::open::OpenError;
+use super::error::OpenError;
 
 /// Reads a payload.
 ///
