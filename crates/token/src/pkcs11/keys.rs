@@ -14,7 +14,6 @@ use crate::file::keys::wrong_kind;
 use crate::keystore::KeyName;
 use crate::kind::KeyKind;
 use crate::pkcs11::fault::Fault;
-use crate::pkcs11::ladder::Call;
 use crate::pkcs11::login::Epoch;
 use crate::pkcs11::profile::{OptionalAttribute, Profile};
 
@@ -22,6 +21,13 @@ use crate::pkcs11::profile::{OptionalAttribute, Profile};
 const P384_OID: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
 /// AES-256.
 const WRAPPING_KEY_BYTES: u64 = 32;
+
+/// What an operation works with.
+pub(crate) struct Call<'a> {
+    pub(crate) session: &'a Session,
+    pub(crate) keys: &'a KeyCache,
+    pub(crate) epoch: Epoch,
+}
 
 /// A key on the token.
 #[derive(Clone)]

@@ -3,13 +3,11 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use cryptoki::session::Session;
-
 use crate::error::KeyStoreError;
 use crate::health::Health;
 use crate::pkcs11::backoff::Backoff;
 use crate::pkcs11::fault::{Fault, Rung, code_name};
-use crate::pkcs11::keys::KeyCache;
+use crate::pkcs11::keys::{Call, KeyCache};
 use crate::pkcs11::login::{Epoch, Login};
 use crate::pkcs11::module::Module;
 use crate::pkcs11::pool::{Permit, Pool};
@@ -22,13 +20,6 @@ pub(crate) struct Token {
     keys: KeyCache,
     backoff: Mutex<Backoff>,
     health: Health,
-}
-
-/// What an operation works with.
-pub(crate) struct Call<'a> {
-    pub(crate) session: &'a Session,
-    pub(crate) keys: &'a KeyCache,
-    pub(crate) epoch: Epoch,
 }
 
 impl Token {

@@ -21,7 +21,7 @@ use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 use crate::kind::KeyKind;
 use crate::pkcs11::fault::{Fault, Rung};
-use crate::pkcs11::ladder::Call;
+use crate::pkcs11::keys::Call;
 use crate::pkcs11::profile::GcmNonce;
 use crate::software::{SECRET_BYTES_MAX, SoftwareKey, WrappedParts, random_nonce};
 
