@@ -18,7 +18,7 @@ use cresset_protocol::log::writer::{
 };
 use cresset_protocol::signing::LogKeys;
 
-use super::handle::Message;
+use super::message::Message;
 use super::signer::{Outcome, Signers};
 use super::{AppendAnswer, FlushSigned, LogWriterConfig, Reply, SigningPeriod, WriterEvent, WriterStatus};
 use crate::error::{Result, StoreError};

@@ -12,7 +12,8 @@ use cresset_protocol::log::writer::PeerView;
 use cresset_token::keystore::KeyStore;
 
 use super::executor::Executor;
-use super::signer::{Half, Signers};
+use super::message::Message;
+use super::signer::Signers;
 use super::{
     Append, AppendAnswer, Events, Lane, LogWriterConfig, NewLeaf, Reply, SigningPeriod, WriterEvent, WriterStatus,
 };
@@ -43,19 +44,6 @@ struct Running {
 
 /// Messages that wait for the thread. A full channel answers Busy to appends; everything else waits.
 const MESSAGES_MAX: usize = 4_096;
-
-pub(crate) enum Message {
-    Append { appends: Vec<(Vec<PreparedLeaf>, Reply)>, lane: Lane },
-    FlushSoon,
-    PeerHead { hub: HubId, view: PeerView },
-    PeersAsked,
-    RosterChanged { keys: Vec<SigningPeriod>, active_hubs: usize },
-    Override,
-    Convicted,
-    Half(Half),
-    Pause,
-    Stop,
-}
 
 impl LogWriter {
     /// Reads the own log's state, opens the fence and starts the thread.

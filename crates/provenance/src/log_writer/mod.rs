@@ -4,6 +4,7 @@
 
 mod executor;
 mod handle;
+mod message;
 mod signer;
 
 use std::path::PathBuf;

@@ -9,19 +9,7 @@ use cresset_token::error::KeyStoreError;
 use cresset_token::keystore::{KeyName, KeyStore};
 
 use super::LogKeyNames;
-use super::handle::Message;
-
-/// Result of one half of one job.
-pub(crate) struct Half {
-    job: u64,
-    result: HalfResult,
-    took: Duration,
-}
-
-enum HalfResult {
-    P384(Result<P384Signature, KeyStoreError>),
-    MlDsa65(Result<MlDsa65Signature, KeyStoreError>),
-}
+use super::message::{Half, HalfResult, Message};
 
 /// The threads and the one job in hand.
 pub(crate) struct Signers {

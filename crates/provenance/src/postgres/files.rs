@@ -59,7 +59,7 @@ impl Files {
         }
         // A deleted file may have held a key.
         if changes.iter().any(|(_, content)| content.is_none()) {
-            super::scrub::request(&mut writes, FILES);
+            super::scrub_queue::request(&mut writes, FILES);
         }
         self.0.commit(writes, Durability::Replicated)
     }

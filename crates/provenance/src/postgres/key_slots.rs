@@ -10,7 +10,7 @@ use super::pages::Pages;
 use super::prefetched::Set;
 use super::tables::{Databases, Tables};
 use super::writes::{Durability, Writes};
-use super::{Row, scrub};
+use super::{Row, scrub_queue};
 use crate::error::PostgresError;
 use crate::schema::{SLOTS_PER_SEGMENT, last_number, range_end};
 
@@ -53,7 +53,7 @@ impl KeySlots {
     pub(crate) fn set_kek(&self, wrapped: &[u8]) -> Result<(), PostgresError> {
         let mut writes = Writes::default();
         writes.set(KEK.0, KEK.1, Some(wrapped));
-        scrub::request(&mut writes, KEK.0);
+        scrub_queue::request(&mut writes, KEK.0);
         self.keys().commit(writes, Durability::Replicated)?;
         self.0.main.put(STATE, HAS_KEYS, &[])
     }
@@ -103,7 +103,7 @@ impl KeySlots {
         let mut writes = Writes::default();
         for id in ids {
             if writes.family(family(id)).is_none() {
-                scrub::request(&mut writes, family(id));
+                scrub_queue::request(&mut writes, family(id));
             }
             writes.set(family(id), &id.to_be_bytes(), Some(erased));
         }
@@ -124,7 +124,7 @@ impl KeySlots {
         let mut main = Writes::default();
         for family in KEY_SLOTS {
             keys.delete_range(family, &[], &range_end(&[]));
-            scrub::request(&mut keys, family);
+            scrub_queue::request(&mut keys, family);
         }
         self.commit(keys)?;
         main.set(STATE, HAS_KEYS, None);

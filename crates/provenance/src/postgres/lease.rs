@@ -25,8 +25,8 @@ pub struct Lease {
 impl Lease {
     pub(super) fn try_acquire(main: &Arc<Servers>, keys: Option<&Arc<Servers>>) -> Result<Option<Self>, PostgresError> {
         let loss = Arc::new(Loss::default());
-        let Some(main) = Writer::try_acquire(main, &loss)? else { return Ok(None) };
-        let keys = keys.map_or_else(|| Ok(Some(Arc::clone(&main))), |keys| Writer::try_acquire(keys, &loss))?;
+        let Some(main) = acquire_writer(main, &loss)? else { return Ok(None) };
+        let keys = keys.map_or_else(|| Ok(Some(Arc::clone(&main))), |keys| acquire_writer(keys, &loss))?;
         let Some(keys) = keys else { return Ok(None) };
         let databases = Databases { main: Tables::Writer(Arc::clone(&main)), keys: Tables::Writer(Arc::clone(&keys)) };
         Ok(Some(Self { databases, epoch: main.epoch(), writers: vec![main, keys], loss }))
@@ -74,4 +74,11 @@ impl Lease {
     pub fn files(&self) -> Files {
         Files(self.databases.main.clone())
     }
+}
+
+/// Becomes the writer of one database, and starts to scrub it in the background.
+fn acquire_writer(servers: &Arc<Servers>, loss: &Arc<Loss>) -> Result<Option<Arc<Writer>>, PostgresError> {
+    let Some(writer) = Writer::try_acquire(servers, loss)? else { return Ok(None) };
+    scrub::start(&writer)?;
+    Ok(Some(writer))
 }

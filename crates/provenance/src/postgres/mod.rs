@@ -24,6 +24,7 @@ mod prefetched;
 mod progress;
 mod replica;
 mod scrub;
+mod scrub_queue;
 mod servers;
 mod settings;
 mod snapshot;

@@ -10,6 +10,7 @@ use super::connection::{Fault, Session};
 use super::layout::{FILES, KEY_SLOTS, STATE};
 use super::lock;
 use super::pages::Pages;
+use super::scrub_queue::DUE;
 use super::servers::Purpose;
 use super::tables::Tables;
 use super::writer::Writer;
@@ -21,19 +22,9 @@ const PERIOD: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// Rewriting blocks a table. Larger ones, except those of data keys, are left to autovacuum.
 const TABLE_BYTES_MAX: i64 = 64 << 20;
-/// Rows of [`STATE`]: this prefix and a random number -> family.
-const DUE: &[u8] = b"scrub/";
 
 /// A row that asks for a rewrite: its key and the family.
 type Request = (Vec<u8>, Vec<u8>);
-
-/// Asks for a family to be rewritten after this batch.
-pub(super) fn request(writes: &mut Writes, family: &str) {
-    // Distinct keys keep a running rewrite from taking a later request for its own.
-    let mut number = [0; 8];
-    let _ = aws_lc_rs::rand::fill(&mut number);
-    writes.set(STATE, &[DUE, &number].concat(), Some(family.as_bytes()));
-}
 
 /// Scrubs in the background until the lease ends.
 pub(super) fn start(writer: &Arc<Writer>) -> Result<(), Fault> {

@@ -11,7 +11,7 @@ use super::pool::Pool;
 use super::prefetched::Set;
 use super::writer::Writer;
 use super::writes::{Durability, Writes};
-use super::{Row, scrub};
+use super::{Row, scrub_queue};
 use crate::error::PostgresError;
 
 const RETRY_PERIOD: Duration = Duration::from_millis(200);
@@ -139,7 +139,7 @@ impl Tables {
     /// Has the deleted rows of a family taken out of the server's files, soon.
     pub(crate) fn scrub(&self, family: &str) -> Result<(), PostgresError> {
         let mut writes = Writes::default();
-        scrub::request(&mut writes, family);
+        scrub_queue::request(&mut writes, family);
         self.commit(writes, Durability::Deferred)
     }
 

@@ -92,7 +92,6 @@ impl Writer {
             loss,
             scrub_failure,
         });
-        super::scrub::start(&writer)?;
         Ok(Some(writer))
     }
 

@@ -1,0 +1,15 @@
+//! Records which tables have erased rows and must be rewritten.
+
+use super::layout::STATE;
+use super::writes::Writes;
+
+/// Rows of [`STATE`]: this prefix and a random number -> family.
+pub(super) const DUE: &[u8] = b"scrub/";
+
+/// Asks for a family to be rewritten after this batch.
+pub(super) fn request(writes: &mut Writes, family: &str) {
+    // Distinct keys keep a running rewrite from taking a later request for its own.
+    let mut number = [0; 8];
+    let _ = aws_lc_rs::rand::fill(&mut number);
+    writes.set(STATE, &[DUE, &number].concat(), Some(family.as_bytes()));
+}
