@@ -2,8 +2,6 @@
 
 use minicbor::{Decode, Encode};
 
-use crate::input::words::Word;
-
 /// A sector of Directive (EU) 2022/2555 (NIS2), annexes I and II.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
@@ -62,19 +60,4 @@ pub enum Sector {
     /// Research.
     #[n(17)]
     Research,
-}
-
-impl Sector {
-    /// The words that policies use.
-    pub const NAMES: &'static [&'static str] = Self::WORDS;
-
-    /// Its word.
-    pub fn name(self) -> &'static str {
-        self.word()
-    }
-
-    /// What a word stands for.
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::of_word(name)
-    }
 }

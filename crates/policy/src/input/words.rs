@@ -97,3 +97,18 @@ words! {
         DigitalProviders "digital-providers" Research "research"
     }
 }
+
+impl Sector {
+    /// The words that policies use.
+    pub const NAMES: &'static [&'static str] = Self::WORDS;
+
+    /// Its word.
+    pub fn name(self) -> &'static str {
+        self.word()
+    }
+
+    /// What a word stands for.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::of_word(name)
+    }
+}
