@@ -11,14 +11,13 @@ use serde_json::json;
 
 use super::labels::speaks_for_advisory;
 use super::repair::{fill, repair};
-use super::{Advisory, CsafVersion, Violation, is_csaf, units, validate, write_labels};
+use super::units::{self, CSAF_MEDIA_TYPE};
+use super::{Advisory, CsafVersion, Violation, is_csaf, validate, write_labels};
 use crate::fields;
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScope};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample};
 use crate::json::{self, JsonError, Value};
 
-/// The media type of advisories.
-pub const CSAF_MEDIA_TYPE: &str = "application/csaf+json";
 /// Largest advisory. It is validated in memory as a whole; the standard recommends 15 MB, and 50 MB from version 2.1 on.
 pub const DOCUMENT_BYTES_MAX: usize = 64 << 20;
 /// Violations that an error lists.

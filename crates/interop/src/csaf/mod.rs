@@ -11,7 +11,8 @@ mod units;
 mod validate;
 
 pub use advisory::{Advisory, file_name, file_uuid};
-pub use format::{CSAF_MEDIA_TYPE, CsafFormat, DOCUMENT_BYTES_MAX};
+pub use format::{CsafFormat, DOCUMENT_BYTES_MAX};
 pub use labels::{CsafLabels, CsafVersion, read_labels, write_labels};
 pub(crate) use labels::{is_csaf, read_document};
+pub use units::CSAF_MEDIA_TYPE;
 pub use validate::{SCHEMA, Violation, validate};

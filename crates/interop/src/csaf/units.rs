@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::advisory::{Advisory, file_name, file_uuid};
-use super::{CSAF_MEDIA_TYPE, labels};
+use super::labels;
 use crate::format::{ParseError, Parsed, Warning};
 use crate::json::Step::{Index, Key};
 use crate::json::{self, Part, Step, Value};
@@ -15,6 +15,9 @@ use crate::labelling::{Reading, Stated};
 
 /// Parts whose labels are reported one by one.
 const WARNED_PARTS_MAX: usize = 50;
+
+/// The media type of advisories.
+pub const CSAF_MEDIA_TYPE: &str = "application/csaf+json";
 
 /// The type of the items of a list that can be withheld one by one.
 fn item_type(list: &str) -> Option<&'static str> {

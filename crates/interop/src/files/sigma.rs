@@ -4,6 +4,7 @@ mod condition;
 mod detection;
 mod lint;
 mod regex;
+mod require;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -174,7 +175,7 @@ impl File<'_> {
         }
         // pySigma takes the result for a detection rule, whatever else it has.
         let is_plain = root.get("correlation").or(root.get("filter")).is_none();
-        lint::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
+        require::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
         check(&mut item.part, &root)?;
         root.get("title").and_then(Node::text).unwrap_or_default().clone_into(&mut item.part.name);
         if detection::has_aggregation(&root) {

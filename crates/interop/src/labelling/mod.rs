@@ -10,9 +10,9 @@ mod written;
 use cresset_protocol::object::marking::Marking;
 
 pub(crate) use conditions::condition_tags;
-pub(crate) use iep_terms::{LIMITS, read_term};
+pub(crate) use iep_terms::LIMITS;
 pub(crate) use label::{Label, is_invisible, look_alike, without_case_and_spaces};
-pub(crate) use stated::{Reading, Stated, is_restriction, printable};
+pub(crate) use stated::{Reading, Stated, is_restriction, printable, read_term};
 pub use stated_pap::states_pap_amber;
 pub use written::{Part, Written};
 pub(crate) use written::{colour_loss, four_colours, losses, narrowest_tlp};

@@ -10,6 +10,7 @@ use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole, Ma
 
 use crate::format::Warning;
 use crate::labelling::conditions::Condition;
+use crate::labelling::iep_terms::{LIMITS, pap_of};
 use crate::labelling::label::Label;
 
 /// Handling data as stated, defaults not filled in.
@@ -162,7 +163,7 @@ impl<'r> Reading<'r> {
             }
             Label::ChathamHouse => self.stated.strip_attribution = true,
             Label::Exercise => self.stated.exercise = true,
-            Label::Iep { field, value } => super::read_term(self, field, value),
+            Label::Iep { field, value } => read_term(self, field, value),
             Label::Other => self.condition(written),
         }
     }
@@ -246,4 +247,26 @@ pub(crate) fn is_restriction(tag: &str) -> bool {
 /// A label as a warning may show it: hostile text must not reach a terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.chars().take(80).flat_map(char::escape_default).collect()
+}
+
+/// Takes in one term.
+pub(crate) fn read_term(reading: &mut Reading<'_>, field: &str, value: &str) {
+    let label = match (field, value) {
+        ("tlp", colour) => Label::of_colour(colour),
+        ("permitted_actions", actions) => match pap_of(actions) {
+            Some(pap) => Label::Pap(pap),
+            None => Label::Held(HeldReason::UnknownLabel),
+        },
+        ("attribution" | "provider_attribution", "must-not") => Label::ChathamHouse,
+        ("attribution" | "provider_attribution", "must") => return reading.text("name the provider"),
+        ("affected_party_notifications", "must-not") => return reading.text("do not notify affected parties"),
+        ("unmodified_resale", "must-not") => return reading.text("do not resell unmodified"),
+        ("encrypt_in_transit", "must") => return reading.text("encrypt in transit"),
+        ("iep_version", "2.0" | "2") => Label::Other,
+        ("iep_version", _) => Label::Held(HeldReason::UnknownLabel),
+        (limit, "may") if LIMITS.contains(&limit) => Label::Other,
+        (limit, _) if LIMITS.contains(&limit) => Label::Held(HeldReason::UnknownLabel),
+        _ => Label::Other,
+    };
+    reading.label(label, value);
 }

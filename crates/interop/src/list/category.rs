@@ -1,16 +1,12 @@
 //! Whose hosts a row lists, by its category.
 
-use super::column::{Column, Meaning};
-use super::entry::Entry;
 use super::hint::{has_any, is_in, words};
 use crate::classification::Source;
 
 /// Longer cells are not categories.
 const CATEGORY_BYTES_MAX: usize = 60;
 /// In an abuse report these are the state of a victim. Vendors use them for kinds of malware, and for sites that serve it.
-const AMBIGUOUS: &str = "backdoor bot compromised hacked leak ransomware";
-/// Those of them that say nothing about an address either.
-const MALWARE_KINDS: &str = "backdoor ransomware";
+pub(super) const AMBIGUOUS: &str = "backdoor bot compromised hacked leak ransomware";
 const VICTIM_WORDS: &str = "accessible amplification amplifier amplifiers bots defaced drone drones exposed infected \
                             infections misconfigured unpatched victim victims vulnerable infiziert infizierte verwundbar \
                             verwundbare";
@@ -55,46 +51,4 @@ pub(super) fn is_of_victims(text: &str) -> bool {
     text.len() <= CATEGORY_BYTES_MAX
         && Source::of_category(text) == Some(Source::Victim)
         && !is_in(AMBIGUOUS, &text.to_lowercase())
-}
-
-/// What the cells of a row say about its hosts. In an abuse report, a row that says nothing is [`Source::Unknown`].
-pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool) -> Option<Source> {
-    let all = || columns.iter().zip(cells).map(|(column, cell)| (column, cell.as_str()));
-    let categories = || all().filter(|(column, _)| column.is_category).map(|(_, cell)| cell);
-    let remarks = || {
-        let is_remark = |column: &Column| matches!(column.meaning, Meaning::Ignore | Meaning::Comment | Meaning::Type);
-        all().filter(move |(column, _)| is_remark(column)).map(|(_, cell)| cell)
-    };
-    let has_address = || all().any(|(column, cell)| column.meaning.has_values() && super::cell::is_address(cell));
-    let counts = |cell: &str| {
-        is_abuse_report || !is_in(if has_address() { MALWARE_KINDS } else { AMBIGUOUS }, &cell.to_lowercase())
-    };
-    if categories().any(|cell| read(cell) == Some(Source::Victim) && counts(cell))
-        || remarks().any(is_of_victims) && has_address()
-    {
-        return Some(Source::Victim);
-    }
-    if !is_abuse_report {
-        return None;
-    }
-    let stated = match categories().next() {
-        Some(_) => categories().filter_map(read).find(|source| *source != Source::Unknown),
-        None => remarks().filter(|cell| !cell.contains(['.', ':'])).find_map(read),
-    };
-    Some(stated.unwrap_or(Source::Unknown))
-}
-
-/// Applies the category of a row to one of its values.
-pub(super) fn apply(source: Source, column: &Column, entry: Entry, is_abuse_report: bool) -> Entry {
-    match source {
-        _ if column.is_hostile => entry,
-        // It would take the row's comment abroad, and the hash of a certificate identifies its host.
-        Source::Victim if is_abuse_report && entry.is_digest() => Entry { type_name: "target-external", ..entry },
-        Source::Victim => entry.of_victim(),
-        Source::Attacker if entry.type_name == "ip-dst" && column.header == "source.ip" => {
-            Entry { type_name: "ip-src", ..entry }
-        }
-        Source::Unknown => Entry { has_unknown_role: !entry.is_evident() && !column.states_role(), ..entry },
-        _ => entry,
-    }
 }

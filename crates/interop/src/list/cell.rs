@@ -121,3 +121,10 @@ fn piece(text: &str) -> (&str, &str) {
 fn skip_separators(text: &str) -> &str {
     text.trim_start_matches(is_separator)
 }
+
+/// Characters of a column's or a sheet's name that are reported.
+pub(super) const NAME_CHARS_MAX: usize = 80;
+
+pub(super) fn short(name: &str) -> String {
+    name.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect()
+}

@@ -6,11 +6,10 @@ use std::str::FromStr;
 
 pub(super) use feeds::is_abuse_report;
 
-use super::cell::{self, is_blank};
+use super::cell::{self, is_blank, short};
 use super::entry::Entry;
 use super::hint::{self, Hint, has_any, is_in, words};
 use super::layout::ColumnUse;
-use super::report::short;
 use super::{handling, range};
 use crate::intake::IntakeError;
 use crate::intelmq::is_dotted_field;

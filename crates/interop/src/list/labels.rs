@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::{Pap, Tlp};
 use serde::Serialize;
 
-use super::report::short;
+use super::cell::short;
 use crate::extract::{CodePage, LegacyText};
 use crate::signs::{self, Signs};
 

@@ -7,11 +7,10 @@ use super::entry::{Doubt, Entry, is_sink};
 use super::event::Row;
 use super::hint::{self, Hint, words};
 use super::labels::in_remark;
-use super::{category, date, prose};
+use super::prose::{self, key_and_value};
+use super::{category, date};
 use crate::signs;
 
-/// Words before the colon of `Command and control IP address: …`.
-const PREFIX_WORDS_MAX: usize = 8;
 /// Words before the value of `C2 server 203.0.113.7`.
 const BARE_PREFIX_WORDS_MAX: usize = 3;
 /// With more words after a plain name, the line is a sentence that happens to begin with it.
@@ -40,14 +39,6 @@ pub(super) fn without_bullet(line: &str) -> &str {
 pub(super) fn respaced(text: &str) -> Cow<'_, str> {
     let text = crate::observable::join_value(text);
     if text.contains("<br") { text.replace("<br>", " ").replace("<br/>", " ").into() } else { text }
-}
-
-/// `Key: value`, where the key is a few words.
-pub(super) fn key_and_value(line: &str) -> Option<(&str, &str)> {
-    let (key, value) = line.split_once([':', '='])?;
-    let is_key =
-        !key.ends_with('[') && !value.starts_with("//") && key.split_whitespace().nth(PREFIX_WORDS_MAX).is_none();
-    is_key.then(|| (key.trim(), value.trim_start_matches('*').trim()))
 }
 
 /// The values of a line, if it has any that can be told from prose. The hint is that of its heading.

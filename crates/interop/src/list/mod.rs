@@ -24,6 +24,7 @@ mod range;
 mod reader;
 mod record;
 mod report;
+mod row_category;
 mod rows;
 mod section;
 mod table;

@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
+use super::cell::short;
 use super::decode::{Document, Kind};
 use super::hint::{names_others_machines, words};
 use super::labels::{Labels, in_prose};
 use super::neighbours::TextKind;
 use super::reader::Reader;
-use super::report::short;
 use crate::extract::{Piece, Place};
 use crate::intake::IntakeError;
 use crate::labelling::printable;

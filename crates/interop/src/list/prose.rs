@@ -4,7 +4,6 @@
 
 use super::entry::Entry;
 use super::hint::{self, Hint, has_any, is_in, words};
-use super::line::key_and_value;
 use crate::signs;
 
 /// Longer lines are prose.
@@ -145,4 +144,15 @@ fn is_heading(phrase: &str, has_topic: bool) -> bool {
             && unknown.iter().all(is_name)
             && !names_audience
             && !phrase.trim_end().ends_with(['.', '!', '?'])
+}
+
+/// Words before the colon of `Command and control IP address: …`.
+const PREFIX_WORDS_MAX: usize = 8;
+
+/// `Key: value`, where the key is a few words.
+pub(super) fn key_and_value(line: &str) -> Option<(&str, &str)> {
+    let (key, value) = line.split_once([':', '='])?;
+    let is_key =
+        !key.ends_with('[') && !value.starts_with("//") && key.split_whitespace().nth(PREFIX_WORDS_MAX).is_none();
+    is_key.then(|| (key.trim(), value.trim_start_matches('*').trim()))
 }

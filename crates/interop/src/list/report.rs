@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use super::cell::{NAME_CHARS_MAX, short};
 use super::labels::Labels;
 use super::layout::{ColumnUse, Layout, LineOutcome, LineRun, UnreadLine};
 use super::prose;
@@ -15,8 +16,6 @@ const UNREAD_LINES_MAX: usize = 1_000;
 const UNREAD_CHARS_MAX: usize = 4_000;
 /// Columns of all tables together that are reported.
 const COLUMNS_MAX: usize = 2_000;
-/// Characters of a column's or a sheet's name that are reported.
-const NAME_CHARS_MAX: usize = 80;
 
 /// A line of the file.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,10 +47,6 @@ pub(super) struct Report {
     unread_omitted: usize,
     pub(super) undated: usize,
     pub(super) notes: Vec<String>,
-}
-
-pub(super) fn short(name: &str) -> String {
-    name.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect()
 }
 
 /// A text as people can read it in any script, without the characters that control a terminal or reorder a line.

@@ -2,7 +2,8 @@
 
 use super::category;
 use super::hint::{self, Hint, has_any, words};
-use super::line::{ROLE_WORDS_MAX, is_comment, key_and_value, without_bullet};
+use super::line::{ROLE_WORDS_MAX, is_comment, without_bullet};
+use super::prose::key_and_value;
 use crate::signs;
 
 /// Words of a heading that has neither markup nor a colon.

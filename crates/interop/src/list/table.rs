@@ -11,7 +11,7 @@ use super::labels::{in_remark, restricting};
 use super::line::{self, ROLE_WORDS_MAX, is_comment};
 use super::record::{COLUMNS_MAX, SEPARATORS, Separator, is_decoration};
 use super::section::Section;
-use super::{category, date, handling, prose, range};
+use super::{date, handling, prose, range, row_category};
 use crate::classification::Source;
 use crate::intake::IntakeError;
 use crate::intelmq::is_dotted_field;
@@ -199,7 +199,7 @@ impl Table {
     /// Reads a row below the headings of a section.
     pub(super) fn row(&mut self, cells: &[String], section: &Section) -> TableRow {
         let has_category = self.columns.iter().any(|column| column.is_category);
-        let source = category::of_row(&self.columns, cells, self.is_abuse_report)
+        let source = row_category::of_row(&self.columns, cells, self.is_abuse_report)
             .filter(|source| *source != Source::Unknown || has_category || !section.is_of_attackers);
         let mut row = Row::default();
         let mut unread = None;
@@ -264,7 +264,7 @@ impl Table {
                     });
                     row.unread.extend((!entries.is_empty() && prose::is_unread_remark(&rest)).then(|| rest.clone()));
                     if let Some((source, column)) = source.zip(column) {
-                        let apply = |entry| category::apply(source, column, entry, self.is_abuse_report);
+                        let apply = |entry| row_category::apply(source, column, entry, self.is_abuse_report);
                         entries = entries.into_iter().map(apply).collect();
                     }
                     if section.is_of_victims() && !column.is_some_and(|column| column.is_hostile) {

@@ -163,3 +163,18 @@ pub(super) fn warnings(document: &Document<'_, '_>) -> Vec<Warning> {
 }
 
 const CAUSE_CHARS_MAX: usize = 400;
+
+impl<'a> Outside<'a> {
+    /// What the header of a document holds.
+    pub(super) fn of_header(document: &Document<'_, 'a>) -> Self {
+        let object = |value| OutsideObject {
+            value,
+            floor: None,
+            has_publisher_label: false,
+            is_foreign: false,
+            is_skipped: true,
+        };
+        let objects = objects(document).map(object).collect();
+        Self { objects, answers: document.answers(), ignores_missing: false }
+    }
+}

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::document::Document;
-use super::skipped;
 use crate::format::ParseError;
 use crate::json::{self, Value};
 
@@ -55,19 +54,6 @@ pub(super) struct OutsideObject<'a> {
 }
 
 impl<'a> Outside<'a> {
-    /// What the header of a document holds.
-    pub(super) fn of_header(document: &Document<'_, 'a>) -> Self {
-        let object = |value| OutsideObject {
-            value,
-            floor: None,
-            has_publisher_label: false,
-            is_foreign: false,
-            is_skipped: true,
-        };
-        let objects = skipped::objects(document).map(object).collect();
-        Self { objects, answers: document.answers(), ignores_missing: false }
-    }
-
     pub(super) fn of(document: &Document<'_, 'a>, stored: &'a Stored) -> Result<Self, ParseError> {
         let mut outside = Self::of_header(document);
         for StoredObject { json, floor, has_publisher_label, is_foreign } in &stored.objects {

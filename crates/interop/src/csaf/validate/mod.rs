@@ -9,6 +9,7 @@ mod node;
 mod products;
 mod profiles;
 mod shape;
+mod shape_check;
 mod structure;
 mod syntax;
 mod tracking;

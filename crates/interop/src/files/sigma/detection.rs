@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ipnet::IpNet;
 
-use super::lint::{ensure, is_among, required};
 use super::regex::{self, Refusal};
+use super::require::{ensure, is_among, required};
 use super::{condition, invalid};
 use crate::files::part::Fault;
 use crate::files::yaml::{Node, Type, Value};

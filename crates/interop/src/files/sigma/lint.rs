@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::require::{ensure, is_among, required};
 use super::{condition, detection, invalid};
 use crate::files::part::Fault;
 use crate::files::yaml::{Node, Type, Value};
@@ -45,18 +46,6 @@ pub(super) fn rule(root: &Node) -> Result<(), Fault> {
     let condition = required(filter, "condition")?;
     ensure(condition.is_string(), condition, "a filter's `condition` must be text")?;
     detection::check(filter, true)
-}
-
-pub(super) fn ensure(holds: bool, node: &Node, cause: &str) -> Result<(), Fault> {
-    if holds { Ok(()) } else { Err(invalid(node.at, cause)) }
-}
-
-pub(super) fn required<'n>(node: &'n Node, key: &str) -> Result<&'n Node, Fault> {
-    node.get(key).ok_or_else(|| invalid(node.at, &format!("`{key}` is missing")))
-}
-
-pub(super) fn is_among(word: &str, words: &str) -> bool {
-    words.split(' ').any(|known| known == word)
 }
 
 fn one_of(node: &Node, key: &str, words: &str) -> Result<(), Fault> {

@@ -14,8 +14,8 @@ mod xml;
 pub(super) use document::Document;
 pub(crate) use document::Kind;
 
+use super::cell::short;
 use super::labels::sign_in_other_code_page;
-use super::report::short;
 use super::{LIST_BYTES_MAX, workbook};
 use crate::extract::mail::{self, Role};
 use crate::extract::{

@@ -8,7 +8,7 @@ use super::document::Records;
 use super::xml::Element;
 use crate::extract::{Piece, Place};
 use crate::intake::IntakeError;
-use crate::list::report::short;
+use crate::list::cell::short;
 use crate::signs;
 use cresset_protocol::object::marking::Tlp;
 

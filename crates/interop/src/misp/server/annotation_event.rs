@@ -12,12 +12,11 @@
 
 use std::ops::RangeInclusive;
 
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use serde_json::{Value, json};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::Value;
 
-use super::annotations::creator;
 use super::number::derived_uuid;
-use super::{Fields, IndexEntry, Organisation, Target};
+use super::{Fields, IndexEntry};
 
 const PREFIX: [u8; 4] = [0xa2, 0x20, 0x7a, 0x7e];
 const VERSION_BYTE: u8 = 0x4a;
@@ -39,32 +38,10 @@ pub fn annotation_event_uuid(about: &ObjectUuid, hub: &ObjectUuid, organisation:
     compose(digest(&[&about.0]), digest(&[&about.0, &hub.0, &organisation.0]))
 }
 
-/// Title and document of a new, empty annotation event.
-pub fn new_annotation_event(
-    uuid: &ObjectUuid,
-    about: &Target,
-    organisation: &Organisation,
-    now: UnixSeconds,
-) -> (String, Vec<u8>) {
-    let title = format!("Notes and proposals on event {}", about.event.hyphenated());
-    let mut event = json!({
-        "uuid": uuid.hyphenated(),
-        "timestamp": now.to_string(),
-        "published": true,
-        "info": title,
-        "extends_uuid": about.event.hyphenated(),
-        "Orgc": creator(None, organisation),
-    });
-    if let Some(fields) = event.as_object_mut() {
-        about.restrict(fields, None);
-    }
-    (title, json!({ "Event": event }).to_string().into_bytes())
-}
-
 impl IndexEntry {
     /// The event that this one annotates, if it is an annotation event.
     pub fn annotated_event(&self) -> Option<ObjectUuid> {
-        annotated_event(&super::element::uuid_of(&self.event)?, &self.event)
+        annotated_event(&super::fields::uuid_of(&self.event)?, &self.event)
     }
 }
 

@@ -7,14 +7,15 @@ mod incoming;
 
 use std::collections::HashMap;
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
 use super::annotation_event::annotated_event;
-use super::element::{label, uuid_of};
+use super::element::label;
+use super::fields::uuid_of;
 use super::markings::ElementLabels;
 use super::tree::plain;
-use super::{Element, ElementKind, Fields, ServedEvent, is_true, members_mut, portable_uuid};
+use super::{Element, ElementKind, Fields, Organisation, ServedEvent, is_true, members_mut, portable_uuid};
 use crate::misp::Distribution;
 use crate::moment::local_time;
 
@@ -238,4 +239,26 @@ impl ServedEvent {
         drop_deleted(&mut self.fields);
         self.each_element_mut(&mut |_, _, fields| drop_deleted(fields));
     }
+}
+
+/// Title and document of a new, empty annotation event.
+pub fn new_annotation_event(
+    uuid: &ObjectUuid,
+    about: &Target,
+    organisation: &Organisation,
+    now: UnixSeconds,
+) -> (String, Vec<u8>) {
+    let title = format!("Notes and proposals on event {}", about.event.hyphenated());
+    let mut event = json!({
+        "uuid": uuid.hyphenated(),
+        "timestamp": now.to_string(),
+        "published": true,
+        "info": title,
+        "extends_uuid": about.event.hyphenated(),
+        "Orgc": creator(None, organisation),
+    });
+    if let Some(fields) = event.as_object_mut() {
+        about.restrict(fields, None);
+    }
+    (title, json!({ "Event": event }).to_string().into_bytes())
 }

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use thiserror::Error;
 
 use super::annotations::{creator, raise_distribution};
-use super::element::uuid_of;
+use super::fields::uuid_of;
 use super::galaxies::{TAG_PREFIX, apart};
 use super::number::derived_uuid;
 use super::revision::{each_element, mentions};

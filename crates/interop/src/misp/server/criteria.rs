@@ -7,15 +7,11 @@ mod selection;
 mod sightings;
 mod words;
 
-use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
-use thiserror::Error;
 
-use super::element::uuid_of;
-use super::terms::{Match, Terms};
-use super::{
-    Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, number_of, retain, text,
-};
+use super::fields::uuid_of;
+use super::terms::{CriteriaError, Match, Terms};
+use super::{Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, retain, text};
 use attributes::{AttributeCriteria, tag_names};
 use parameters::{Flag, Span, UNSUPPORTED, is_on, terms};
 
@@ -265,31 +261,6 @@ fn accept<const N: usize>(terms: &Option<Terms>, values: [&str; N]) -> bool {
     terms.as_ref().is_none_or(|terms| terms.accept(values.into_iter()))
 }
 
-/// An event as a request names it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum EventName {
-    /// By UUID.
-    Uuid(ObjectUuid),
-    /// By this server's number.
-    Number(u64),
-}
-
-impl EventName {
-    /// Reads a UUID or a number.
-    pub fn parse(text: &str) -> Option<Self> {
-        let uuid = ObjectUuid::parse_hyphenated(text).ok().map(Self::Uuid);
-        uuid.or_else(|| text.parse().ok().map(Self::Number))
-    }
-
-    /// Whether an event has it.
-    pub fn is_of(self, uuid: &ObjectUuid) -> bool {
-        match self {
-            Self::Uuid(own) => own == *uuid,
-            Self::Number(number) => number == legacy_number_of(uuid) || number == number_of(uuid),
-        }
-    }
-}
-
 /// Names of tags that somebody looks for.
 #[derive(Clone, Debug)]
 pub struct TagCriteria(Terms);
@@ -307,40 +278,4 @@ impl TagCriteria {
     pub fn accept(&self, name: &str) -> bool {
         self.0.accept([name].into_iter())
     }
-}
-
-/// Why a search is refused.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum CriteriaError {
-    /// Too many terms.
-    #[error("too many search terms: search in parts")]
-    TooMany,
-    /// Neither AND, OR nor NOT.
-    #[error("search terms are combined with AND, OR and NOT")]
-    Operator,
-    /// Not a time.
-    #[error("invalid time in `{0}`: expected POSIX seconds, a date such as 2026-12-24, or a span such as 7d")]
-    Time(String),
-    /// Not a number.
-    #[error("invalid `{0}`: expected a number")]
-    Number(&'static str),
-    /// No tag is looked for.
-    #[error("`tagname` is missing")]
-    NoName,
-    /// A sighting of nothing.
-    #[error("a sighting names its attribute by `id` or `uuid`, or a `value`")]
-    NoSubject,
-    /// This server cannot look at it.
-    #[error("this server cannot search by `{0}`: leave it out")]
-    Unsupported(&'static str),
-    /// A parameter that this server does not know.
-    #[error("unknown or unsupported parameter `{0}`: correct it or leave it out")]
-    Unknown(String),
-    /// A parameter and the values that it takes.
-    #[error("invalid `{0}`: expected {1}")]
-    Invalid(&'static str, &'static str),
-    /// Two names of one filter.
-    #[error("`{0}` and `{1}` are the same filter: give only one of them")]
-    Conflict(String, String),
 }

@@ -2,11 +2,12 @@
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
-use super::element::uuid_of as uuid_of_fields;
+use super::fields::uuid_of as uuid_of_fields;
 use super::newcomers::Newcomers;
 use super::tokens::Tokens;
+use super::tree::Element;
 use super::values::uuid_of;
-use super::{ElementKind, EventName, Fields, ServedEvent, members};
+use super::{ElementKind, EventName, ServedEvent, members};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse};
 use crate::misp::{WRAPPER, not_misp};
@@ -99,17 +100,6 @@ pub enum Edit<'e> {
     },
     /// It loses a tag.
     Untag(&'e str),
-}
-
-/// An element of an event, or the event itself.
-#[derive(Clone, Debug)]
-pub struct Element<'e> {
-    /// As it is shown.
-    pub fields: &'e Fields,
-    /// What it is nested in.
-    pub(super) parent: Option<&'e Fields>,
-    /// Kinds and identities on the way to it, from the event on.
-    pub(super) path: Vec<(ElementKind, ObjectUuid)>,
 }
 
 impl ServedEvent {

@@ -4,6 +4,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::conform::conform_tags;
+use super::fields::uuid_of;
 use super::markings::{ElementLabels, Markings};
 use super::number::{Numbering, derived_uuid, number_of_name};
 use super::{Fields, members_mut};
@@ -145,19 +146,5 @@ pub(super) fn append(element: &mut Fields, list: &str, member: Value) {
     match element.entry(list).or_insert(Value::Null) {
         Value::Array(members) => members.push(member),
         other => *other = Value::Array(vec![member]),
-    }
-}
-
-pub(super) fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
-}
-
-/// Whether a flag is set, in any of the forms in which MISP writes it.
-pub fn is_true(flag: Option<&Value>) -> bool {
-    match flag {
-        Some(Value::Bool(flag)) => *flag,
-        Some(Value::Number(number)) => number.as_f64() != Some(0.0),
-        Some(Value::String(text)) => text == "1" || text.eq_ignore_ascii_case("true"),
-        _ => false,
     }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use serde_json::Value;
 
-use super::element::{label, set_defaults, uuid_of};
+use super::element::{label, set_defaults};
+use super::fields::uuid_of;
 use super::markings::{ElementLabels, Markings};
 use super::number::derived_uuid;
 use super::portable::{make_portable, portable_uuid};

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::element::{label, uuid_of};
+use super::element::label;
+use super::fields::uuid_of;
 use super::{EventName, Fields, IndexEntry, ServedEvent, is_true, members, number_of};
 
 /// What the names of clusters' tags begin with.

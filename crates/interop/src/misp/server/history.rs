@@ -13,15 +13,14 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
 use super::deleted::{DELETED, TEMPLATE, empty_file, has_file, nothing_said};
-use super::element::{append, uuid_of};
+use super::element::append;
+use super::fields::{timestamp_of, uuid_of};
 use super::for_server::unstamp_attributes;
-use super::outline::{Outline, Outlined};
+use super::outline::{IN_OBJECT, Outline, Outlined};
 use super::tree::plain;
 use super::{DELETABLE, DocumentWriter, Fields, ServedEvent, is_true, members, members_mut};
 use crate::misp::portions::CONTENT;
 
-/// The lists of an object.
-pub(super) const IN_OBJECT: [&str; 2] = ["Attribute", "ObjectReference"];
 /// Distribution of a tombstone. Servers behind the reader may still be entitled to the element, and would delete it if they heard of this.
 const OWN_ORGANISATION: &str = "0";
 
@@ -280,10 +279,6 @@ impl History {
         self.add_removals(uuid, element, &mut fields);
         fields.into()
     }
-}
-
-pub(super) fn timestamp_of(element: &Fields) -> u64 {
-    element.get("timestamp").and_then(|time| time.as_u64().or_else(|| time.as_str()?.parse().ok())).unwrap_or_default()
 }
 
 /// The digit of an element's distribution.

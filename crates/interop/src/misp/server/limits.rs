@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::Fields;
-use super::element::uuid_of;
+use super::fields::uuid_of;
 use super::markings::Markings;
 use crate::misp::Distribution;
 

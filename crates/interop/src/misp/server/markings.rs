@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
-use super::element::uuid_of;
+use super::fields::uuid_of;
 use super::restricted_parts::restrict_by_parts;
 use super::{Fields, ServedEvent};
 use crate::labelling::condition_tags;

@@ -16,6 +16,8 @@ mod document;
 mod draft;
 mod edits;
 mod element;
+mod event_name;
+mod fields;
 mod for_server;
 mod freetext;
 mod galaxies;
@@ -58,19 +60,19 @@ use element::{Around, set_defaults};
 use markings::Markings;
 
 pub use crate::moment::in_seconds;
-pub use annotation_event::{annotation_event_uuid, annotation_events, is_annotation_event, new_annotation_event};
-pub use annotations::{Annotation, AnnotationError, Annotator, NewAnnotation, Target};
+pub use annotation_event::{annotation_event_uuid, annotation_events, is_annotation_event};
+pub use annotations::{Annotation, AnnotationError, Annotator, NewAnnotation, Target, new_annotation_event};
 pub use clusters::{ClusterError, CustomCluster, PushedClusters};
 pub use contribution::{Contribution, Creator};
 pub use criteria::{
-    Criteria, CriteriaError, EventName, Feature, Order, Page, Scope, Selection, SightingCriteria, SortKey, TagCriteria,
-    refuse_unknown,
+    Criteria, Feature, Order, Page, Scope, Selection, SightingCriteria, SortKey, TagCriteria, refuse_unknown,
 };
 pub use deleted::{DELETABLE, DELETED, empty_file, forget_all, forget_deleted, has_file, nothing_said};
 pub use distribution::lower_distribution;
 pub use document::DocumentWriter;
-pub use edits::{Addition, Edit, Element, ElementList};
-pub use element::is_true;
+pub use edits::{Addition, Edit, ElementList};
+pub use event_name::EventName;
+pub use fields::is_true;
 pub use for_server::unstamp_deleted_objects;
 pub(crate) use freetext::indicator;
 pub use freetext::{Indicator, indicators};
@@ -91,7 +93,8 @@ pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_f
 pub use suricata::{RULES_HEADING, suricata_rules};
 pub use table::Table;
 pub use taxonomy::{Taxonomy, TaxonomyError};
-pub use tree::ElementKind;
+pub use terms::CriteriaError;
+pub use tree::{Element, ElementKind};
 
 /// A JSON object.
 pub type Fields = Map<String, Value>;
@@ -301,7 +304,7 @@ fn organisation(organisation: &Organisation) -> Fields {
 
 /// An organisation that the event names, under a number of this server.
 fn numbered(mut organisation: Fields) -> Fields {
-    let uuid = element::uuid_of(&organisation)
+    let uuid = fields::uuid_of(&organisation)
         .unwrap_or_else(|| number::derived_uuid(&[b"organisation", text(&organisation, "name").as_bytes()]));
     // Stored events may name a hub by its id.
     let uuid = portable_uuid(&uuid);

@@ -3,8 +3,7 @@
 use cresset_protocol::ids::ObjectUuid;
 
 use super::deleted::has_file;
-use super::element::uuid_of;
-use super::history::{IN_OBJECT, timestamp_of};
+use super::fields::{timestamp_of, uuid_of};
 use super::tree::plain;
 use super::{DELETABLE, Fields, ServedEvent, members};
 
@@ -16,6 +15,9 @@ const INNER: u8 = 0x80;
 const FILE: u8 = 0x40;
 /// One element: the number of its list, its UUID and its timestamp.
 const ELEMENT_BYTES: usize = 1 + 16 + 8;
+
+/// The lists of an object.
+pub(super) const IN_OBJECT: [&str; 2] = ["Attribute", "ObjectReference"];
 
 /// The kind, UUID and timestamp of each element of an event, and none of its content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,8 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use super::element::{append, uuid_of};
+use super::element::append;
+use super::fields::uuid_of;
 use super::{CriteriaError, EventName, Fields, Numbering, Organisation, ServedEvent, members_mut, moment, number_of};
 use crate::sightings::{Sighting, SightingKind};
 

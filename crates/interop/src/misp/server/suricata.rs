@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::element::uuid_of;
+use super::fields::uuid_of;
 use super::number::derived_uuid;
 use super::{Fields, is_true};
 use crate::observable::plain_value;

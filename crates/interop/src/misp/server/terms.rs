@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
+use thiserror::Error;
 
-use super::CriteriaError;
 use crate::observable::{Observable, refanged};
 
 /// Terms of one field of a search.
@@ -198,6 +198,42 @@ fn matches(pieces: &[String], value: &str) -> bool {
         rest = rest.get(at + piece.len()..).unwrap_or_default();
     }
     rest.ends_with(last.as_str())
+}
+
+/// Why a search is refused.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum CriteriaError {
+    /// Too many terms.
+    #[error("too many search terms: search in parts")]
+    TooMany,
+    /// Neither AND, OR nor NOT.
+    #[error("search terms are combined with AND, OR and NOT")]
+    Operator,
+    /// Not a time.
+    #[error("invalid time in `{0}`: expected POSIX seconds, a date such as 2026-12-24, or a span such as 7d")]
+    Time(String),
+    /// Not a number.
+    #[error("invalid `{0}`: expected a number")]
+    Number(&'static str),
+    /// No tag is looked for.
+    #[error("`tagname` is missing")]
+    NoName,
+    /// A sighting of nothing.
+    #[error("a sighting names its attribute by `id` or `uuid`, or a `value`")]
+    NoSubject,
+    /// This server cannot look at it.
+    #[error("this server cannot search by `{0}`: leave it out")]
+    Unsupported(&'static str),
+    /// A parameter that this server does not know.
+    #[error("unknown or unsupported parameter `{0}`: correct it or leave it out")]
+    Unknown(String),
+    /// A parameter and the values that it takes.
+    #[error("invalid `{0}`: expected {1}")]
+    Invalid(&'static str, &'static str),
+    /// Two names of one filter.
+    #[error("`{0}` and `{1}` are the same filter: give only one of them")]
+    Conflict(String, String),
 }
 
 #[cfg(test)]

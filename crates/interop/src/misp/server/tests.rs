@@ -70,7 +70,7 @@ fn an_event_is_completed_for_clients_that_know_servers_only() {
         assert_eq!(attribute["event_id"], fields["id"]);
         let object_id = object.map_or(json!("0"), |object| object["id"].clone());
         assert_eq!(attribute["object_id"], object_id);
-        assert!(element::uuid_of(attribute).is_some());
+        assert!(fields::uuid_of(attribute).is_some());
     }
 }
 

@@ -3,9 +3,20 @@
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::element::uuid_of;
+use super::fields::uuid_of;
 use super::number::derived_uuid;
-use super::{Element, EventName, Fields, ServedEvent, is_true, members, members_mut, number_of};
+use super::{EventName, Fields, ServedEvent, is_true, members, members_mut, number_of};
+
+/// An element of an event, or the event itself.
+#[derive(Clone, Debug)]
+pub struct Element<'e> {
+    /// As it is shown.
+    pub fields: &'e Fields,
+    /// What it is nested in.
+    pub(super) parent: Option<&'e Fields>,
+    /// Kinds and identities on the way to it, from the event on.
+    pub(super) path: Vec<(ElementKind, ObjectUuid)>,
+}
 
 /// What an element of an event is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -7,61 +7,11 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
 
+use super::class::Class;
 use super::{Graph, Node};
 use crate::stix::lattice::{restriction, with, with_fixed_deadline};
-
-/// What the index knows of a marking. Ordered so that a mix of markings has the greatest of their classes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Class {
-    /// A stated TLP and nothing else.
-    Plain(Tlp),
-    /// A stated TLP with further limits, such as a sharing group, terms of use or a victim.
-    Limited,
-    /// Unlabelled, held, or with an unknown identifier: another object or an answer may release it.
-    Open,
-}
-
-impl Class {
-    /// The class of a marking.
-    pub fn of(marking: &Marking) -> Self {
-        let role = marking.identifier_role;
-        if marking.tlp_is_default || marking.held.is_some() || role == Some(IdentifierRole::Unknown) {
-            return Self::Open;
-        }
-        let pap = marking.pap.min(Pap::Amber);
-        let identifier_role = role.min(Some(IdentifierRole::Attacker));
-        let is_plain = **marking == Handling { pap, identifier_role, ..Handling::new(marking.tlp) };
-        if is_plain { Self::Plain(marking.tlp) } else { Self::Limited }
-    }
-
-    pub(super) fn all() -> impl Iterator<Item = Self> {
-        Tlp::ALL.into_iter().map(Self::Plain).chain([Self::Limited, Self::Open])
-    }
-
-    /// Whether it may keep something from a hub.
-    pub(super) fn is_restricted(self) -> bool {
-        self > Self::Plain(Tlp::Green)
-    }
-
-    /// Whether a marking of this class may be stricter in some respect than one of the other.
-    fn may_tighten(self, other: Self) -> bool {
-        self > other || (other >= Self::Limited && self > Self::Plain(Tlp::Clear))
-    }
-
-    fn number(self) -> u8 {
-        match self {
-            Self::Plain(Tlp::Clear) => 0,
-            Self::Plain(Tlp::Green) => 1,
-            Self::Plain(Tlp::Amber) => 2,
-            Self::Plain(Tlp::AmberStrict) => 3,
-            Self::Plain(Tlp::Red) => 4,
-            Self::Limited => 5,
-            Self::Open => 6,
-        }
-    }
-}
 
 /// What a document has to do with an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -3,6 +3,7 @@
 //! A [`Graph`] is read from units, so a stored document and a new one look alike. It gives the [`Link`]s under which the document is
 //! indexed, and those under which its neighbours are found. The neighbours form a [`Context`], in which the document is parsed.
 
+mod class;
 mod context;
 mod floors;
 mod link;
@@ -19,9 +20,10 @@ use cresset_protocol::object::cti::{PathStep, Unit};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
+pub use class::Class;
 pub use context::{Context, Standing};
 pub use floors::keep_markings;
-pub use link::{Class, Link, Relation, Variant};
+pub use link::{Link, Relation, Variant};
 pub use node::Node;
 pub use restate::{
     Identity, as_tightening, documents, identities, is_reassessed, is_tightening, may_have_label, reassessed, renamed,

@@ -11,7 +11,6 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use jiff::Timestamp;
 
 use super::Class;
-use super::statement::Statement;
 use crate::fields::text;
 use crate::json::{self, is_derived, keys};
 use crate::stix::definition::id_of_colour;
@@ -27,6 +26,16 @@ const EXTENSION: &str = "extension-definition--";
 const CATALOG_TYPES: [&str; 2] = ["attack-pattern", "vulnerability"];
 /// Further types that unrelated reports have in common.
 const KNOWLEDGE_TYPES: [&str; 6] = ["campaign", "course-of-action", "intrusion-set", "malware", "threat-actor", "tool"];
+
+/// What the text of an object says about its handling, apart from terms of use and the publisher's label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Statement {
+    Nothing,
+    /// A TLP for the whole object, and nothing else.
+    Tlp(Tlp),
+    /// Any other restriction, a sign of one, or something unreadable.
+    Other,
+}
 
 /// One version of a STIX object.
 pub struct Node {

@@ -7,7 +7,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
-use super::statement::Statement;
+use super::node::Statement;
 use super::{Class, Graph, Link, Node, Relation};
 
 /// What the references in a document say about ids, whether it has their objects or not.

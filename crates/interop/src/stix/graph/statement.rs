@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
-use super::node::json_of;
+use super::node::{Statement, json_of};
 use super::{Graph, Node};
 use crate::format::{Parsed, Warning};
 use crate::labelling::Stated;
@@ -18,16 +18,6 @@ use crate::stix::survey::stated_role;
 use crate::stix::validate::split_id;
 use crate::stix::{STIX_MEDIA_TYPE, StixFormat};
 use crate::{json, signs};
-
-/// What the text of an object says about its handling, apart from terms of use and the publisher's label.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Statement {
-    Nothing,
-    /// A TLP for the whole object, and nothing else.
-    Tlp(Tlp),
-    /// Any other restriction, a sign of one, or something unreadable.
-    Other,
-}
 
 impl Statement {
     fn of(mut stated: Stated) -> Self {

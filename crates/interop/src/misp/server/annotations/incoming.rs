@@ -6,7 +6,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 use thiserror::Error;
 
-use super::super::element::uuid_of;
+use super::super::fields::uuid_of;
 use super::super::tree::{pick, plain};
 use super::super::{ElementKind, Fields, Organisation};
 use super::Annotation;

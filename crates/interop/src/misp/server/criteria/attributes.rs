@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use super::parameters::{Flag, Span, is_on, terms};
-use super::{CriteriaError, Scope, accept, text};
+use super::{Scope, accept, text};
 use crate::misp::server::conform::ORIGINAL;
-use crate::misp::server::terms::{Match, Terms};
+use crate::misp::server::terms::{CriteriaError, Match, Terms};
 use crate::misp::server::{Fields, is_true, members};
 use crate::observable::{spellings, split_composite};
 

@@ -5,8 +5,9 @@ use std::cmp::Reverse;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::Value;
 
+use super::Scope;
 use super::parameters::given;
-use super::{CriteriaError, Scope};
+use crate::misp::server::terms::CriteriaError;
 use crate::misp::server::{Fields, is_true, moment};
 
 const EVENT_FIELDS: [&str; 12] = [

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::{CriteriaError, Page};
-use crate::misp::server::terms::{Match, Terms};
+use super::Page;
+use crate::misp::server::terms::{CriteriaError, Match, Terms};
 use crate::misp::server::{Fields, moment};
 
 /// What [`super::Criteria`] reads.

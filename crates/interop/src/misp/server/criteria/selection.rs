@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
-use super::{Criteria, EventName};
+use super::Criteria;
+use crate::misp::server::event_name::EventName;
 use crate::misp::server::terms::Terms;
 use crate::misp::server::{ElementKind, moment};
 

@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use super::parameters::{Span, given, page, refuse_others, terms};
-use super::{CriteriaError, EventName, Match, Page, Terms, accept, is_true};
+use super::{Match, Page, Terms, accept, is_true};
+use crate::misp::server::event_name::EventName;
+use crate::misp::server::terms::CriteriaError;
 use crate::misp::server::{Fields, ServedSighting, legacy_number_of, number_of};
 
 /// Events or attributes in one search.

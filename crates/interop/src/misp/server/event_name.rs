@@ -1,0 +1,30 @@
+//! How a request identifies an event or an element.
+
+use cresset_protocol::ids::ObjectUuid;
+
+use super::{legacy_number_of, number_of};
+
+/// An event as a request names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum EventName {
+    /// By UUID.
+    Uuid(ObjectUuid),
+    /// By this server's number.
+    Number(u64),
+}
+
+impl EventName {
+    /// Reads a UUID or a number.
+    pub fn parse(text: &str) -> Option<Self> {
+        let uuid = ObjectUuid::parse_hyphenated(text).ok().map(Self::Uuid);
+        uuid.or_else(|| text.parse().ok().map(Self::Number))
+    }
+
+    /// Whether an event has it.
+    pub fn is_of(self, uuid: &ObjectUuid) -> bool {
+        match self {
+            Self::Uuid(own) => own == *uuid,
+            Self::Number(number) => number == legacy_number_of(uuid) || number == number_of(uuid),
+        }
+    }
+}
