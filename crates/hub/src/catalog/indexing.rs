@@ -13,9 +13,9 @@ use cresset_provenance::catalog::CatalogEntry;
 use cresset_provenance::objects::{NewObject, ObjectRecord};
 use cresset_provenance::{NewPayload, StoreError};
 
+use super::collector::{Collector, Identity};
 use super::stored_view::{self, SMALL_BYTES_MAX};
 use super::summary::{Summary, Verified};
-use super::terms::{Collector, Identity};
 use super::{Catalog, title};
 
 /// Objects that are looked up at a time.

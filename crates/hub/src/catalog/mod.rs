@@ -3,6 +3,7 @@
 //! The catalog applies no policy. Gateways read through [`crate::access`].
 
 mod additions;
+mod collector;
 mod earlier_words;
 mod feed;
 mod find;
@@ -43,6 +44,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::watch;
 
+pub(crate) use collector::Identity;
 pub use feed::Feed;
 pub use find::{Found, Matcher, Order};
 pub use follower::{Follower, Removal};
@@ -52,7 +54,6 @@ pub use origins::Transferred;
 use stored_view::StoredViewError;
 pub use summary::{Classification, Summary, SummaryTag, source_name, title};
 use terms::Hasher;
-pub(crate) use terms::Identity;
 pub use terms::{ELEMENT_PREFIX_BYTES, Term};
 pub use timeline::Timeline;
 pub use words::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN};

@@ -1,26 +1,19 @@
 //! What the index finds an object by.
 
-use std::collections::BTreeSet;
-
-use cresset_interop::fields::texts;
-use cresset_interop::observable::{IndexKey, Sought, mentioned_in, of_unit_in, readings, values_in};
+use cresset_interop::observable::{IndexKey, Sought, readings};
 use cresset_interop::stix::graph::{Link, Variant};
 use cresset_interop::topic::Topic;
 use cresset_interop::words::Phrase;
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
-use cresset_protocol::object::schema::{FieldRoles, Schema};
-use cresset_provenance::catalog::{CatalogEntry, Term as Hashed, TermHasher};
-
-use super::words::WordCollector;
+use cresset_provenance::catalog::{Term as Hashed, TermHasher};
 
 /// Bytes of a UUID by which an element can be found, too.
 pub const ELEMENT_PREFIX_BYTES: usize = 6;
 
 // Kinds of term. They are stored; lower numbers are those of `IndexKind`.
-const TAG: u8 = 32;
-const TYPE: u8 = 33;
+pub(super) const TAG: u8 = 32;
+pub(super) const TYPE: u8 = 33;
 const ELEMENT: u8 = 34;
 const TLP: u8 = 35;
 const ORIGIN: u8 = 36;
@@ -62,15 +55,6 @@ impl Term {
     pub(super) const fn needs_words(&self) -> bool {
         matches!(self, Self::Words(_) | Self::Topic(_) | Self::Sector(_))
     }
-}
-
-/// What the index needs to know of an object besides its units.
-#[derive(Clone, Copy)]
-pub(crate) struct Identity<'a> {
-    pub(crate) uuid: ObjectUuid,
-    pub(crate) version: ObjectVersion,
-    pub(crate) origin: HubId,
-    pub(crate) format: &'a str,
 }
 
 /// Hashes terms for one store.
@@ -148,12 +132,12 @@ impl Hasher<'_> {
         keys.iter().map(|key| self.key(key)).collect()
     }
 
-    fn key(self, key: &IndexKey) -> Hashed {
+    pub(super) fn key(self, key: &IndexKey) -> Hashed {
         let levels: Vec<_> = key.levels.iter().map(|(bytes, width)| (bytes.as_slice(), *width)).collect();
         self.0.nested(key.kind as u8, &levels)
     }
 
-    fn name(self, kind: u8, name: &str) -> Hashed {
+    pub(super) fn name(self, kind: u8, name: &str) -> Hashed {
         self.0.term(kind, name.trim().to_lowercase().as_bytes())
     }
 
@@ -162,62 +146,10 @@ impl Hasher<'_> {
     }
 
     /// Of a whole UUID or of its prefix.
-    fn element(self, uuid: &[u8]) -> Hashed {
+    pub(super) fn element(self, uuid: &[u8]) -> Hashed {
         match uuid.get(..ELEMENT_PREFIX_BYTES).filter(|prefix| *prefix != uuid) {
             Some(prefix) => self.0.nested(ELEMENT, &[(prefix, 3), (uuid, 4)]),
             None => self.0.nested(ELEMENT, &[(uuid, 3)]),
         }
-    }
-}
-
-/// Adds the terms of an object to its entry, unit by unit.
-pub(super) struct Collector<'a> {
-    hasher: Hasher<'a>,
-    schema: &'a dyn Schema,
-    entry: CatalogEntry,
-    words: WordCollector<'a>,
-    /// Repeated by most units, and hashed once.
-    types: BTreeSet<String>,
-    tlps: BTreeSet<Tlp>,
-}
-
-impl<'a> Collector<'a> {
-    pub(super) fn new(
-        hasher: Hasher<'a>,
-        schema: &'a dyn Schema,
-        identity: Identity<'_>,
-        mut entry: CatalogEntry,
-    ) -> Self {
-        entry.add_common(hasher.origin(&identity.origin));
-        entry.add_common(hasher.format(identity.format));
-        entry.add(hasher.element(&identity.uuid.0));
-        let words = WordCollector::new(hasher, schema);
-        Self { hasher, schema, entry, words, types: BTreeSet::new(), tlps: BTreeSet::new() }
-    }
-
-    pub(super) fn add(&mut self, unit: &Unit) {
-        let Self { hasher, schema, entry, words, .. } = self;
-        words.add(unit, entry);
-        if self.tlps.insert(unit.marking.tlp) {
-            entry.add_common(hasher.tlp(unit.marking.tlp));
-        }
-        if unit.kind == UnitKind::Tag {
-            return texts(*schema, unit, FieldRoles::LABEL).for_each(|name| entry.add_common(hasher.name(TAG, &name)));
-        }
-        if unit.kind != UnitKind::Container && !self.types.contains(&unit.type_name) {
-            entry.add_common(hasher.name(TYPE, &unit.type_name));
-            self.types.insert(unit.type_name.clone());
-        }
-        unit.uuid.iter().for_each(|uuid| entry.add(hasher.element(&uuid.0)));
-        // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
-        let folded = values_in(*schema, unit).filter(|value| !value.is_ascii());
-        let folded = folded.flat_map(|value| readings(&value.to_lowercase()));
-        for observable in of_unit_in(*schema, unit).into_iter().chain(folded).chain(mentioned_in(*schema, unit)) {
-            entry.add(hasher.key(&observable.index_key()));
-        }
-    }
-
-    pub(super) fn finish(self) -> CatalogEntry {
-        self.entry
     }
 }

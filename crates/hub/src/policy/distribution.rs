@@ -7,7 +7,7 @@ use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::PolicyDigest;
 use cresset_provenance::{Store, StoreError};
 
-use super::{Policy, selection};
+use super::{Policy, history};
 use crate::error::{ErrorKind, ServiceError};
 
 /// Asks connected hubs in turn. Returns whether the bundle was fetched.
@@ -40,7 +40,7 @@ pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result
 
 /// Serves the consortium's bundle. National bundles are never served.
 pub fn serve(policy: &Policy, digest: &PolicyDigest) -> Result<Vec<u8>, Refusal> {
-    let bundle = selection::stored(&policy.store, digest).map_err(|error| {
+    let bundle = history::stored(&policy.store, digest).map_err(|error| {
         tracing::error!(%error, "a policy bundle cannot be read");
         Refusal::Failed
     })?;

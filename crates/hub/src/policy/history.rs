@@ -1,6 +1,6 @@
 //! The history of policy changes, read from the local log and its earlier generations.
 
-use cresset_policy::Layer;
+use cresset_policy::{Layer, PolicyBundle};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, PolicyDigest, TreeSize, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
@@ -11,7 +11,6 @@ use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::Policy;
-use super::selection::stored;
 
 /// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
@@ -170,4 +169,10 @@ pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreErr
         store.cursors.set_cursor(&name, &codec::encode(&history))?;
     }
     Ok(history.changes)
+}
+
+/// A stored bundle.
+pub fn stored(store: &Store, digest: &PolicyDigest) -> Result<Option<PolicyBundle>, StoreError> {
+    let bytes = store.policies.policy(digest)?;
+    Ok(bytes.and_then(|bytes| PolicyBundle::from_bytes(&bytes).ok()).filter(|bundle| bundle.digest() == *digest))
 }

@@ -31,10 +31,10 @@ use crate::membership::{Membership, Snapshot};
 pub use crate::policy::error::PolicyError;
 pub use change::{run, settle, share};
 pub use distribution::{ImportError, import, serve};
+pub use history::stored;
 pub(crate) use outdated::log_is_back;
 pub use outdated::take_back;
 pub(crate) use selection::reinstate_bundles;
-pub use selection::stored;
 
 /// The policy in force.
 pub struct Policy {

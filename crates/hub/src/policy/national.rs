@@ -9,8 +9,8 @@ use thiserror::Error;
 
 use super::Policy;
 use super::change::log_and_enact;
-use super::history::{self, Generations};
-use super::selection::{self, Selection, stored};
+use super::history::{self, Generations, stored};
+use super::selection::{self, Selection};
 use crate::error::{ErrorKind, ServiceError};
 use crate::log::two_person::{Consent, OperatorApproval, SignInMethod};
 use crate::policy::error::PolicyError;

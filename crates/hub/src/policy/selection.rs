@@ -5,7 +5,7 @@ use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
 use cresset_protocol::ids::{LogId, PolicyDigest};
 use cresset_provenance::{Store, StoreError};
 
-use super::history::{self, Change, Generations};
+use super::history::{self, Change, Generations, stored};
 use crate::membership::Membership;
 use crate::policy::error::PolicyError;
 
@@ -123,10 +123,4 @@ pub(crate) fn reinstate_bundles(store: &Store) -> Result<(), StoreError> {
         }
     }
     Ok(())
-}
-
-/// A stored bundle.
-pub fn stored(store: &Store, digest: &PolicyDigest) -> Result<Option<PolicyBundle>, StoreError> {
-    let bytes = store.policies.policy(digest)?;
-    Ok(bytes.and_then(|bytes| PolicyBundle::from_bytes(&bytes).ok()).filter(|bundle| bundle.digest() == *digest))
 }

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use cresset_policy::MarkingClass;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
 
 use super::derived::{container_class, lacking};
-use super::report::countries;
 use super::response::{AffectedObject, Effect};
 use super::{Planned, Publisher, narrowing};
 use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
+use crate::membership::Snapshot;
 
 /// What a planned version does to the earlier ones of its object, and to what is derived from those.
 pub(super) fn describe(service: &Publisher, planned: &Planned, effect: Effect) -> Result<AffectedObject, StoreError> {
@@ -55,4 +55,8 @@ fn withdrawn_with(
         }
     }
     Ok(found)
+}
+
+pub(super) fn countries<'h>(snapshot: &Snapshot, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<String> {
+    hubs.into_iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.country.to_string())).collect()
 }

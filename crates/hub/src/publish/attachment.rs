@@ -12,11 +12,13 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::hold::{self, HOLD_SECONDS_MAX};
+use super::dispatch::{self, Request, Terms};
+use super::hold;
+use super::limits::HOLD_SECONDS_MAX;
 use super::report::{hold_answer, planned_answer};
 use super::request::PublishQuery;
 use super::response::PublishAnswer;
-use super::submit::{self, Request, Terms};
+use super::submit;
 use super::{Planned, PublishError, Publisher, check_quality, check_second_person, derived, returning};
 use crate::catalog::manifests::Manifests;
 use crate::catalog::ownership::own_versions;
@@ -77,7 +79,7 @@ impl Publisher {
         prepare()?;
         let request =
             Request { native: document.into(), terms, publisher: user, hold_s: query.hold_s, keep_at_home: false };
-        let mut answer = submit::release(self, &request)?;
+        let mut answer = dispatch::release(self, &request)?;
         answer.objects.iter_mut().for_each(|object| object.warnings.extend(keyless(&planned)));
         Ok(answer)
     }

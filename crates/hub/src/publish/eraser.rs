@@ -10,13 +10,21 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use super::revise::Edit;
 use crate::suppression::Needle;
 
 /// Stands in a text where the value was.
 const ERASED: &str = "[erased]";
 /// The same in a rule file, where brackets are syntax. It is valid in a name, a string and a regular expression.
 const ERASED_IN_RULES: &str = "erased_on_request";
+
+/// What becomes of a unit.
+pub(crate) enum Edit {
+    Keep,
+    /// It goes, with everything inside its element.
+    Remove,
+    /// It gets these fields.
+    Replace(Vec<Attribute>),
+}
 
 /// What is done about the value.
 #[derive(Clone, Copy)]

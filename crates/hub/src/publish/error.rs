@@ -11,16 +11,14 @@ use cresset_policy::plan::file::{Changed, PlanFileError};
 use cresset_policy::release::ReleaseError;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::envelope::ContentError;
-use cresset_protocol::ids::ObjectVersion;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::layout::ObjectError;
 use cresset_protocol::object::view::ViewError;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use super::derived::InputError;
-use super::hold::HOLDS_MAX;
-use super::make::DELIVERY_BYTES_MAX;
+use super::limits::{DELIVERY_BYTES_MAX, HOLDS_MAX};
 use crate::error::{ErrorKind, ServiceError};
 use crate::inputs::INPUTS_MAX;
 use crate::log::audiences::AudienceError;
@@ -315,6 +313,53 @@ impl From<NoteError> for PublishError {
         match error {
             NoteError::Parse(error) => Self::Parse(error),
             NoteError::Store(error) => Self::Store(error),
+        }
+    }
+}
+
+/// Why an input refuses a derived object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InputError {
+    /// `None` if it is inherited: whoever sends the new version may not be allowed to know of it.
+    pub input: Option<ObjectUuid>,
+    /// What is wrong.
+    pub fault: InputFault,
+}
+
+/// What is wrong with an input.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum InputFault {
+    /// This hub does not have that version, or holds it for review.
+    Unknown,
+    /// It was withdrawn or destroyed.
+    Withdrawn,
+    /// It is the derived object.
+    Itself,
+    /// It has this restriction, which the derived object lacks.
+    Stricter(String),
+}
+
+impl InputError {
+    pub(super) fn problem(&self) -> Problem {
+        let named = |uuid: ObjectUuid| format!("input `{}`", uuid.hyphenated());
+        let input = self.input.map_or_else(|| "one of its inputs".to_owned(), named);
+        match &self.fault {
+            InputFault::Unknown => Problem::hinted(
+                format!("{input} is not here, or not in that version"),
+                "`cresset list` shows what this hub serves; an object that waits for review cannot be an input",
+            ),
+            InputFault::Withdrawn => Problem::hinted(
+                format!("{input} was withdrawn or destroyed"),
+                "make the object again without it, and name its inputs with --derived-from",
+            ),
+            InputFault::Itself => Problem::hinted(
+                format!("{input} is the object itself"),
+                "leave it out; a new version needs no link to the earlier one",
+            ),
+            InputFault::Stricter(restriction) => Problem::hinted(
+                format!("it is marked more openly than {input}, which has {restriction}"),
+                "give the whole object the strictest marking of its inputs",
+            ),
         }
     }
 }

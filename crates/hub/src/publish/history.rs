@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use cresset_interop::Parsed;
+use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_policy::Overrides;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
@@ -110,4 +111,25 @@ impl Release {
         let units = (0u32..).zip(self.table.unit_classes());
         units.filter(|(_, class)| released.contains(class)).map(|(unit, _)| unit).collect()
     }
+}
+
+/// The current version with its released markings, and an order to everybody whom any of its releases named.
+pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, PublishOrder), ServiceError> {
+    if service.catalog.current(uuid)?.live().is_none() {
+        return Err(ServiceError::usage("it is withdrawn"));
+    }
+    let published = Published::find(service, uuid)?;
+    let (parsed, PublishOrder { mut addressing, urgent, .. }) = published.again()?;
+    for release in &published.releases {
+        addressing.to.extend(&release.table.named);
+        addressing.groups.extend(&release.table.situation.addressed_groups);
+        addressing.only &= release.table.situation.only;
+    }
+    let media_type = Some(parsed.object.media_type.clone());
+    let destroy_by = parsed.object.marking.destroy_by;
+    let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
+    Ok((
+        parsed.object,
+        PublishOrder { addressing, urgent, media_type, destroy_by, matchable, ..PublishOrder::default() },
+    ))
 }

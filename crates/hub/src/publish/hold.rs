@@ -20,15 +20,12 @@ use thiserror::Error;
 use tokio::sync::Notify;
 
 use super::again::plan_held;
+use super::limits::HOLDS_MAX;
 use super::{ApprovedPlan, Outcome, PublishError, Publisher, execute};
 use crate::error::ServiceError;
 use crate::log::is_kept;
 use crate::review;
 
-/// Longest window.
-pub(crate) const HOLD_SECONDS_MAX: u64 = 7 * 86_400;
-/// The most publishes on hold.
-pub(crate) const HOLDS_MAX: usize = 1_000;
 /// An entry is smaller than its plan.
 const ENTRY_BYTES_MAX: usize = 32 << 20;
 /// Seconds after the due time in which a publish is still released; later it would be a surprise.

@@ -11,9 +11,9 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
-use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 
+use super::numbering::{VERSION_STEP, numbered, numbered_key};
 use super::{PublishError, Publisher, related};
 use crate::catalog::has_purpose;
 use crate::catalog::ownership::own_versions;
@@ -21,8 +21,6 @@ use crate::order::{Amended, Amendments, is_matchable};
 
 /// Largest document, unpacked.
 pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
-/// Between versions that the hub numbers itself: one number stays free for the notice to hubs that do not get the later one.
-pub(super) const VERSION_STEP: u64 = 2;
 const SECRET_KEY: &str = "intake/secret";
 
 /// `--label`, `--distribution` and `--matchable`.
@@ -187,27 +185,6 @@ fn version_of_content(
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
     service.store.cursors.set_cursor(&numbered_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
-}
-
-/// Whether this hub gave an object its version, because the document had none.
-pub(super) fn is_numbered_here(
-    service: &Publisher,
-    uuid: &ObjectUuid,
-    version: ObjectVersion,
-) -> Result<bool, StoreError> {
-    Ok(numbered(service, uuid)?.is_some_and(|(numbered, _)| numbered == version.0))
-}
-
-/// The last version that this hub gave an object, and the digest of that content.
-fn numbered(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<(u64, Vec<u8>)>, StoreError> {
-    Ok(service.store.cursors.cursor(&numbered_key(uuid))?.and_then(|row| {
-        let (version, digest) = row.split_first_chunk()?;
-        Some((u64::from_be_bytes(*version), digest.to_vec()))
-    }))
-}
-
-fn numbered_key(uuid: &ObjectUuid) -> String {
-    format!("intake/version/{}", uuid.hyphenated())
 }
 
 /// The secret that UUIDs are derived with. It is in the database, so a restored hub derives the same ones.

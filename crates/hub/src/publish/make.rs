@@ -30,6 +30,7 @@ use cresset_provenance::{Bulk, NewLeaf, StoreError};
 
 use super::derived::{parents_of_views, share_with};
 use super::imported::ForeignView;
+use super::limits::DELIVERY_BYTES_MAX;
 use super::supersede::{Notice, notice_key};
 use super::{Planned, PublishError, PublishedViewLeaf, Publisher};
 use crate::catalog::ownership::versions_taken;
@@ -39,8 +40,6 @@ use crate::log::audiences::{named_keys, roster_terms};
 use crate::log::records::{LeafMaker, record};
 use crate::membership::Snapshot;
 
-/// Largest envelope that a direct delivery carries.
-pub(super) const DELIVERY_BYTES_MAX: u64 = 16 << 20;
 /// From this many values on, a second thread indexes the object while the first hashes and encrypts it.
 const TWO_THREADS_VALUES_MIN: usize = 1 << 13;
 

@@ -10,8 +10,7 @@ use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{NewObject, ObjectRecord};
 
-use super::eraser::{Eraser, Method, elements_around, is_about};
-use super::revise::Edit;
+use super::eraser::{Edit, Eraser, Method, elements_around, is_about};
 use crate::catalog::{Catalog, stored_view};
 use crate::suppression::Needle;
 

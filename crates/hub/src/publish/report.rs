@@ -15,8 +15,8 @@ use cresset_provenance::queues::QueueNumber;
 use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 
 use super::Publisher;
+use super::affected::countries;
 use crate::error::ServiceError;
-use crate::membership::Snapshot;
 use crate::publish::hold::HeldPublish;
 use crate::publish::response::{
     Carrier, EarlierVersion, HeldObject, HeldUnit, HoldAnswer, HubRelease, LeafPosition, LeafState, NotReleased,
@@ -251,8 +251,4 @@ pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish)
         recipients: countries(&snapshot, &held.hubs),
         refused: held.refused.clone(),
     }
-}
-
-pub(super) fn countries<'h>(snapshot: &Snapshot, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<String> {
-    hubs.into_iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.country.to_string())).collect()
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use cresset_policy::plan::file::PlanFile;
 use cresset_provenance::queues::{Queue, QueueNumber};
 
+use super::dispatch::{self, Request, Terms};
 use super::hold::HeldPublish;
 use super::intake::{self, Options};
-use super::submit::{self, Request, Terms};
 use super::{PublishError, Publisher, decided, plan};
 use crate::error::ServiceError;
 use crate::inputs::Inputs;
@@ -39,7 +39,7 @@ pub(crate) fn hold(
     });
     let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
     let request = Request { native: native.into(), terms, publisher: held.publisher, hold_s, keep_at_home: false };
-    submit::release(service, &request).map(drop)
+    dispatch::release(service, &request).map(drop)
 }
 
 /// Replaces a review case by one for a document under the same terms. Nothing is released.

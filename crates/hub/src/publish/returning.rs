@@ -7,7 +7,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 
-use super::{Planned, PublishError, Publisher, intake};
+use super::{Planned, PublishError, Publisher, numbering};
 use crate::suppression::{Arrival, Suppressed};
 
 /// Prefix of the rows that name an own object whose served version is wider than one that was refused.
@@ -36,7 +36,7 @@ pub(super) fn screen_except(
         }
         let has_versions = service.catalog.formats.get(&object.media_type).map_or(true, |format| format.has_versions());
         let has_stated_version =
-            || Ok(has_versions && !intake::is_numbered_here(service, &object.uuid, object.version)?);
+            || Ok(has_versions && !numbering::is_numbered_here(service, &object.uuid, object.version)?);
         let is_imported = planned.foreign.is_some();
         let may_return = |uuid: &ObjectUuid, version: ObjectVersion| match is_imported {
             true => Ok(is_exempt(uuid, version)? || service.catalog.may_return(uuid, version)?),

@@ -7,7 +7,6 @@ use std::hash::{BuildHasher, RandomState};
 use cresset_crypto::random_bytes;
 use cresset_interop::Format;
 use cresset_interop::fields::text;
-use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_policy::Overrides;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
@@ -18,25 +17,18 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use jiff::Timestamp;
 
-use super::history::{Published, Release};
-use super::intake::{self, Options, VERSION_STEP};
+use super::dispatch::{self, Request, Terms};
+use super::eraser::Edit;
+use super::history::{Release, current};
+use super::intake::{self, Options};
+use super::numbering::{self, VERSION_STEP};
 use super::response::PublishedObject;
-use super::submit::{self, Request, Terms};
 use super::{PublishError, Publisher, related};
 use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
 use crate::inputs::{Input, Inputs};
 use crate::order::PublishOrder;
-
-/// What becomes of a unit.
-pub(crate) enum Edit {
-    Keep,
-    /// It goes, with everything inside its element.
-    Remove,
-    /// It gets these fields.
-    Replace(Vec<Attribute>),
-}
 
 /// A document that is ready to be published.
 pub(crate) struct Revised {
@@ -78,7 +70,7 @@ pub(crate) fn prepare(
     let format = service.format(Some(&object.media_type));
     let version = object.version;
     let next =
-        NextVersion { now: service.log.now(), is_numbered_here: intake::is_numbered_here(service, uuid, version)? };
+        NextVersion { now: service.log.now(), is_numbered_here: numbering::is_numbered_here(service, uuid, version)? };
     let edited = apply(format.schema(), &mut object, edit, Some(next))?;
     // An excerpt is rebuilt with the version of its share.
     object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
@@ -179,7 +171,7 @@ impl Revised {
         let native = self.document.into();
         let terms = Terms::Order(self.order);
         let request = Request { native, terms, publisher: user, hold_s: Some(0), keep_at_home: true };
-        let published = submit::release(service, &request)?.objects.into_iter().next();
+        let published = dispatch::release(service, &request)?.objects.into_iter().next();
         let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
         published.refused.take().map_or(Ok(published), |reason| Err(ServiceError::usage(reason)))
     }
@@ -189,27 +181,6 @@ impl Revised {
 fn own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, ServiceError> {
     let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(Overrides::default()) };
     Ok(Release::read(service, &newest.object)?.and_then(|release| release.overrides).unwrap_or_default())
-}
-
-/// The current version with its released markings, and an order to everybody whom any of its releases named.
-pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, PublishOrder), ServiceError> {
-    if service.catalog.current(uuid)?.live().is_none() {
-        return Err(ServiceError::usage("it is withdrawn"));
-    }
-    let published = Published::find(service, uuid)?;
-    let (parsed, PublishOrder { mut addressing, urgent, .. }) = published.again()?;
-    for release in &published.releases {
-        addressing.to.extend(&release.table.named);
-        addressing.groups.extend(&release.table.situation.addressed_groups);
-        addressing.only &= release.table.situation.only;
-    }
-    let media_type = Some(parsed.object.media_type.clone());
-    let destroy_by = parsed.object.marking.destroy_by;
-    let matchable = parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE);
-    Ok((
-        parsed.object,
-        PublishOrder { addressing, urgent, media_type, destroy_by, matchable, ..PublishOrder::default() },
-    ))
 }
 
 /// Changes units in place, and notes those to be removed: a format rebuilds a valid document from an excerpt, not from any units.

@@ -19,7 +19,8 @@ use crate::catalog::ownership::own_versions;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::publish::Publisher;
-use crate::publish::revise::{self, Edit};
+use crate::publish::eraser::Edit;
+use crate::publish::revise;
 use crate::review::{self, Case};
 use crate::withdrawal::{Class, Destruction, Order, Withdrawals};
 

@@ -224,7 +224,7 @@ impl Services {
         tasks.restarting("erasures", on(subjects, Subjects::enforce));
         tasks.restarting("stricter versions", on(recalls, withdrawal::withdraw_too_wide));
         tasks.restarting("derived objects", on(recalls, withdrawal::withdraw_derived));
-        tasks.restarting("related objects", on(publisher, crate::publish::related::run));
+        tasks.restarting("related objects", on(publisher, crate::publish::republish::run));
         tasks.restarting("embargoes", on(publisher, embargo::run));
         tasks.restarting("sightings", on(sightings, sightings::run));
         tasks.restarting("declared sites", on(&services.sites, Sites::follow));

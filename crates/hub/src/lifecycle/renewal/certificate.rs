@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cresset_network::transport::judge_certificate;
 use cresset_protocol::ids::{RosterDigest, UnixSeconds};
-use rustls::pki_types::{CertificateDer, UnixTime};
-use x509_cert::Certificate;
-use x509_cert::der::Decode;
+use rustls::pki_types::CertificateDer;
 
 use super::RenewalError;
 use super::connection_keys::identity;
+pub use super::validity::Life;
+use super::validity::judge;
 use crate::lifecycle::Lifecycle;
 use crate::lifecycle::renewal::issuing_service::IssuerClient;
 use crate::membership::revocation;
@@ -23,29 +22,6 @@ const LOOK_PERIOD: Duration = Duration::from_secs(5);
 const DAY_S: u64 = 86_400;
 /// How long before expiry warnings begin.
 pub const WARN_SECONDS: u64 = 30 * DAY_S;
-
-/// The validity period of a certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Life {
-    from: UnixSeconds,
-    /// Its end.
-    pub until: UnixSeconds,
-}
-
-impl Life {
-    /// Reads it from a DER certificate; `None` if that is invalid.
-    pub fn read(certificate: &[u8]) -> Option<Self> {
-        let certificate = Certificate::from_der(certificate).ok()?;
-        let validity = certificate.tbs_certificate().validity();
-        let seconds = |at: x509_cert::time::Time| UnixSeconds(at.to_unix_duration().as_secs());
-        Some(Self { from: seconds(validity.not_before), until: seconds(validity.not_after) })
-    }
-
-    /// Whether two thirds are over: 60 days of 90.
-    pub(super) fn is_to_renew(&self, now: UnixSeconds) -> bool {
-        now.0 >= self.from.0.saturating_add(self.until.0.saturating_sub(self.from.0) / 3 * 2)
-    }
-}
 
 /// Watches the certificate files, the roster and the clock.
 pub async fn run(lifecycle: Arc<Lifecycle>, issuer: Option<String>) {
@@ -116,13 +92,6 @@ impl Shown {
             tracing::warn!(left = span(left), "the certificate ends soon; `cresset renew --certificate-only`");
         }
     }
-}
-
-/// Validates a certificate of this hub as peers will.
-pub(super) fn judge(lifecycle: &Lifecycle, chain: &[CertificateDer<'_>]) -> Result<(), RenewalError> {
-    let (leaf, issuers) = chain.split_first().ok_or(RenewalError::KeyMissing("the certificate"))?;
-    let now = UnixTime::since_unix_epoch(Duration::from_secs(lifecycle.log.now().0));
-    Ok(judge_certificate(lifecycle.membership.transport(), leaf, issuers, now)?)
 }
 
 /// When the certificate in use expires, or 0 if there is none. It may be older than the one on disk.

@@ -20,8 +20,8 @@ use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::certificate::{Life, judge};
 use super::connection_keys::ConnectionKeys;
+use super::validity::{Life, judge};
 use super::{RenewalError, request};
 use crate::http::exchange;
 use crate::lifecycle::Lifecycle;

@@ -12,6 +12,7 @@ pub mod listing;
 pub mod request;
 mod retire;
 pub mod supplement;
+mod validity;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_policy::MarkingClass;
-use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
+use super::error::{InputError, InputFault};
 use super::{Planned, PublishError, Publisher};
 use crate::catalog::Catalog;
 use crate::catalog::lineage::{self, Source};
@@ -34,28 +34,6 @@ pub(crate) enum Derivation {
     From(Arc<BTreeSet<Source>>),
     /// It inherits an input that refuses it. The other objects of its document are not affected.
     Refused(InputError),
-}
-
-/// Why an input refuses a derived object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InputError {
-    /// `None` if it is inherited: whoever sends the new version may not be allowed to know of it.
-    pub input: Option<ObjectUuid>,
-    /// What is wrong.
-    pub fault: InputFault,
-}
-
-/// What is wrong with an input.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InputFault {
-    /// This hub does not have that version, or holds it for review.
-    Unknown,
-    /// It was withdrawn or destroyed.
-    Withdrawn,
-    /// It is the derived object.
-    Itself,
-    /// It has this restriction, which the derived object lacks.
-    Stricter(String),
 }
 
 /// Sources that are not withdrawn, and what they ask of a derived object.
@@ -80,31 +58,6 @@ impl Derivation {
         match self {
             Self::Refused(error) => Err(PublishError::Input(error.clone())),
             Self::None | Self::From(_) => Ok(()),
-        }
-    }
-}
-
-impl InputError {
-    pub(super) fn problem(&self) -> Problem {
-        let named = |uuid: ObjectUuid| format!("input `{}`", uuid.hyphenated());
-        let input = self.input.map_or_else(|| "one of its inputs".to_owned(), named);
-        match &self.fault {
-            InputFault::Unknown => Problem::hinted(
-                format!("{input} is not here, or not in that version"),
-                "`cresset list` shows what this hub serves; an object that waits for review cannot be an input",
-            ),
-            InputFault::Withdrawn => Problem::hinted(
-                format!("{input} was withdrawn or destroyed"),
-                "make the object again without it, and name its inputs with --derived-from",
-            ),
-            InputFault::Itself => Problem::hinted(
-                format!("{input} is the object itself"),
-                "leave it out; a new version needs no link to the earlier one",
-            ),
-            InputFault::Stricter(restriction) => Problem::hinted(
-                format!("it is marked more openly than {input}, which has {restriction}"),
-                "give the whole object the strictest marking of its inputs",
-            ),
         }
     }
 }

@@ -23,13 +23,13 @@ const PAIRED_MAX: usize = 64;
 
 /// A new version of a document.
 #[derive(Clone, Copy)]
-pub(super) enum Changed<'a> {
+pub(crate) enum Changed<'a> {
     Stored(&'a ObjectRecord),
     Planned(ObjectUuid, &'a Arc<Content>),
 }
 
 /// The live own documents whose markings or values a version may change, but for those that `is_done`.
-pub(super) fn of(
+pub(crate) fn of(
     service: &Publisher,
     changed: Changed<'_>,
     is_done: impl Fn(&ObjectUuid) -> bool,

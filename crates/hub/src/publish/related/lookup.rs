@@ -21,13 +21,13 @@ const CACHE_BYTES_MAX: u64 = 64 << 20;
 const ID_CACHE_BYTES_MAX: u64 = 32 << 20;
 
 /// An opened document.
-pub(super) struct Content {
-    pub(super) graph: Graph,
-    pub(super) units: Units,
+pub(crate) struct Content {
+    pub(crate) graph: Graph,
+    pub(crate) units: Units,
 }
 
 /// Opened documents. They are reached through live records only, and dropped when anything is withdrawn or erased.
-pub(super) struct Cache(moka::sync::Cache<ObjectRef, Arc<Content>>);
+pub(crate) struct Cache(moka::sync::Cache<ObjectRef, Arc<Content>>);
 
 impl Default for Cache {
     fn default() -> Self {
@@ -37,7 +37,7 @@ impl Default for Cache {
 }
 
 impl Cache {
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.0.invalidate_all();
         self.0.run_pending_tasks();
     }
@@ -45,7 +45,7 @@ impl Cache {
 
 /// A set of ids that is kept of a document, so that the many documents with one author or technique need not be opened again.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum IdSet {
+pub(crate) enum IdSet {
     /// [`Graph::independent_ids`].
     Independent,
     /// [`Graph::local_ids`].
@@ -55,7 +55,7 @@ pub(super) enum IdSet {
 }
 
 /// Like [`Cache`], for those sets.
-pub(super) struct IdCache(moka::sync::Cache<(ObjectRef, IdSet), Arc<HashSet<ObjectUuid>>>);
+pub(crate) struct IdCache(moka::sync::Cache<(ObjectRef, IdSet), Arc<HashSet<ObjectUuid>>>);
 
 impl Default for IdCache {
     fn default() -> Self {
@@ -67,25 +67,25 @@ impl Default for IdCache {
 }
 
 impl IdCache {
-    pub(super) fn forget(&self, object: ObjectRef) {
+    pub(crate) fn forget(&self, object: ObjectRef) {
         [IdSet::Independent, IdSet::Local, IdSet::Raised].into_iter().for_each(|set| self.0.invalidate(&(object, set)));
     }
 }
 
 /// When the first version of a document was stored.
-pub(super) type Age = (UnixSeconds, LeafIndex);
+pub(crate) type Age = (UnixSeconds, LeafIndex);
 
 /// A live document, or one of the current request.
-pub(super) struct Holder {
-    pub(super) uuid: ObjectUuid,
-    pub(super) owner: Owner,
-    pub(super) since: Age,
+pub(crate) struct Holder {
+    pub(crate) uuid: ObjectUuid,
+    pub(crate) owner: Owner,
+    pub(crate) since: Age,
     source: Source,
 }
 
 impl Holder {
     /// Whether an id is in one of its sets. A document that cannot be opened has none; the caller then opens it, and gets the error.
-    pub(super) fn has(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
+    pub(crate) fn has(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
         let record = match (&self.source, set) {
             (Source::Stored(record), _) => record,
             (Source::Request(content), IdSet::Independent) => return content.graph.independent_ids().contains(id),
@@ -115,8 +115,8 @@ enum Source {
 type Documents = Rc<BTreeSet<ObjectUuid>>;
 
 /// The lookups of one request.
-pub(super) struct Lookup<'s> {
-    pub(super) service: &'s Publisher,
+pub(crate) struct Lookup<'s> {
+    pub(crate) service: &'s Publisher,
     holders: HashMap<ObjectUuid, Option<Rc<Holder>>>,
     /// The links of the request's own documents.
     unstored: HashMap<Link, Documents>,
@@ -127,26 +127,26 @@ pub(super) struct Lookup<'s> {
 }
 
 /// What to do with a document that has a link.
-pub(super) enum Visit {
+pub(crate) enum Visit {
     Next,
     /// Enough were found for this link.
     Stop,
 }
 
 impl<'s> Lookup<'s> {
-    pub(super) fn new(service: &'s Publisher) -> Result<Self, StoreError> {
+    pub(crate) fn new(service: &'s Publisher) -> Result<Self, StoreError> {
         service.catalog.link_earlier_documents(service.log.now())?;
         let (holders, unstored, unstored_variants, unlinked) = Default::default();
         Ok(Self { service, holders, unstored, unstored_variants, unlinked })
     }
 
     /// Treats a stored document as absent.
-    pub(super) fn ignore(&mut self, uuid: ObjectUuid) {
+    pub(crate) fn ignore(&mut self, uuid: ObjectUuid) {
         self.holders.insert(uuid, None);
     }
 
     /// Adds a document of the request, in place of any stored version.
-    pub(super) fn add_unstored(&mut self, uuid: ObjectUuid, content: Arc<Content>) -> Result<(), StoreError> {
+    pub(crate) fn add_unstored(&mut self, uuid: ObjectUuid, content: Arc<Content>) -> Result<(), StoreError> {
         for link in content.graph.links() {
             Rc::make_mut(self.unstored.entry(link).or_default()).insert(uuid);
             for variant in content.graph.variants(link) {
@@ -159,14 +159,14 @@ impl<'s> Lookup<'s> {
     }
 
     /// The owner and age of a document. One that is not stored yet is the youngest.
-    pub(super) fn standing(&self, uuid: &ObjectUuid) -> Result<(Owner, Age), StoreError> {
+    pub(crate) fn standing(&self, uuid: &ObjectUuid) -> Result<(Owner, Age), StoreError> {
         let catalog = &self.service.catalog;
         let since = catalog.versions(uuid)?.first().map(|first| (first.stored, first.object.index));
         Ok((catalog.publisher_of(uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
     }
 
     /// `None` unless it is a live STIX document.
-    pub(super) fn holder(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<Holder>>, StoreError> {
+    pub(crate) fn holder(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<Holder>>, StoreError> {
         if let Some(known) = self.holders.get(uuid) {
             return Ok(known.clone());
         }
@@ -180,7 +180,7 @@ impl<'s> Lookup<'s> {
     }
 
     /// Visits the documents, other than `except`, that may have each link. An id that none has costs one seek in the index.
-    pub(super) fn each_holder(
+    pub(crate) fn each_holder(
         &mut self,
         links: &BTreeSet<Link>,
         except: &ObjectUuid,
@@ -219,7 +219,7 @@ impl<'s> Lookup<'s> {
     }
 
     /// The same for each variant of one link, unless it has only one. `visit` gets a number for the variant.
-    pub(super) fn each_holder_by_variant(
+    pub(crate) fn each_holder_by_variant(
         &mut self,
         link: Link,
         except: &ObjectUuid,
@@ -258,7 +258,7 @@ impl<'s> Lookup<'s> {
     }
 
     /// `None` if it cannot be read.
-    pub(super) fn open(&self, holder: &Holder) -> Result<Option<Arc<Content>>, StoreError> {
+    pub(crate) fn open(&self, holder: &Holder) -> Result<Option<Arc<Content>>, StoreError> {
         match &holder.source {
             Source::Stored(record) => open(self.service, record),
             Source::Request(content) => Ok(Some(content.clone())),
@@ -266,12 +266,12 @@ impl<'s> Lookup<'s> {
     }
 }
 
-pub(super) fn is_own_stix(record: &ObjectRecord) -> bool {
+pub(crate) fn is_own_stix(record: &ObjectRecord) -> bool {
     record.standing == ObjectStatus::Own && record.format == STIX_MEDIA_TYPE
 }
 
 /// A stored version; `None` if it cannot be read.
-pub(super) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<Arc<Content>>, StoreError> {
+pub(crate) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<Arc<Content>>, StoreError> {
     let object = record.object;
     let cache = &service.related.opened.0;
     if let Some(content) = cache.get(&object) {
@@ -285,7 +285,7 @@ pub(super) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<
 }
 
 /// Notes in the graph of a stored version which objects have the publisher's label.
-pub(super) fn with_label(service: &Publisher, record: &ObjectRecord, graph: Graph) -> Result<Graph, StoreError> {
+pub(crate) fn with_label(service: &Publisher, record: &ObjectRecord, graph: Graph) -> Result<Graph, StoreError> {
     if record.origin != service.me {
         return Ok(graph);
     }

@@ -1,22 +1,20 @@
 //! STIX objects restrict each other across documents (`protocol-spec/04-object.md`, 4.11).
 //!
 //! A new document is marked among the stored objects that it depends on ([`gather`]). Once it is stored, the documents that depend on
-//! it are marked again, and each that changes is published as its next version ([`follow`]). From there on it is a stricter version
+//! it are marked again, and each that changes is published as its next version ([`republish`](super::republish)). From there on it is a stricter version
 //! like any other: holders are told, and copies that are too wide are withdrawn.
 //!
 //! Both steps find their documents in the catalog's index, and nothing else is kept of them.
 
-mod answers;
-mod dependents;
-mod follow;
+pub(super) mod dependents;
 mod forecast;
 mod gather;
 mod identity;
-mod lookup;
-mod next;
-mod reassess;
+pub(super) mod lookup;
+pub(super) mod next;
+mod progress;
 mod resent;
-mod rows;
+pub(super) mod rows;
 #[cfg(test)]
 mod tests;
 
@@ -30,9 +28,6 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
 use parking_lot::Mutex;
 
-pub use answers::MarkingAnswers;
-pub(super) use follow::after_release;
-pub(crate) use follow::run;
 pub(super) use forecast::forecast;
 pub(super) use identity::separate_reused_ids;
 pub(super) use resent::renumber_resent;
@@ -45,14 +40,14 @@ use lookup::{Content, Lookup};
 /// What the publisher keeps in memory for this.
 #[derive(Default)]
 pub(crate) struct Related {
-    opened: lookup::Cache,
-    id_sets: lookup::IdCache,
+    pub(super) opened: lookup::Cache,
+    pub(super) id_sets: lookup::IdCache,
     /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
-    progress: Mutex<follow::Progress>,
+    pub(super) progress: Mutex<progress::Progress>,
     /// Documents that are passing their markings on. Locked before `marking`.
-    spreading: UnderWay,
+    pub(super) spreading: UnderWay,
     /// Documents that are being marked again.
-    marking: UnderWay,
+    pub(super) marking: UnderWay,
 }
 
 /// Whether the documents of a format depend on each other.

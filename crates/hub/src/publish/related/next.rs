@@ -9,26 +9,26 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use super::lookup::{Content, Lookup, is_own_stix, open};
 use crate::error::{ErrorKind, ServiceError};
 use crate::order::{Amended, PublishOrder};
-use crate::publish::history::Published;
-use crate::publish::intake::VERSION_STEP;
+use crate::publish::history::{self, Published};
+use crate::publish::numbering::VERSION_STEP;
 use crate::publish::response::{AffectedObject, Effect};
-use crate::publish::{Planned, PublishError, Publisher, affected, plan_as_marked, plan_objects, preview, revise};
+use crate::publish::{Planned, PublishError, Publisher, affected, plan_as_marked, plan_objects, preview};
 use crate::review;
 
 /// A version that is planned, and not published.
-pub(super) struct NextVersion {
-    pub(super) native: Vec<u8>,
-    pub(super) order: PublishOrder,
-    pub(super) planned: Planned,
-    pub(super) change: Change,
+pub(crate) struct NextVersion {
+    pub(crate) native: Vec<u8>,
+    pub(crate) order: PublishOrder,
+    pub(crate) planned: Planned,
+    pub(crate) change: Change,
     /// A reviewer has decided to keep the held parts of the stored version at this hub.
-    pub(super) is_kept: bool,
+    pub(crate) is_kept: bool,
     stored: Arc<Content>,
 }
 
 impl NextVersion {
     /// `None` unless it is a live STIX document of this hub. With a `cause`, what the stored version restricts stays restricted.
-    pub(super) fn plan(
+    pub(crate) fn plan(
         lookup: &mut Lookup<'_>,
         uuid: &ObjectUuid,
         cause: Option<&ObjectUuid>,
@@ -61,12 +61,12 @@ impl NextVersion {
     }
 
     /// Whether the hub publishes it by itself.
-    pub(super) fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.change >= Change::Stricter || (self.change == Change::Wider && !self.is_kept)
     }
 
     /// What publishing it would do.
-    pub(super) fn describe(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
+    pub(crate) fn describe(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
         let is_blocked = self.planned.plan.audit.needs_second_person() || service.log.may_log_release().is_err();
         let effect = match self.change {
             Change::None | Change::Wider => Effect::Released,
@@ -86,12 +86,12 @@ impl NextVersion {
 }
 
 /// An order that keeps a version at this hub.
-pub(super) fn to_nobody(order: &PublishOrder) -> PublishOrder {
+pub(crate) fn to_nobody(order: &PublishOrder) -> PublishOrder {
     PublishOrder { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() }
 }
 
 /// Whether an error lies with one document, so that another attempt would not help.
-pub(super) fn is_permanent(error: &ServiceError) -> bool {
+pub(crate) fn is_permanent(error: &ServiceError) -> bool {
     matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Integrity)
 }
 
@@ -101,7 +101,7 @@ fn next_order(
     uuid: &ObjectUuid,
     (current, next): (ObjectVersion, ObjectVersion),
 ) -> Result<PublishOrder, ServiceError> {
-    let (_, mut order) = revise::current(service, uuid)?;
+    let (_, mut order) = history::current(service, uuid)?;
     let before = Published::find(service, uuid)?.releases.iter().find_map(|release| release.overrides);
     let overrides =
         before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });

@@ -9,7 +9,7 @@ use cresset_provenance::objects::ObjectStatus;
 
 use super::lookup::open;
 use crate::order::Amendments;
-use crate::publish::intake::{VERSION_STEP, is_numbered_here};
+use crate::publish::numbering::{VERSION_STEP, is_numbered_here};
 use crate::publish::{PublishError, Publisher, matchable};
 use crate::review;
 

@@ -22,7 +22,7 @@ pub(super) fn answer(store: &Store, definition: &ObjectUuid) -> Result<Option<Tl
     Ok(row.and_then(|row| Tlp::ALL.into_iter().find(|tlp| tlp.label().as_bytes() == row)))
 }
 
-pub(super) fn set_answer(store: &Store, definition: &ObjectUuid, tlp: Option<Tlp>) -> Result<(), StoreError> {
+pub(crate) fn set_answer(store: &Store, definition: &ObjectUuid, tlp: Option<Tlp>) -> Result<(), StoreError> {
     store.cursors.change_cursors([(answer_row(definition), tlp.map(|tlp| tlp.label().as_bytes().to_vec()))])
 }
 

@@ -4,6 +4,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use serde_json::json;
 
 use super::*;
+use crate::publish::dispatch::{Draft, carry_out};
 use crate::startup::fixture::TestHub;
 use crate::state::orders::Order;
 

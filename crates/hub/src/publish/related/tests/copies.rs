@@ -1,7 +1,8 @@
 //! Unrelated reports that repeat an author, a technique or an indicator.
 
 use super::*;
-use crate::publish::revise::{self, Edit};
+use crate::publish::eraser::Edit;
+use crate::publish::revise;
 
 const SET: Set = Set(1);
 const ATTACK_COPYRIGHT: &str = "marking-definition--fa42a846-8d90-4e51-bc29-71d5b4802168";

@@ -4,9 +4,10 @@ use cresset_interop::{Warning, stix};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-use super::{follow, rows};
+use super::follow;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
+use crate::publish::related::rows;
 
 /// What a reviewer has said about marking definitions.
 #[derive(Debug, Default)]

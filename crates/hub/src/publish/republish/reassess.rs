@@ -5,13 +5,13 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::Change;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::lookup::Lookup;
-use super::next::{self, NextVersion};
 use crate::catalog::Query;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
+use crate::publish::dispatch::{self, Request, Terms};
+use crate::publish::related::lookup::Lookup;
+use crate::publish::related::next::{self, NextVersion};
 use crate::publish::response::{AffectedObject, Reassessment};
-use crate::publish::submit::{self, Request, Terms};
 
 impl Publisher {
     /// Marks own STIX documents as if they were new, and publishes those of which more may be shared, to the same recipients. Without
@@ -74,7 +74,7 @@ impl Publisher {
                 hold_s: Some(0),
                 keep_at_home: true,
             };
-            submit::release(self, &request)?;
+            dispatch::release(self, &request)?;
         }
         Ok(Some(object))
     }

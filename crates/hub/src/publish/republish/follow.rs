@@ -3,23 +3,23 @@
 //! A request does this before it answers. A background task follows the change feed, and does it for what left a hold window or was
 //! interrupted.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use cresset_interop::stix::graph::{self, Change, Link};
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
-use super::dependents::{self, Changed};
-use super::lookup::{Lookup, Visit, is_own_stix};
-use super::next::{self, NextVersion};
 use crate::catalog::{self, ChangeKind, Cursor, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::order::PublishOrder;
 use crate::publish::Publisher;
+use crate::publish::dispatch::{self, Request, Terms};
+use crate::publish::related::dependents::{self, Changed};
+use crate::publish::related::lookup::{Lookup, Visit, is_own_stix};
+use crate::publish::related::next::{self, NextVersion};
 use crate::publish::response::PublishAnswer;
-use crate::publish::submit::{self, Request, Terms};
 use crate::review;
 
 /// Versions that are remembered as done. Forgetting one only repeats its lookups.
@@ -28,25 +28,6 @@ const DONE_MAX: usize = 100_000;
 const CONCURRENT_MAX: usize = 256;
 /// Documents that a response names.
 const LISTED_MAX: usize = 5;
-
-/// What has been done since the start.
-#[derive(Default)]
-pub(super) struct Progress {
-    /// Versions that have passed their markings on, each with the documents that it has changed.
-    done: HashMap<ObjectRef, BTreeSet<ObjectUuid>>,
-    /// Versions that were given to the log and may not be stored yet.
-    issued: HashMap<ObjectUuid, ObjectVersion>,
-    /// For each document, the size of the log when it was last marked.
-    marked_at: HashMap<ObjectUuid, u64>,
-}
-
-impl Progress {
-    /// Whether a document was marked after the version at this index was stored. Otherwise each file of a request would have every
-    /// related one marked again.
-    fn has_seen(&self, document: &ObjectUuid, index: u64) -> bool {
-        self.marked_at.get(document).is_some_and(|size| *size > index)
-    }
-}
 
 /// A document to mark again, the cause, and the index at which that is stored.
 type Task = (ObjectUuid, ObjectUuid, u64);
@@ -235,7 +216,7 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
             hold_s,
             keep_at_home: true,
         };
-        submit::release(service, &request)
+        dispatch::release(service, &request)
     };
     let recall_whole = |cause: &dyn std::fmt::Display| {
         tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is recalled whole; publish it again");

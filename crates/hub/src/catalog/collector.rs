@@ -1,0 +1,75 @@
+//! Collects the index terms of one object.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::fields::texts;
+use cresset_interop::observable::{mentioned_in, of_unit_in, readings, values_in};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_provenance::catalog::CatalogEntry;
+
+use super::terms::{Hasher, TAG, TYPE};
+use super::words::WordCollector;
+
+/// What the index needs to know of an object besides its units.
+#[derive(Clone, Copy)]
+pub(crate) struct Identity<'a> {
+    pub(crate) uuid: ObjectUuid,
+    pub(crate) version: ObjectVersion,
+    pub(crate) origin: HubId,
+    pub(crate) format: &'a str,
+}
+
+/// Adds the terms of an object to its entry, unit by unit.
+pub(super) struct Collector<'a> {
+    hasher: Hasher<'a>,
+    schema: &'a dyn Schema,
+    entry: CatalogEntry,
+    words: WordCollector<'a>,
+    /// Repeated by most units, and hashed once.
+    types: BTreeSet<String>,
+    tlps: BTreeSet<Tlp>,
+}
+
+impl<'a> Collector<'a> {
+    pub(super) fn new(
+        hasher: Hasher<'a>,
+        schema: &'a dyn Schema,
+        identity: Identity<'_>,
+        mut entry: CatalogEntry,
+    ) -> Self {
+        entry.add_common(hasher.origin(&identity.origin));
+        entry.add_common(hasher.format(identity.format));
+        entry.add(hasher.element(&identity.uuid.0));
+        let words = WordCollector::new(hasher, schema);
+        Self { hasher, schema, entry, words, types: BTreeSet::new(), tlps: BTreeSet::new() }
+    }
+
+    pub(super) fn add(&mut self, unit: &Unit) {
+        let Self { hasher, schema, entry, words, .. } = self;
+        words.add(unit, entry);
+        if self.tlps.insert(unit.marking.tlp) {
+            entry.add_common(hasher.tlp(unit.marking.tlp));
+        }
+        if unit.kind == UnitKind::Tag {
+            return texts(*schema, unit, FieldRoles::LABEL).for_each(|name| entry.add_common(hasher.name(TAG, &name)));
+        }
+        if unit.kind != UnitKind::Container && !self.types.contains(&unit.type_name) {
+            entry.add_common(hasher.name(TYPE, &unit.type_name));
+            self.types.insert(unit.type_name.clone());
+        }
+        unit.uuid.iter().for_each(|uuid| entry.add(hasher.element(&uuid.0)));
+        // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
+        let folded = values_in(*schema, unit).filter(|value| !value.is_ascii());
+        let folded = folded.flat_map(|value| readings(&value.to_lowercase()));
+        for observable in of_unit_in(*schema, unit).into_iter().chain(folded).chain(mentioned_in(*schema, unit)) {
+            entry.add(hasher.key(&observable.index_key()));
+        }
+    }
+
+    pub(super) fn finish(self) -> CatalogEntry {
+        self.entry
+    }
+}

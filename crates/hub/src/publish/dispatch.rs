@@ -1,0 +1,222 @@
+//! Plans a publish request, and then releases it or puts it on hold.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_interop::Format;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use super::limits::HOLD_SECONDS_MAX;
+use super::report::{hold_answer, outcome_answer, planned_answer};
+use super::response::{AffectedObject, PublishAnswer, PublishedObject};
+use super::{ApprovedPlan, Document, Planned, Publisher, derived, hold, related, returning, unconfirmed};
+use crate::error::ServiceError;
+use crate::membership::Snapshot;
+use crate::order::PublishOrder;
+use crate::{parallel, publish, review};
+
+/// Attempts to plan a document while the membership changes.
+const ATTEMPTS: usize = 3;
+
+/// What a document is published under.
+pub enum Terms {
+    /// To whom it is addressed.
+    Order(PublishOrder),
+    /// A plan that was made before.
+    Plan(Box<ApprovedPlan>),
+}
+
+/// A document to be released.
+pub struct Request {
+    /// The normalised document.
+    pub native: Document,
+    /// To whom it goes.
+    pub terms: Terms,
+    /// The Unix user who publishes, if known.
+    pub publisher: Option<u32>,
+    /// Hold window in seconds; the configured one if absent.
+    pub hold_s: Option<u64>,
+    /// Store what no other hub may get, instead of only saying why.
+    pub keep_at_home: bool,
+}
+
+/// Who sends a request.
+#[derive(Clone, Copy)]
+pub(super) enum Sender {
+    /// A person or their script. The response names the stored objects that change, and many withdrawals need a confirmation.
+    Operator { confirms: bool },
+    /// A gateway, a connector or the hub itself. Nobody is there to confirm, and the source's restriction is obeyed in full.
+    Service,
+}
+
+impl Request {
+    pub(super) fn format<'s>(&self, service: &'s Publisher) -> &'s dyn Format {
+        service.format(match &self.terms {
+            Terms::Order(order) => order.media_type.as_deref(),
+            Terms::Plan(approved) => approved.file.media_type.as_deref(),
+        })
+    }
+}
+
+/// The plans for a document under one membership snapshot.
+pub(super) struct Draft {
+    pub(super) membership: Arc<Snapshot>,
+    pub(super) plans: Vec<Planned>,
+    pub(super) order: PublishOrder,
+}
+
+impl Draft {
+    pub(super) fn of(service: &Publisher, request: &Request) -> Result<Self, ServiceError> {
+        let membership = service.membership.snapshot();
+        let (mut plans, order) = match &request.terms {
+            Terms::Order(order) => (publish::plan(service, &request.native.bytes(), order)?, order.clone()),
+            Terms::Plan(approved) => publish::plan_again(service, &request.native.bytes(), approved)?,
+        };
+        returning::screen_release(service, &mut plans, request.publisher)?;
+        Ok(Self { membership, plans, order })
+    }
+}
+
+/// For each plan, the other stored objects that it changes. Empty for formats whose documents do not depend on each other.
+pub(super) fn forecast(
+    service: &Publisher,
+    native: &[u8],
+    plans: &[Planned],
+    order: &PublishOrder,
+    is_confirmed: bool,
+) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
+    if !related::applies_to(service.format(order.media_type.as_deref())) {
+        return Ok(Vec::new());
+    }
+    let mut affected = related::forecast(service, native, plans)?;
+    if !is_confirmed {
+        unconfirmed::flag(&mut affected);
+    }
+    Ok(affected)
+}
+
+pub(super) fn release(service: &Publisher, request: &Request) -> Result<PublishAnswer, ServiceError> {
+    release_for(service, request, Sender::Service)
+}
+
+pub(super) fn release_for(
+    service: &Publisher,
+    request: &Request,
+    sender: Sender,
+) -> Result<PublishAnswer, ServiceError> {
+    service.first_contact.check(service.log.now())?;
+    service.log.leaving.check()?;
+    service.disk_takes_writes()?;
+    if related::applies_to(request.format(service)) {
+        related::note_self_marked(&service.store, &request.native.bytes())?;
+    }
+    let is_urgent = matches!(&request.terms, Terms::Order(order) if order.urgent);
+    parallel::with_urgency(is_urgent, || {
+        let draft = Draft::of(service, request)?;
+        let Sender::Operator { confirms } = sender else { return carry_out(service, request, draft) };
+        let affected = forecast(service, &request.native.bytes(), &draft.plans, &draft.order, confirms)?;
+        unconfirmed::note(service, &draft.plans, &affected)?;
+        let mut answer = carry_out(service, request, draft)?;
+        for (object, affected) in answer.objects.iter_mut().zip(affected).filter(|(it, _)| it.refused.is_none()) {
+            object.affected = affected;
+        }
+        Ok(answer)
+    })
+}
+
+pub(super) fn carry_out(
+    service: &Publisher,
+    request: &Request,
+    mut draft: Draft,
+) -> Result<PublishAnswer, ServiceError> {
+    for _ in 1..ATTEMPTS {
+        let membership = draft.membership.clone();
+        let answer = hold_or_release(service, request, draft);
+        let is_same = Arc::ptr_eq(&membership, &service.membership.snapshot());
+        if answer.is_ok() || is_same || matches!(request.terms, Terms::Plan(_)) {
+            return answer;
+        }
+        // The membership changed between plan and execution, and nothing was released. Plan again, including the hold
+        // window, since the new plan may release more.
+        draft = Draft::of(service, request)?;
+    }
+    hold_or_release(service, request, draft)
+}
+
+fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Result<PublishAnswer, ServiceError> {
+    let Draft { mut plans, order, .. } = draft;
+    let window_s = match request.hold_s {
+        Some(asked) => asked,
+        None if order.urgent => 0,
+        None => service.checks.window_s(plans.iter().map(|planned| &planned.quality)),
+    };
+    if window_s > HOLD_SECONDS_MAX {
+        return Err(ServiceError::usage(format!("a publish is held for {} days at most", HOLD_SECONDS_MAX / 86_400)));
+    }
+    if window_s == 0 || plans.iter().all(|planned| planned.plan.releases_nothing()) {
+        return at_once(service, request, plans, &order);
+    }
+    plans.iter_mut().try_for_each(|planned| {
+        publish::preview(service, planned, &order)?;
+        returning::check(planned)?;
+        publish::check_second_person(service, planned)?;
+        publish::check_quality(service, planned)
+    })?;
+    let objects = plans.iter().map(|planned| planned_answer(service, planned, Vec::new(), None)).collect();
+    let plan = match &request.terms {
+        Terms::Plan(approved) => ApprovedPlan::clone(approved),
+        Terms::Order(_) => ApprovedPlan {
+            file: publish::write_down(service, &plans, &order)?,
+            publisher: request.publisher,
+            approvers: BTreeSet::new(),
+        },
+    };
+    let (number, held) = hold::put(service, &request.native.bytes(), plan, window_s)?;
+    if order.derived_from.is_some() {
+        plans.iter().try_for_each(|planned| derived::record_on_hold(service, planned))?;
+    }
+    Ok(PublishAnswer { objects, plan: None, hold: Some(hold_answer(service, number, &held)) })
+}
+
+fn at_once(
+    service: &Publisher,
+    request: &Request,
+    mut plans: Vec<Planned>,
+    order: &PublishOrder,
+) -> Result<PublishAnswer, ServiceError> {
+    // Store the review cases first, so that a crash loses none.
+    let settled = review::note(
+        &service.review,
+        &request.native.bytes(),
+        &publish::decided(service, &plans),
+        order,
+        request.publisher,
+    )
+    .map_err(publish::PublishError::from)?;
+    if plans.iter().any(|planned| planned.plan.releases_nothing()) {
+        // An earlier version that is still on hold must find the stricter one in the store when its time comes.
+        let holds = hold::list(service).map_err(ServiceError::internal)?;
+        let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
+        for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
+            let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
+            planned.keep_at_home |= request.keep_at_home || on_hold.range(earlier).next().is_some();
+            publish::embargo::keep(service, planned);
+        }
+    }
+    request.native.compress();
+    let alone = plans.len() == 1;
+    let mut objects = Vec::new();
+    let mut refused = BTreeSet::new();
+    for outcome in publish::execute(service, plans, order) {
+        objects.push(match outcome_answer(service, outcome) {
+            Err((_, error)) if alone => return Err(error),
+            Err((plan, error)) => {
+                refused.extend(ObjectUuid::parse_hyphenated(&plan.uuid));
+                PublishedObject { refused: Some(error.to_string()), ..*plan }
+            }
+            Ok(answer) => answer,
+        });
+    }
+    settled.clear(&service.review, &refused)?;
+    Ok(PublishAnswer { objects, plan: None, hold: None })
+}

@@ -1,0 +1,30 @@
+//! The versions that this hub assigns to documents that have none.
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+
+use super::Publisher;
+
+/// Between versions that the hub numbers itself: one number stays free for the notice to hubs that do not get the later one.
+pub(super) const VERSION_STEP: u64 = 2;
+
+/// Whether this hub gave an object its version, because the document had none.
+pub(super) fn is_numbered_here(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<bool, StoreError> {
+    Ok(numbered(service, uuid)?.is_some_and(|(numbered, _)| numbered == version.0))
+}
+
+/// The last version that this hub gave an object, and the digest of that content.
+pub(super) fn numbered(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<(u64, Vec<u8>)>, StoreError> {
+    Ok(service.store.cursors.cursor(&numbered_key(uuid))?.and_then(|row| {
+        let (version, digest) = row.split_first_chunk()?;
+        Some((u64::from_be_bytes(*version), digest.to_vec()))
+    }))
+}
+
+pub(super) fn numbered_key(uuid: &ObjectUuid) -> String {
+    format!("intake/version/{}", uuid.hyphenated())
+}
