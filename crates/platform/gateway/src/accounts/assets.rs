@@ -5,31 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use cresset_interop::assets::{Asset, AssetKind, Assets};
-use minicbor::{Decode, Encode};
+use cresset_interop::assets::{Asset, Assets};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+use super::asset_lists::AssetLists;
 use super::{Account, AccountAdmin, AccountError, AccountIndex};
-
-/// Assets as texts, one entry each.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Encode, Decode)]
-#[serde(deny_unknown_fields)]
-#[cbor(map)]
-pub struct AssetLists {
-    /// Addresses, networks, ranges and autonomous systems.
-    #[serde(default)]
-    #[n(0)]
-    pub networks: Vec<String>,
-    /// Domains, each with its subdomains.
-    #[serde(default)]
-    #[n(1)]
-    pub domains: Vec<String>,
-    /// CPE names, package URLs, or vendor and product in words.
-    #[serde(default)]
-    #[n(2)]
-    pub products: Vec<String>,
-}
 
 /// What to do with the assets of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,38 +49,6 @@ pub struct OrganisationAssets {
     pub need_to_know: bool,
     /// The entries in canonical form.
     pub assets: AssetLists,
-}
-
-impl AssetLists {
-    /// In canonical form and order.
-    pub fn of(assets: Option<&Assets>) -> Self {
-        let of_kind = |kind: AssetKind| -> Vec<String> {
-            let entries = assets.into_iter().flat_map(Assets::entries);
-            entries.filter(|asset| asset.kind() == kind).map(Asset::to_string).collect()
-        };
-        Self {
-            networks: of_kind(AssetKind::Network),
-            domains: of_kind(AssetKind::Domain),
-            products: of_kind(AssetKind::Product),
-        }
-    }
-
-    /// Each entry with its list, and its position there from 1.
-    pub fn entries(&self) -> impl Iterator<Item = (AssetKind, usize, &str)> {
-        let lists = [
-            (AssetKind::Network, &self.networks),
-            (AssetKind::Domain, &self.domains),
-            (AssetKind::Product, &self.products),
-        ];
-        lists.into_iter().flat_map(|(kind, list)| (1..).zip(list).map(move |(at, text)| (kind, at, text.as_str())))
-    }
-
-    fn read(&self) -> Result<BTreeSet<Asset>, AccountError> {
-        let read = |(kind, at, text): (AssetKind, usize, &str)| {
-            Asset::read(kind, text).map_err(|error| AccountError::invalid(format!("{} {at}: {error}", kind.name())))
-        };
-        self.entries().map(read).collect()
-    }
 }
 
 impl AccountAdmin {

@@ -3,6 +3,7 @@
 mod account;
 mod admin;
 mod api_key;
+mod asset_lists;
 mod assets;
 mod columns;
 mod delegation;
@@ -24,7 +25,8 @@ pub use admin::AccountAdmin;
 #[cfg(test)]
 pub(crate) use api_key::ApiKey;
 pub use api_key::KeyDigest;
-pub use assets::{AssetChange, AssetLists, AssetRequest, OrganisationAssets};
+pub use asset_lists::AssetLists;
+pub use assets::{AssetChange, AssetRequest, OrganisationAssets};
 pub use error::AccountError;
 pub use import::{IMPORT_BYTES_MAX, ImportOptions, ImportReport, ImportedAccount};
 pub use index::AccountIndex;
