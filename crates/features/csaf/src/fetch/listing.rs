@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::object::marking::Tlp;
-use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use serde::Deserialize;
@@ -11,35 +10,14 @@ use serde_json::value::RawValue;
 use url::Url;
 
 use super::error::FetchError::{self, Invalid};
+use super::locations::{Distribution, Link, List, Listed, resolve};
 use super::report::Report;
-use super::source::{Source, resolve};
+use super::source::Source;
 
 /// Largest feed or `changes.csv`; files and lists of one provider.
 const LIST_BYTES_MAX: usize = 64 << 20;
 const FILES_MAX: usize = 500_000;
 const LISTS_MAX: usize = 64;
-
-/// An item of `distributions` in the metadata.
-#[derive(Deserialize)]
-pub(super) struct Distribution {
-    /// CSAF 2.0.
-    directory_url: Option<String>,
-    /// CSAF 2.1.
-    directory: Option<List>,
-    rolie: Option<Rolie>,
-}
-
-#[derive(Deserialize)]
-struct Rolie {
-    feeds: Vec<List>,
-}
-
-/// A feed or a directory.
-#[derive(Clone, Deserialize)]
-struct List {
-    tlp_label: Option<String>,
-    url: String,
-}
 
 #[derive(Deserialize)]
 struct FeedFile {
@@ -60,44 +38,8 @@ struct Entry {
 }
 
 #[derive(Deserialize)]
-struct Link {
-    rel: String,
-    href: String,
-}
-
-#[derive(Deserialize)]
 struct Content {
     src: String,
-}
-
-/// An advisory at a provider.
-pub(super) struct Listed {
-    pub(super) url: Url,
-    /// The time of its last change, as the provider writes it.
-    pub(super) updated: String,
-    /// The label of its list, for an advisory that states none.
-    pub(super) label: Option<Tlp>,
-    /// Whether a stricter list, which may have it too, could not be read.
-    pub(super) is_label_in_doubt: bool,
-    /// Where its hash may be, in the order of trying.
-    pub(super) hashes: Vec<Url>,
-    pub(super) signature: Url,
-}
-
-impl Listed {
-    fn new(base: &Url, file: &str, updated: &str, links: &[Link], label: Option<Tlp>) -> Result<Self, FetchError> {
-        let url = resolve(base, file)?;
-        let linked = |rel: &'static str| links.iter().filter(move |link| link.rel == rel).map(|link| link.href.clone());
-        let hashes = linked("hash").take(2).chain([".sha512", ".sha256"].map(|suffix| format!("{url}{suffix}")));
-        let signature = linked("signature").next().unwrap_or_else(|| format!("{url}.asc"));
-        let hashes = hashes.map(|hash| resolve(base, &hash)).collect::<Result<_, _>>()?;
-        let signature = resolve(base, &signature)?;
-        Ok(Self { url, updated: updated.to_owned(), label, is_label_in_doubt: false, hashes, signature })
-    }
-
-    fn time(&self) -> Option<Timestamp> {
-        self.updated.parse().ok()
-    }
 }
 
 /// The files that were changed on or after a day, the latest first. A list that cannot be read is reported, unless none can.

@@ -5,6 +5,7 @@
 
 mod error;
 mod listing;
+mod locations;
 mod publish;
 mod report;
 mod source;
@@ -24,7 +25,7 @@ use futures::StreamExt;
 
 use crate::config::SourceConfig;
 use error::FetchError;
-use listing::Listed;
+use locations::Listed;
 use publish::Batch;
 pub(crate) use report::Report;
 use source::{METADATA_BYTES_MAX, Source};

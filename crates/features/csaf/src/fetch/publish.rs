@@ -18,7 +18,8 @@ use cresset_provenance::StoreError;
 
 use super::Fetcher;
 use super::error::FetchError;
-use super::listing::{Listed, tlp};
+use super::listing::tlp;
+use super::locations::Listed;
 use super::report::Report;
 
 /// A batch is published when it has so many advisories or bytes.

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use url::{Origin, Url};
 
 use super::error::FetchError::{self, Invalid};
-use super::listing::{Distribution, Listed};
+use super::locations::{Distribution, Listed, resolve};
 use crate::config::SourceConfig;
 use crate::openpgp::{self, Certificate};
 
@@ -208,10 +208,6 @@ impl<'a> Source<'a> {
         let server = Remote::new(&origin.ascii_serialization(), &egress)?;
         Ok(servers.entry((origin, is_from_home)).or_insert(server).clone())
     }
-}
-
-pub(super) fn resolve(base: &Url, reference: &str) -> Result<Url, FetchError> {
-    base.join(reference).map_err(|error| Invalid(format!("{base} has an invalid link: {error}")))
 }
 
 /// A checksum file starts with the hash, whose length tells the algorithm.

@@ -1,0 +1,77 @@
+//! Where a provider keeps its lists, advisories, signatures and hashes.
+
+use cresset_protocol::object::marking::Tlp;
+use jiff::Timestamp;
+use serde::Deserialize;
+use url::Url;
+
+use super::error::FetchError;
+use super::error::FetchError::Invalid;
+
+/// An item of `distributions` in the metadata.
+#[derive(Deserialize)]
+pub(super) struct Distribution {
+    /// CSAF 2.0.
+    pub(super) directory_url: Option<String>,
+    /// CSAF 2.1.
+    pub(super) directory: Option<List>,
+    pub(super) rolie: Option<Rolie>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Rolie {
+    pub(super) feeds: Vec<List>,
+}
+
+/// A feed or a directory.
+#[derive(Clone, Deserialize)]
+pub(super) struct List {
+    pub(super) tlp_label: Option<String>,
+    pub(super) url: String,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Link {
+    rel: String,
+    href: String,
+}
+
+/// An advisory at a provider.
+pub(super) struct Listed {
+    pub(super) url: Url,
+    /// The time of its last change, as the provider writes it.
+    pub(super) updated: String,
+    /// The label of its list, for an advisory that states none.
+    pub(super) label: Option<Tlp>,
+    /// Whether a stricter list, which may have it too, could not be read.
+    pub(super) is_label_in_doubt: bool,
+    /// Where its hash may be, in the order of trying.
+    pub(super) hashes: Vec<Url>,
+    pub(super) signature: Url,
+}
+
+impl Listed {
+    pub(super) fn new(
+        base: &Url,
+        file: &str,
+        updated: &str,
+        links: &[Link],
+        label: Option<Tlp>,
+    ) -> Result<Self, FetchError> {
+        let url = resolve(base, file)?;
+        let linked = |rel: &'static str| links.iter().filter(move |link| link.rel == rel).map(|link| link.href.clone());
+        let hashes = linked("hash").take(2).chain([".sha512", ".sha256"].map(|suffix| format!("{url}{suffix}")));
+        let signature = linked("signature").next().unwrap_or_else(|| format!("{url}.asc"));
+        let hashes = hashes.map(|hash| resolve(base, &hash)).collect::<Result<_, _>>()?;
+        let signature = resolve(base, &signature)?;
+        Ok(Self { url, updated: updated.to_owned(), label, is_label_in_doubt: false, hashes, signature })
+    }
+
+    pub(super) fn time(&self) -> Option<Timestamp> {
+        self.updated.parse().ok()
+    }
+}
+
+pub(super) fn resolve(base: &Url, reference: &str) -> Result<Url, FetchError> {
+    base.join(reference).map_err(|error| Invalid(format!("{base} has an invalid link: {error}")))
+}
