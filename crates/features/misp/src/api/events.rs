@@ -172,8 +172,3 @@ pub(super) fn write(
 pub(super) fn write_failed(_: io::Error) -> ApiError {
     ApiError::interrupted()
 }
-
-/// Whether an event matches the criteria.
-pub(super) fn is_found(event: &EventView, criteria: &Criteria) -> bool {
-    event.readable().any(|portion| criteria.accept_event(&portion))
-}

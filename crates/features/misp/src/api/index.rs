@@ -11,9 +11,8 @@ use cresset_interop::misp::server::{Criteria, IndexEntry, SortKey};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::error::{ApiError, Result};
-use super::events::is_found;
 use super::read::RESPONSE_BYTES_MAX;
-use crate::reader::{Drafts, EventReader, Fetches, Tagged};
+use crate::reader::{Drafts, EventReader, EventView, Fetches, Tagged};
 
 /// Lines that are sorted, up to the end of the page. No more of the shortest lines fit into a response.
 const SORTED_MAX: usize = RESPONSE_BYTES_MAX / 128;
@@ -203,4 +202,9 @@ pub(super) fn conditional<T, R: IntoResponse>(tagged: Tagged<T>, respond: impl F
     let unchanged = || (StatusCode::NOT_MODIFIED, [(CONTENT_TYPE, "application/json; charset=UTF-8")]).into_response();
     let response = tagged.list.map_or_else(unchanged, |list| respond(list).into_response());
     ([(ETAG, tagged.etag)], response).into_response()
+}
+
+/// Whether an event matches the criteria.
+pub(super) fn is_found(event: &EventView, criteria: &Criteria) -> bool {
+    event.readable().any(|portion| criteria.accept_event(&portion))
 }

@@ -1,5 +1,6 @@
 //! `restSearch`: events, attributes and objects, in MISP's own JSON and in the forms that other tools read.
 
+mod decay;
 mod detail;
 mod detection;
 pub(super) mod download;

@@ -5,20 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_hub::access::Checkpoint;
 use cresset_protocol::ids::ObjectUuid;
 
+use super::sync_state::Backlog;
 use super::{Connector, Result, SyncState};
 use crate::reader::Fingerprint;
 
 /// Unfinished events that are carried into the next round; with more, that round looks at all events.
 const CARRIED_MAX: usize = 100_000;
-
-/// What the last round left for the next. In memory only: the first round after a start looks at all events.
-pub(super) struct Backlog {
-    checkpoint: Checkpoint,
-    /// Events that needed work in that round, whatever came of it.
-    unfinished: BTreeSet<ObjectUuid>,
-    /// Whether it covers events that were never pushed.
-    has_offers: bool,
-}
 
 /// The events that one round looks at.
 pub(super) struct Survey {

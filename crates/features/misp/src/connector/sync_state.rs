@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
 
 use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_hub::access::Checkpoint;
 use cresset_hub::datasets::Dataset;
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
-use super::backlog::Backlog;
 use super::{EventOutcome, Outcome};
 
 const SHARDS: usize = 256;
@@ -23,6 +23,15 @@ const SHARD_BYTES_MAX: usize = SHARD_EVENTS_MAX * (DETAIL_BYTES_MAX + 128);
 /// Longest reason that is kept.
 const DETAIL_BYTES_MAX: usize = 300;
 const MARK_BYTES_MAX: usize = 4_096;
+
+/// What the last round left for the next. In memory only: the first round after a start looks at all events.
+pub(super) struct Backlog {
+    pub(super) checkpoint: Checkpoint,
+    /// Events that needed work in that round, whatever came of it.
+    pub(super) unfinished: BTreeSet<ObjectUuid>,
+    /// Whether it covers events that were never pushed.
+    pub(super) has_offers: bool,
+}
 
 /// One event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]

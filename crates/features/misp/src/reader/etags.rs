@@ -1,43 +1,24 @@
 //! The entity tags of whole lists, so that a poll that finds nothing new does not build the list again.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use cresset_hub::access::{AccountId, Checkpoint, Visibility};
+use cresset_hub::access::Visibility;
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 
 use super::EventReader;
-use crate::local_tags::OwnTags;
+use super::caches::KnownList;
 
-/// Lists whose entity tag is remembered, of all accounts together.
-const LISTS_MAX: u64 = 4_096;
 /// Length of an entity tag: that of MISP's, a SHA-1.
 const ETAG_BYTES: usize = 20;
-
-/// By account and digest of the request.
-pub(super) struct EtagCache(moka::sync::Cache<(AccountId, [u8; 32]), KnownList>);
-
-#[derive(Clone)]
-struct KnownList {
-    etag: String,
-    checkpoint: Checkpoint,
-    local_tags: Arc<OwnTags>,
-}
 
 /// A list with its entity tag, which is computed from the body so that hidden events cannot change it.
 pub(crate) struct Tagged<T> {
     pub(crate) etag: String,
     /// `None` if the client has it already.
     pub(crate) list: Option<T>,
-}
-
-impl Default for EtagCache {
-    fn default() -> Self {
-        Self(moka::sync::Cache::new(LISTS_MAX))
-    }
 }
 
 impl EventReader<'_> {

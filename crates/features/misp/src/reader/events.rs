@@ -17,9 +17,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::etags::EtagCache;
-use super::history::RetiredCache;
-use super::outlines::Outlines;
+use super::caches::{EtagCache, Outlines, RetiredCache};
 use crate::contributions::Contributions;
 use crate::ids::NumericIds;
 use crate::local_tags::{LocalTags, OwnTags};

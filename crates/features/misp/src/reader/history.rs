@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_hub::access::{AccountId, Checkpoint, Grant, ObjectHandle, Visibility};
+use cresset_hub::access::{AccountId, Grant, ObjectHandle, Visibility};
 use cresset_interop::misp::server::{
     EventName, History, Outline, ServedEvent, ServedSighting, ServerContext, in_seconds,
 };
@@ -20,18 +20,6 @@ use crate::organisations::host;
 const REPLAYED_UNITS_MAX: u64 = 4_000_000;
 /// Fetched versions that are remembered for each account and event.
 const FETCHED_MAX: usize = 256;
-/// UUIDs in the [`RetiredCache`], of all accounts together.
-const CACHED_MAX: u64 = 200_000;
-
-/// For each account that pulls, the events that it has fetched and may no longer see.
-pub(super) struct RetiredCache(moka::sync::Cache<AccountId, (Checkpoint, BTreeSet<ObjectUuid>)>);
-
-impl Default for RetiredCache {
-    fn default() -> Self {
-        let weigh = |_: &_, (_, events): &(_, BTreeSet<_>)| u32::try_from(events.len() + 1).unwrap_or(u32::MAX);
-        Self(moka::sync::Cache::builder().max_capacity(CACHED_MAX).weigher(weigh).build())
-    }
-}
 
 /// An event for a MISP server.
 pub(crate) struct Pulled {

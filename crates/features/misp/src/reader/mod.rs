@@ -4,6 +4,7 @@
 //! drafts, local tags, numeric ids, annotations of other organisations, tombstones for servers that pull, and objects of other formats as events.
 
 mod annotations;
+mod caches;
 mod converted;
 mod drafts;
 mod etags;

@@ -4,51 +4,14 @@
 
 use std::collections::BTreeSet;
 
-use cresset_gateway::storage::KeyValues;
 use cresset_hub::access::{AccountId, Grant, ObjectHandle};
 use cresset_interop::misp::server::Outline;
 use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
+use super::caches::{Held, copy_row};
 use super::{EventReader, Events};
-
-/// A version, and a digest of what was shown of it.
-type Held = (u64, u64);
-
-/// `EVENT/account/ACCOUNT` lists the copies that an account may hold, and `EVENT/copy/VERSION-DIGEST` is the outline of one.
-pub(super) struct Outlines {
-    stored: KeyValues,
-    /// Held while outlines are added or removed.
-    writing: parking_lot::Mutex<()>,
-}
-
-impl Outlines {
-    pub(super) fn new(stored: KeyValues) -> Self {
-        Self { stored, writing: parking_lot::Mutex::default() }
-    }
-
-    fn copies(&self, row: &str) -> Result<Vec<Held>, StoreError> {
-        let bytes = self.stored.get(row)?.unwrap_or_default();
-        let pairs = bytes.as_chunks::<8>().0.as_chunks::<2>().0.iter();
-        Ok(pairs.map(|[version, digest]| (u64::from_be_bytes(*version), u64::from_be_bytes(*digest))).collect())
-    }
-
-    /// Removes those of an event's outlines that no account holds any more.
-    fn release(&self, event: &ObjectUuid, mut unused: BTreeSet<Held>) -> Result<(), StoreError> {
-        let accounts = format!("{}/account/", event.hyphenated());
-        for account in self.stored.names(&accounts)? {
-            for copy in self.copies(&format!("{accounts}{account}"))? {
-                unused.remove(&copy);
-            }
-        }
-        self.stored.apply(unused.iter().map(|copy| (copy_row(event, copy), None)))
-    }
-}
-
-fn copy_row(event: &ObjectUuid, (version, digest): &Held) -> String {
-    format!("{}/copy/{version}-{digest:x}", event.hyphenated())
-}
 
 impl Events {
     /// The names of the accounts whose server has fetched an event, each with the newest version that it has been told of.

@@ -3,119 +3,14 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use cresset_hub::detection::{Decision, Detector, Exclusion, Model, RECOMMENDED_MIN_SCORE, SCORE_MAX};
+use cresset_hub::detection::{Decision, Detector, Exclusion};
 use cresset_interop::indicator::Indicator;
-use cresset_interop::misp::server::{Criteria, CriteriaError, Fields, Scope, ServedEvent, is_true};
+use cresset_interop::misp::server::{Criteria, Fields, Scope, ServedEvent};
 use cresset_provenance::StoreError;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::form::{Form, Format};
-use crate::api::params::one_or_many;
 use crate::reader::EventReader;
-
-/// The parameters of [`Decay`].
-pub(super) const PARAMETERS: [&str; 6] =
-    ["includeDecayScore", "excludeDecayed", "decayingModel", "modelOverrides", "score", "includeFullModel"];
-
-/// The only model.
-const MODEL_ID: u64 = 1;
-const MODEL_NAME: &str = "Cresset detection score";
-
-/// What a search asks about scores.
-pub(super) struct Decay {
-    /// Whether attributes get a `decay_score`.
-    pub(super) is_shown: bool,
-    excludes_decayed: bool,
-    with_full_model: bool,
-    model: Model,
-    threshold: f64,
-}
-
-impl Decay {
-    pub(super) fn of(params: &Fields) -> Result<Self, CriteriaError> {
-        let models = given(params, "decayingModel").map(one_or_many).unwrap_or_default();
-        if !models.iter().all(|model| number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
-            return Err(CriteriaError::Invalid(
-                "decayingModel",
-                "1, the only model here; change it with `modelOverrides`",
-            ));
-        }
-        let mut model = Model::DEFAULT;
-        let mut threshold = f64::from(RECOMMENDED_MIN_SCORE);
-        let overrides =
-            given(params, "modelOverrides").map(|it| it.as_object().ok_or_else(invalid_override)).transpose()?;
-        let positive = |value: &Value| number(value).filter(|number| *number > 0.0).ok_or_else(invalid_override);
-        for (name, value) in overrides.into_iter().flatten().filter(|(_, value)| !value.is_null()) {
-            match name.as_str() {
-                "lifetime" => model.lifetime_days = positive(value)?,
-                "decay_speed" => model.decay_speed = positive(value)?,
-                "default_base_score" => model.base_score = score(value).ok_or_else(invalid_override)?,
-                "threshold" => threshold = score(value).ok_or_else(invalid_override)?,
-                // MISP accepts it as an override and ignores it, too.
-                "base_score_config" => {}
-                _ => return Err(invalid_override()),
-            }
-        }
-        if let Some(value) = given(params, "score") {
-            threshold = score(value).ok_or(CriteriaError::Invalid("score", "a number from 0 to 100"))?;
-        }
-        let excludes_decayed = is_true(params.get("excludeDecayed"));
-        Ok(Self {
-            is_shown: excludes_decayed || is_true(params.get("includeDecayScore")),
-            excludes_decayed,
-            with_full_model: is_true(params.get("includeFullModel")),
-            model,
-            threshold,
-        })
-    }
-
-    fn has_decayed(&self, decision: &Decision) -> bool {
-        decision.assessment.exclusion(0).is_some() || decision.assessment.score_by(&self.model) < self.threshold
-    }
-
-    /// The `decay_score` of an attribute: a list with one entry for each model.
-    fn shown(&self, decision: &Decision) -> Value {
-        let Model { base_score, lifetime_days, decay_speed } = self.model;
-        let id = MODEL_ID.to_string();
-        let model = match self.with_full_model {
-            true => json!({
-                "id": id, "name": MODEL_NAME, "formula": "Polynomial", "enabled": true,
-                "parameters": {
-                    "lifetime": lifetime_days, "decay_speed": decay_speed, "threshold": self.threshold,
-                    "default_base_score": base_score, "base_score_config": [],
-                },
-            }),
-            false => json!({ "id": id, "name": MODEL_NAME }),
-        };
-        json!([{
-            "score": decision.assessment.score_by(&self.model), "base_score": self.model.base(decision.assessment.hubs),
-            "decayed": self.has_decayed(decision), "DecayingModel": model,
-        }])
-    }
-}
-
-/// A parameter, unless it has one of the values that clients send for "none".
-fn given<'f>(params: &'f Fields, name: &str) -> Option<&'f Value> {
-    params.get(name).filter(|value| match value {
-        Value::Null | Value::Bool(false) => false,
-        Value::String(text) => !text.is_empty(),
-        Value::Array(list) => !list.is_empty(),
-        _ => true,
-    })
-}
-
-fn number(value: &Value) -> Option<f64> {
-    value.as_f64().or_else(|| value.as_str()?.trim().parse::<f64>().ok()).filter(|number| number.is_finite())
-}
-
-fn score(value: &Value) -> Option<f64> {
-    number(value).filter(|score| (0.0..=f64::from(SCORE_MAX)).contains(score))
-}
-
-fn invalid_override() -> CriteriaError {
-    let expected = "an object with `lifetime` in days and `decay_speed` above 0, `threshold` and `default_base_score` from 0 to 100";
-    CriteriaError::Invalid("modelOverrides", expected)
-}
 
 /// Takes out of events what a search for detection must not find, and adds scores.
 pub(super) struct Screen<'a> {

@@ -9,9 +9,9 @@ use cresset_interop::stix::BUNDLE_BEGINNING;
 use cresset_policy::Surface;
 use serde_json::Value;
 
+use super::decay::{self, Decay};
 use super::detail;
 use super::detail::Detail;
-use super::detection::{self, Decay};
 use crate::api::error::{ApiError, Result};
 
 const SKIPPED_COUNT: HeaderName = HeaderName::from_static("x-skipped-elements-count");
@@ -97,7 +97,7 @@ pub(super) struct Form {
 
 impl Form {
     pub(super) fn of(params: &Fields, scope: Scope) -> Result<Self> {
-        let known = [PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS, &detection::PARAMETERS].concat();
+        let known = [PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS, &decay::PARAMETERS].concat();
         refuse_unknown(params, &known)?;
         let decay = Decay::of(params)?;
         let table = Table::read(params.get("requested_attributes"), is_true(params.get("includeContext")))?;

@@ -1,0 +1,80 @@
+//! What event readers remember between requests.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_gateway::storage::KeyValues;
+use cresset_hub::access::{AccountId, Checkpoint};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use crate::local_tags::OwnTags;
+
+/// Lists whose entity tag is remembered, of all accounts together.
+const LISTS_MAX: u64 = 4_096;
+
+/// By account and digest of the request.
+pub(super) struct EtagCache(pub(super) moka::sync::Cache<(AccountId, [u8; 32]), KnownList>);
+
+#[derive(Clone)]
+pub(super) struct KnownList {
+    pub(super) etag: String,
+    pub(super) checkpoint: Checkpoint,
+    pub(super) local_tags: Arc<OwnTags>,
+}
+
+impl Default for EtagCache {
+    fn default() -> Self {
+        Self(moka::sync::Cache::new(LISTS_MAX))
+    }
+}
+
+/// UUIDs in the [`RetiredCache`], of all accounts together.
+const CACHED_MAX: u64 = 200_000;
+
+/// For each account that pulls, the events that it has fetched and may no longer see.
+pub(super) struct RetiredCache(pub(super) moka::sync::Cache<AccountId, (Checkpoint, BTreeSet<ObjectUuid>)>);
+
+impl Default for RetiredCache {
+    fn default() -> Self {
+        let weigh = |_: &_, (_, events): &(_, BTreeSet<_>)| u32::try_from(events.len() + 1).unwrap_or(u32::MAX);
+        Self(moka::sync::Cache::builder().max_capacity(CACHED_MAX).weigher(weigh).build())
+    }
+}
+
+/// A version, and a digest of what was shown of it.
+pub(super) type Held = (u64, u64);
+
+/// `EVENT/account/ACCOUNT` lists the copies that an account may hold, and `EVENT/copy/VERSION-DIGEST` is the outline of one.
+pub(super) struct Outlines {
+    pub(super) stored: KeyValues,
+    /// Held while outlines are added or removed.
+    pub(super) writing: parking_lot::Mutex<()>,
+}
+
+impl Outlines {
+    pub(super) fn new(stored: KeyValues) -> Self {
+        Self { stored, writing: parking_lot::Mutex::default() }
+    }
+
+    pub(super) fn copies(&self, row: &str) -> Result<Vec<Held>, StoreError> {
+        let bytes = self.stored.get(row)?.unwrap_or_default();
+        let pairs = bytes.as_chunks::<8>().0.as_chunks::<2>().0.iter();
+        Ok(pairs.map(|[version, digest]| (u64::from_be_bytes(*version), u64::from_be_bytes(*digest))).collect())
+    }
+
+    /// Removes those of an event's outlines that no account holds any more.
+    pub(super) fn release(&self, event: &ObjectUuid, mut unused: BTreeSet<Held>) -> Result<(), StoreError> {
+        let accounts = format!("{}/account/", event.hyphenated());
+        for account in self.stored.names(&accounts)? {
+            for copy in self.copies(&format!("{accounts}{account}"))? {
+                unused.remove(&copy);
+            }
+        }
+        self.stored.apply(unused.iter().map(|copy| (copy_row(event, copy), None)))
+    }
+}
+
+pub(super) fn copy_row(event: &ObjectUuid, (version, digest): &Held) -> String {
+    format!("{}/copy/{version}-{digest:x}", event.hyphenated())
+}
