@@ -154,7 +154,7 @@ fn set_members(
     adopted: &mut BTreeMap<&str, GroupId>,
 ) -> Result<(), PkiError> {
     let (name, hubs) = pair(text, "group (NAME=HUB,HUB)")?;
-    let members = hubs.split(',').map(|hub| super::next::find(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
+    let members = hubs.split(',').map(|hub| super::hubs::find(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
     if let Ok(document) = find(documents, name) {
         document.members = members;
         return Ok(());

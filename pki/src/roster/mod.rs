@@ -6,6 +6,7 @@ mod changes;
 mod endorse;
 mod groups;
 mod history;
+mod hubs;
 pub(crate) mod inspect;
 mod next;
 mod officers;

@@ -3,7 +3,7 @@
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Country, HubId, UnixSeconds};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::log::manifest::EndReason;
 use cresset_protocol::membership::approval::Approval;
@@ -11,13 +11,13 @@ use cresset_protocol::membership::departure::Departure;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
 use cresset_protocol::membership::renewal::{RenewalError, RenewalRequest};
-use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, VersionRange};
-use cresset_protocol::membership::snapshot::FindHubError;
+use cresset_protocol::membership::roster::{HubStatus, RosterBody, VersionRange};
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
 use super::arguments::{GroupChanges, NextArguments};
+use super::hubs::find;
 use super::inspect::destruction_words;
 use super::{changes, groups, officers, partners, place};
 use crate::applicant::Applicant;
@@ -97,23 +97,6 @@ pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
         "version": body.version.0, "digest": digest.to_string(), "changes": changes, "file": arguments.out,
     });
     Ok(Report::new(lines, json))
-}
-
-/// A hub in standing of a body under construction: country, domain or hub id.
-pub(super) fn find(body: &RosterBody, text: &str) -> Result<HubId, PkiError> {
-    let country = Country::parse(&text.to_ascii_uppercase()).ok();
-    let fits = |hub: &&HubEntry| {
-        hub.status.in_standing()
-            && (hub.domain == text
-                || Some(hub.country) == country
-                || HubId::from_hex(text).is_ok_and(|id| id == hub.id))
-    };
-    let mut hubs = body.hubs.iter().filter(fits);
-    let first = hubs.next().ok_or_else(|| FindHubError::Unknown(text.to_owned()))?;
-    match (hubs.next(), country) {
-        (Some(_), Some(country)) => Err(FindHubError::Ambiguous(country).into()),
-        _ => Ok(first.id),
-    }
 }
 
 fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<(), PkiError> {

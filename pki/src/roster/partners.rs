@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
 use super::arguments::PartnerChanges;
-use super::next::find;
+use super::hubs::find;
 use crate::clock::{self, DAY};
 use crate::error::PkiError;
 use crate::{files, membership};

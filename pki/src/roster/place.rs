@@ -4,7 +4,7 @@ use cresset_protocol::ids::Country;
 use cresset_protocol::membership::roster::{Endpoint, HubEntry, RosterBody};
 
 use super::arguments::NextArguments;
-use super::next::find;
+use super::hubs::find;
 use crate::error::PkiError;
 
 /// Moves hubs. The officers' signatures over the roster are the approval.
