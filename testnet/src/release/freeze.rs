@@ -11,8 +11,8 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
 use super::http::https;
-use super::partners::Partners;
-use super::workspace::{ARCHIVE, Frozen, MANIFEST, OFFICERS, ROOT_PLACEHOLDER, Workspace, replace_in_toml};
+use super::partners::{Partners, ROOT_PLACEHOLDER};
+use super::workspace::{ARCHIVE, Frozen, MANIFEST, OFFICERS, Workspace, replace_in_toml};
 use super::{bridge, history};
 use crate::consortium::{self, Consortium};
 use crate::founding::{self, GroupPlan};

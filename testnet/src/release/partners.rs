@@ -16,7 +16,6 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use super::workspace::ROOT_PLACEHOLDER;
 use crate::misp::Servers;
 use crate::topology::HubSite;
 
@@ -28,6 +27,9 @@ const FILES: &str = "inputs/partners";
 const AWAY: &str = "/hooks/away";
 /// When the TAXII collection got its objects.
 const ADDED: &str = "2026-11-20T09:00:00.000000Z";
+
+/// Stands for the directory of the archive's files in its TOML files.
+pub(super) const ROOT_PLACEHOLDER: &str = "@ROOT@";
 
 pub(super) struct Partners {
     server: Arc<Server>,

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::http::Session;
-use super::partners::{self, Partners};
+use super::partners::{self, Partners, ROOT_PLACEHOLDER};
 use super::postgres::Server;
 use crate::eventually::eventually;
 use crate::hub::Hub;
@@ -26,8 +26,6 @@ pub(super) const ARCHIVE: &str = "files.tar.xz";
 const GZIP_ARCHIVE: &str = "files.tar.gz";
 /// [`Frozen`] as JSON, inside the archive.
 pub(super) const MANIFEST: &str = "frozen.json";
-/// Stands for the directory of the archive's files in its TOML files.
-pub(super) const ROOT_PLACEHOLDER: &str = "@ROOT@";
 /// Officers of the archived consortium.
 pub(super) const OFFICERS: usize = 3;
 const START_DEADLINE: Duration = Duration::from_secs(60);
