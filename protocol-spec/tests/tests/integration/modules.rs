@@ -1,135 +1,129 @@
-//! The modules of every crate import each other in one direction.
+//! Sibling modules form no import cycle, at any depth of any crate.
+//!
+//! - A module stands for its own file and all files below it, so two folders cannot import each other through different files.
+//! - A file imports another if it names one of its items, in a `use` declaration or in a path. Method calls are not seen.
+//! - A re-export and a `mod` declaration are no import. A file that uses a re-exported item imports the file that defines it.
+//! - A module and its own submodules may use each other. That is how the methods of a type with private fields are spread over files.
+//! - Code under `#[cfg(test)]` is exempt.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+mod graph;
+mod imports;
+mod tokens;
+
+use std::path::{Path, PathBuf};
 
 use cresset_spec_tests::workspace;
 use cresset_test_support::files_under;
 
-/// For each top-level module, the others that it imports.
-type Graph = BTreeMap<String, BTreeSet<String>>;
+use graph::{between_siblings, cycles};
+use imports::{Sources, imports};
 
-/// The first two segments of a path below the crate root; the second is empty if there is none.
-type Import = (String, String);
-
-fn name(path: &str) -> String {
-    path.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
-}
-
-/// The members of a group in braces, or the path itself.
-fn members(path: &str) -> Vec<&str> {
-    let Some(group) = path.strip_prefix('{') else { return vec![path] };
-    let mut nesting = 0;
-    let mut has_ended = false;
-    let is_separator = |c: char| {
-        nesting += i32::from(c == '{') - i32::from(c == '}');
-        has_ended |= nesting < 0;
-        c == ',' && nesting == 0 && !has_ended
+fn member_folders() -> Vec<PathBuf> {
+    let manifest = cresset_spec_tests::text("Cargo.toml");
+    let members = manifest.split("\nmembers = [").nth(1).unwrap().split(']').next().unwrap();
+    let expand = |member: &str| match member.strip_suffix("/*") {
+        Some(parent) => workspace().join(parent).read_dir().unwrap().map(|entry| entry.unwrap().path()).collect(),
+        None => vec![workspace().join(member)],
     };
-    group.split(is_separator).map(str::trim).collect()
+    members.split('"').skip(1).step_by(2).flat_map(expand).filter(|folder| folder.is_dir()).collect()
 }
 
-fn expand(path: &str) -> Vec<Import> {
-    let mut imports = Vec::new();
-    for member in members(path).into_iter().filter(|member| !name(member).is_empty()) {
-        let first = name(member);
-        let rest = member[first.len()..].strip_prefix("::").unwrap_or_default();
-        imports.extend(members(rest).into_iter().map(|second| (first.clone(), name(second))));
-    }
-    imports
-}
-
-/// What a source file uses, and what it only re-exports. `depth` is the number of modules between the crate root and the file's own.
-fn imports(source: &str, depth: usize) -> (Vec<Import>, Vec<Import>) {
-    let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    let code: String = code.lines().filter(|line| !line.trim_start().starts_with("//")).map(str::trim).collect();
-    let code = code.replace(&"super::".repeat(depth), "crate::");
-    let parts: Vec<&str> = code.split("crate::").collect();
-    let mut used = Vec::new();
-    let mut exported = Vec::new();
-    for pair in parts.windows(2) {
-        let list = if pair[0].ends_with("pub use ") { &mut exported } else { &mut used };
-        list.extend(expand(pair[1]));
-    }
-    (used, exported)
-}
-
-/// A public re-export keeps a path for other crates and is no dependency. Whoever uses it depends on the module of origin.
-fn graph(member: &str) -> Graph {
-    let root = workspace().join(member).join("src");
-    let mut used: BTreeMap<String, Vec<Import>> = BTreeMap::new();
-    let mut origins: BTreeMap<Import, String> = BTreeMap::new();
-    for file in files_under(&root).iter().filter(|file| file.extension().is_some_and(|extension| extension == "rs")) {
-        let path = file.strip_prefix(&root).unwrap().with_extension("");
-        let modules: Vec<&str> =
-            Path::iter(&path).map(|part| part.to_str().unwrap()).filter(|part| *part != "mod").collect();
-        let source = std::fs::read_to_string(file).unwrap();
-        if ["lib", "main"].contains(&modules[0]) {
-            let exported =
-                source.split("\npub use ").skip(1).flat_map(|path| expand(path.trim_start_matches("crate::")));
-            origins.extend(exported.map(|(origin, item)| ((String::new(), item), origin)));
-        } else if !modules.iter().any(|module| module.ends_with("tests") || *module == "fixture") {
-            let (own, exported) = imports(&source, modules.len());
-            origins.extend(exported.into_iter().map(|(origin, item)| ((modules[0].to_owned(), item), origin)));
-            used.entry(modules[0].to_owned()).or_default().extend(own);
-        }
-    }
-    let mut graph = Graph::new();
-    for (module, imports) in &used {
-        let named = imports
-            .iter()
-            .flat_map(|import| [Some(&import.0), origins.get(import), origins.get(&(String::new(), import.0.clone()))]);
-        let named = named.flatten().filter(|name| *name != module && used.contains_key(*name));
-        graph.insert(module.clone(), named.cloned().collect());
-    }
-    graph
-}
-
-/// The modules that are in a cycle or import one.
-fn cyclic(mut graph: Graph) -> Graph {
-    while let Some(leaf) = graph.iter().find(|(_, named)| named.is_empty()).map(|(module, _)| module.clone()) {
-        graph.remove(&leaf);
-        graph.values_mut().for_each(|named| named.retain(|name| *name != leaf));
-    }
-    graph
+fn read_sources(member: &Path) -> Sources {
+    let root = member.join("src");
+    let read = |file: &PathBuf| {
+        let name = file.strip_prefix(&root).unwrap().to_str().unwrap().strip_suffix(".rs")?;
+        Some((name.trim_end_matches("/mod").to_owned(), std::fs::read_to_string(file).unwrap()))
+    };
+    files_under(&root).iter().filter_map(read).collect()
 }
 
 #[test]
 fn no_crate_has_an_import_cycle() {
-    let manifest = cresset_spec_tests::text("Cargo.toml");
-    let members = manifest.split("\nmembers = [").nth(1).unwrap().split(']').next().unwrap();
-    let mut edges = 0;
-    for member in members.split('"').skip(1).step_by(2) {
-        let graph = graph(member);
-        edges += graph.values().map(BTreeSet::len).sum::<usize>();
-        assert_eq!(cyclic(graph), Graph::new(), "in `{member}`");
+    let mut import_count = 0;
+    let mut found = Vec::new();
+    for member in member_folders() {
+        let sources = read_sources(&member);
+        for root in ["lib", "main"].into_iter().filter(|root| sources.contains_key(*root)) {
+            let siblings = between_siblings(&imports(&sources, root));
+            import_count += siblings.len();
+            found.extend(cycles(&siblings).iter().map(|import| format!("{}: {import}", member.display())));
+        }
     }
-    assert!(edges > 500, "the imports were not read");
+    assert!(import_count > 2_000, "only {import_count} imports were read");
+    assert!(found.is_empty(), "import cycles; move the shared items into a lower module:\n{}", found.join("\n"));
 }
 
 #[test]
 fn modules_of_the_hub_import_only_those_listed_before_them() {
-    let documentation = cresset_spec_tests::text("crates/hub/src/lib.rs");
-    let rows = documentation.lines().filter(|line| line.starts_with("//! | "));
+    let sources = read_sources(&workspace().join("crates/hub"));
+    let rows = sources["lib"].lines().filter(|line| line.starts_with("//! | "));
     let order: Vec<&str> = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
     let rank = |module: &str| {
         order.iter().position(|listed| *listed == module).unwrap_or_else(|| panic!("`{module}` is not listed"))
     };
-    for (module, named) in graph("crates/hub") {
-        let own = rank(&module);
-        for other in named {
-            assert!(rank(&other) < own, "`{module}` must not import `{other}`");
-        }
+    for (from, to) in between_siblings(&imports(&sources, "lib")).keys().filter(|(from, _)| !from.contains('/')) {
+        assert!(rank(to) < rank(from), "`{from}` must not import `{to}`");
     }
+}
+
+/// The cycles of a crate in which `top/c` imports `top/b`, which imports `top/a`, and `top/a` has the given source.
+fn cycles_with(source: &str) -> Vec<String> {
+    let files = [
+        ("lib", "mod top; pub use top::B as Renamed;"),
+        ("top", "mod a; mod b; mod c; pub use b::{B, b}; struct Parent(a::A);"),
+        ("top/a", source),
+        ("top/a/child", "use super::super::b::B;"),
+        ("top/b", "use super::a::A; pub struct B; pub fn b() {}"),
+        ("top/c", "use super::B; pub struct C;"),
+    ];
+    let sources = Sources::from(files.map(|(name, source)| (name.to_owned(), source.to_owned())));
+    cycles(&between_siblings(&imports(&sources, "lib")))
 }
 
 #[test]
 fn a_cycle_is_found_through_every_form_of_import() {
-    let source = "use crate::a::X;\nuse crate::{b::{Y, Z}, c};\nuse super::super::d;\nuse super::own;\n// crate::comment\nfn f() { crate::e::g() }\npub use crate::h::I;";
-    let (used, exported) = imports(source, 2);
-    let used = Vec::from_iter(used.iter().map(|(module, item)| format!("{module}:{item}")));
-    assert_eq!(used, ["a:X", "b:Y", "b:Z", "c:", "d:", "e:g"]);
-    assert_eq!(exported, [("h".to_owned(), "I".to_owned())]);
-    let edges = [("a", "b"), ("b", "a")].map(|(from, to)| (from.to_owned(), BTreeSet::from([to.to_owned()])));
-    assert_eq!(cyclic(Graph::from(edges)).len(), 2);
+    for (source, item) in [
+        ("use super::b::B;", "B"),
+        ("use crate::top::b::B as _;", "B"),
+        ("use self::super::b::B;", "B"),
+        ("use crate::{top::{c::{self}, b::{B,},}};", "B"),
+        ("use super::b::{self as other}; type T = other::B;", "B"),
+        ("use super::b::*;", "*"),
+        ("use super::*; type T = B;", "B"),
+        ("use super::B;", "B"),
+        ("use super::b;", "b"),
+        ("use crate::Renamed;", "B"),
+        ("pub use super::b::B; type T = B;", "B"),
+        ("fn f() { S { ..super::b::b() } }", "b"),
+        ("fn f<'a>(_: &'a u8) { g('\"', '\\'', \"//\", crate::top::b::B) }", "B"),
+        ("fn f() { use super::b::B; }", "B"),
+        ("mod inline { use super::super::b::B; }", "B"),
+        ("mod child;", "B"),
+        ("#[cfg(test)] mod tests {} use super::b::B;", "B"),
+        ("struct S { #[cfg(test)] a: u8, b: super::B }", "B"),
+    ] {
+        let expected = format!("top/a -> top/b: {item}");
+        assert_eq!(cycles_with(source), [expected.as_str(), "top/b -> top/a: A"], "{source}");
+    }
+}
+
+#[test]
+fn a_cycle_of_three_modules_is_found() {
+    assert_eq!(cycles_with("use super::c::C;"), ["top/a -> top/c: C", "top/b -> top/a: A", "top/c -> top/b: B"]);
+}
+
+#[test]
+fn reexports_parents_tests_and_text_form_no_cycle() {
+    for source in [
+        "pub use super::b::B;",
+        "pub(crate) use super::b::B;",
+        "use super::Parent;",
+        "#[cfg(test)] mod child;",
+        "#[cfg(test)] mod tests { use super::super::b::B; }",
+        "#[cfg(test)] fn f<T, U>() { super::b::b() }",
+        "/// [`super::b::B`]\n/* super::b::B */",
+        r##"const TEXTS: [&str; 2] = ["\" super::b::B", r#"" super::b::B"#];"##,
+    ] {
+        assert_eq!(cycles_with(source), Vec::<String>::new(), "{source}");
+    }
 }
