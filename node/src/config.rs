@@ -208,7 +208,7 @@ impl Config {
             .map_err(|source| ConfigError::Parse { path: path.to_owned(), source: Box::new(source) })?;
         // Without a working directory, `path` is absolute.
         let working_directory = std::env::current_dir().unwrap_or_default();
-        paths::resolve(&mut config, working_directory.join(path).parent().unwrap_or(path), &working_directory);
+        config.resolve_paths(working_directory.join(path).parent().unwrap_or(path), &working_directory);
         if std::env::var_os("CREDENTIALS_DIRECTORY").is_none() && std::io::stdin().is_terminal() {
             config.prompt_for_credentials();
         }

@@ -6,38 +6,41 @@ use cresset_token::{KeyStoreConfig, PinSource};
 
 use super::Config;
 
-/// Makes relative paths relative to `directory`, which holds the configuration file.
-///
-/// Earlier releases used the working directory. A setup that relies on that is recognised by having more of its files there, and
-/// keeps it for all of its paths: otherwise an upgrade would start the hub on an empty data directory.
-pub(super) fn resolve(config: &mut Config, directory: &Path, working_directory: &Path) {
-    // `data_dir = "."` exists everywhere; its roster does not.
-    let roster = config.hub.data_dir.join("roster");
-    let mut paths = all(config);
-    paths.retain(|path| path.is_relative());
-    let found_in =
-        |base: &Path| paths.iter().map(|path| &**path).chain([&roster]).filter(|path| base.join(path).exists()).count();
-    let base = if found_in(working_directory) > found_in(directory) {
-        tracing::warn!(
-            directory = %working_directory.display(),
-            "relative paths in the configuration were found in the working directory, not next to the file; make them absolute"
-        );
-        working_directory
-    } else {
-        directory
-    };
-    for path in paths {
-        *path = base.join(&*path);
-    }
-    config.hub.configured_paths = all(config).into_iter().map(|path| path.clone()).collect();
-    for keys in std::iter::once(&mut config.hub.keys).chain(&mut config.hub.former_keys) {
-        // A profile is a file if it has a slash, and otherwise a name.
-        if let KeyStoreConfig::Pkcs11(token) = keys
-            && let Some(profile) = token.profile.as_mut().filter(|profile| profile.contains('/'))
-        {
-            let file = base.join(&*profile);
-            if file.exists() {
-                *profile = file.to_string_lossy().into_owned();
+impl Config {
+    /// Makes relative paths relative to `directory`, which holds the configuration file.
+    ///
+    /// Earlier releases used the working directory. A setup that relies on that is recognised by having more of its files there, and
+    /// keeps it for all of its paths: otherwise an upgrade would start the hub on an empty data directory.
+    pub(super) fn resolve_paths(&mut self, directory: &Path, working_directory: &Path) {
+        // `data_dir = "."` exists everywhere; its roster does not.
+        let roster = self.hub.data_dir.join("roster");
+        let mut paths = all(self);
+        paths.retain(|path| path.is_relative());
+        let found_in = |base: &Path| {
+            paths.iter().map(|path| &**path).chain([&roster]).filter(|path| base.join(path).exists()).count()
+        };
+        let base = if found_in(working_directory) > found_in(directory) {
+            tracing::warn!(
+                directory = %working_directory.display(),
+                "relative paths in the configuration were found in the working directory, not next to the file; make them absolute"
+            );
+            working_directory
+        } else {
+            directory
+        };
+        for path in paths {
+            *path = base.join(&*path);
+        }
+        self.hub.configured_paths = all(self).into_iter().map(|path| path.clone()).collect();
+        for keys in std::iter::once(&mut self.hub.keys).chain(&mut self.hub.former_keys) {
+            // A profile is a file if it has a slash, and otherwise a name.
+            if let KeyStoreConfig::Pkcs11(token) = keys
+                && let Some(profile) = token.profile.as_mut().filter(|profile| profile.contains('/'))
+            {
+                let file = base.join(&*profile);
+                if file.exists() {
+                    *profile = file.to_string_lossy().into_owned();
+                }
             }
         }
     }

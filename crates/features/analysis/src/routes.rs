@@ -12,11 +12,9 @@ use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search};
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubFeature, NavEntry, RESULT_COUNT, read_as};
 use cresset_hub::access::Output;
-use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -67,10 +65,6 @@ impl HubFeature for AnalysisGateway {
 
     fn control_routes(self: Arc<Self>) -> Router {
         control::routes(self.context.clone())
-    }
-
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(stop.cancelled_owned())
     }
 }
 

@@ -4,9 +4,6 @@ use std::sync::Arc;
 
 use axum::Router;
 use cresset_gateway::{HubFeature, NavEntry};
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::https::AttachmentRoutes;
@@ -27,9 +24,5 @@ impl HubFeature for AttachmentRoutes {
 
     fn control_routes(self: Arc<Self>) -> Router {
         control::routes(self.attachments.clone(), self.access.clone())
-    }
-
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        stop.cancelled_owned().boxed()
     }
 }

@@ -16,10 +16,8 @@ use cresset_gateway::{Caller, ErrorFormat, GatewayContext, HttpError, HubFeature
 use cresset_hub::access::Reader;
 use cresset_hub::text::clean;
 use cresset_protocol::object::marking::Tlp;
-use futures::future::BoxFuture;
 use serde::Deserialize;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use utoipa::IntoParams;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
@@ -129,10 +127,6 @@ impl HubFeature for ConstituentsGateway {
 
     fn control_routes(self: Arc<Self>) -> Router {
         control::routes(self.concerns.clone())
-    }
-
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(stop.cancelled_owned())
     }
 }
 

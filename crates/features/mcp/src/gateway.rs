@@ -11,12 +11,10 @@ use axum::response::{IntoResponse, Response};
 use cresset_gateway::body::read_body;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::{Caller, ErrorFormat, GatewayContext, HttpError, HubFeature};
-use futures::future::BoxFuture;
 use rmcp::model::ErrorCode;
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
 use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService};
 use serde_json::json;
-use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -70,10 +68,6 @@ impl HubFeature for McpGateway {
 
     fn error_format(&self) -> Option<ErrorFormat> {
         Some(ErrorFormat { prefix: "/mcp", render })
-    }
-
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(stop.cancelled_owned())
     }
 }
 

@@ -63,5 +63,7 @@ pub trait HubFeature: Send + Sync {
     }
 
     /// Its background work; ends when `stop` is cancelled. It also runs on a hub without an HTTPS listener.
-    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()>;
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(stop.cancelled_owned())
+    }
 }

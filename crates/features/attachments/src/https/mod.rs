@@ -24,7 +24,7 @@ use crate::service::Attachments;
 /// The HTTPS routes for attachments.
 pub struct AttachmentRoutes {
     pub(crate) attachments: Arc<Attachments>,
-    access: Arc<Access>,
+    pub(crate) access: Arc<Access>,
     accounts: Arc<Accounts>,
 }
 
