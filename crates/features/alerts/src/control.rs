@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{Asked, Refusal, asked, read};
+use cresset_api::http::{Params, Refusal, read};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
@@ -61,8 +61,7 @@ pub(crate) fn routes(alerts: Arc<Alerts>) -> Router {
         .with_state(alerts)
 }
 
-async fn list(State(alerts): Service, query: Asked<Filter>) -> Reply<AlertList> {
-    let filter = asked(query)?;
+async fn list(State(alerts): Service, Params(filter): Params<Filter>) -> Reply<AlertList> {
     reading(alerts, move |alerts, reader| {
         Ok(AlertList { alerts: alerts.list(reader, &filter)?, escalations: alerts.escalations(reader)? })
     })
@@ -109,8 +108,7 @@ async fn draft(State(alerts): Service, Path(id): Path<String>, body: Body) -> Re
     Ok(Json(alerts.prepare_early_warning(&Author::operator(), id, form?).await?))
 }
 
-async fn messages(State(alerts): Service, query: Asked<Filter>) -> Reply<MessageList> {
-    let filter = asked(query)?;
+async fn messages(State(alerts): Service, Params(filter): Params<Filter>) -> Reply<MessageList> {
     reading(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.messages(reader, &filter)? })).await
 }
 

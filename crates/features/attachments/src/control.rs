@@ -12,7 +12,7 @@ use axum::{Extension, Json, Router};
 use clap::Args;
 use cresset_alerts::Author;
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Asked, Refusal, asked, blocking, read, read_json};
+use cresset_api::http::{Answer, Params, Refusal, blocking, read, read_json};
 use cresset_api::plans::{PlanAnswer, PlanQuery, Plans};
 use cresset_gateway::body::drain_body;
 use cresset_hub::access::{Access, Output, Reader};
@@ -128,8 +128,7 @@ pub(crate) fn routes(attachments: Arc<Attachments>, access: Arc<Access>) -> Rout
         .with_state(Service { attachments, access })
 }
 
-async fn list(State(service): State<Service>, query: Asked<AttachmentQuery>) -> Answer<AttachmentList> {
-    let query = asked(query)?;
+async fn list(State(service): State<Service>, Params(query): Params<AttachmentQuery>) -> Answer<AttachmentList> {
     let skip = query.offset.unwrap_or(0);
     let limit = query.limit.unwrap_or(LISTED);
     let selection =
@@ -186,12 +185,12 @@ async fn append(
     State(service): State<Service>,
     caller: Caller,
     Path(id): Path<String>,
-    query: Asked<AppendQuery>,
+    Params(query): Params<AppendQuery>,
     body: Body,
 ) -> Answer<UploadAnswer> {
     let by = Uploader::Operator(caller.uid);
     let id = uuid(&id)?;
-    let offset = asked(query)?.offset;
+    let offset = query.offset;
     Ok(Json(service.attachments.uploads().append(by, &id, offset, body.into_data_stream()).await?.into()))
 }
 
@@ -205,10 +204,10 @@ async fn approve(
     State(service): State<Service>,
     Extension(plans): Extension<Plans>,
     caller: Caller,
-    query: Asked<ApprovalQuery>,
+    Params(query): Params<ApprovalQuery>,
     body: Body,
 ) -> Answer<PlanAnswer> {
-    let ApprovalQuery { sha256, reason } = asked(query)?;
+    let ApprovalQuery { sha256, reason } = query;
     let file = read(body, PLAN_FILE_BYTES_MAX).await?;
     let planned = block_in_place(|| plans.plan(&PlanQuery::default(), &file))?;
     let id = uuid(planned.objects.first().map_or("", |object| object.uuid.as_str()))?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Asked, asked, blocking};
+use cresset_api::http::{Answer, Params, blocking};
 use cresset_gateway::connector::AccountPin;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::ids::ObjectUuid;
@@ -80,9 +80,9 @@ pub(crate) fn routes(concerns: Arc<Concerns>) -> Router {
 async fn of_object(
     State(concerns): State<Arc<Concerns>>,
     Path(uuid): Path<String>,
-    query: Asked<AudienceQuery>,
+    Params(query): Params<AudienceQuery>,
 ) -> Answer<AudienceAnswer> {
-    let AudienceQuery { offset, limit } = asked(query)?;
+    let AudienceQuery { offset, limit } = query;
     let uuid = ObjectUuid::parse_hyphenated(&uuid.to_lowercase()).map_err(|_| {
         ServiceError::usage("that is not the UUID of an object").hint("`cresset list` and `cresset search` show them")
     })?;
@@ -99,8 +99,11 @@ async fn of_object(
     Ok(Json(answer.await?))
 }
 
-async fn of_account(State(concerns): State<Arc<Concerns>>, query: Asked<ConcernsQuery>) -> Answer<ConcernsAnswer> {
-    let ConcernsQuery { account, since, cursor, limit } = asked(query)?;
+async fn of_account(
+    State(concerns): State<Arc<Concerns>>,
+    Params(query): Params<ConcernsQuery>,
+) -> Answer<ConcernsAnswer> {
+    let ConcernsQuery { account, since, cursor, limit } = query;
     let selection = Selection { since: since.unwrap_or(0), cursor, limit: limit.unwrap_or(OBJECTS) };
     let answer = blocking(move || {
         let account = AccountPin::default().resolve(&concerns.accounts(), &account);

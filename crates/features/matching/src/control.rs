@@ -8,7 +8,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_alerts::Author;
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Asked, asked, read_json};
+use cresset_api::http::{Answer, Params, read_json};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
@@ -53,22 +53,22 @@ pub(crate) fn routes(matching: Arc<Matching>) -> Router {
         .with_state(matching)
 }
 
-async fn list(State(matching): Service, query: Asked<ListQuery>) -> Answer<Overview> {
-    let limit = asked(query)?.limit.unwrap_or(LIMIT);
+async fn list(State(matching): Service, Params(query): Params<ListQuery>) -> Answer<Overview> {
+    let limit = query.limit.unwrap_or(LIMIT);
     let overview = matching.blocking(move |it| it.overview(&it.reader(Author::operator().principal()), limit));
     Ok(Json(overview.await?))
 }
 
-async fn ask(State(matching): Service, caller: Caller, query: Asked<Wait>, body: Body) -> Answer<QueryView> {
-    let Wait { wait_s } = asked(query)?;
+async fn ask(State(matching): Service, caller: Caller, Params(query): Params<Wait>, body: Body) -> Answer<QueryView> {
+    let Wait { wait_s } = query;
     let form = read_json(body, FORM_BYTES_MAX).await?;
     let id = matching.ask(name(caller), form).await?;
     Ok(Json(matching.show(id, wait_s).await?))
 }
 
-async fn show(State(matching): Service, Path(id): Path<String>, query: Asked<Wait>) -> Answer<QueryView> {
+async fn show(State(matching): Service, Path(id): Path<String>, Params(query): Params<Wait>) -> Answer<QueryView> {
     let id = uuid(&id)?;
-    let Wait { wait_s } = asked(query)?;
+    let Wait { wait_s } = query;
     Ok(Json(matching.show(id, wait_s).await?))
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Asked, asked};
+use cresset_api::http::{Answer, Params};
 use cresset_hub::error::ServiceError;
 use serde::Deserialize;
 
@@ -31,11 +31,11 @@ async fn list(State(taxii): State<Arc<TaxiiGateway>>) -> Answer<SourceList> {
 async fn poll(
     State(taxii): State<Arc<TaxiiGateway>>,
     Path(name): Path<String>,
-    query: Asked<PollQuery>,
+    Params(query): Params<PollQuery>,
 ) -> Answer<SourceStatus> {
     let poller = taxii.pollers().iter().find(|poller| poller.name() == name).ok_or_else(|| {
         ServiceError::not_found_text(format!("no [[taxii]] entry is named `{name}`"))
             .hint("`cresset taxii status` lists them")
     })?;
-    Ok(Json(poller.poll(asked(query)?.from_start).await?))
+    Ok(Json(poller.poll(query.from_start).await?))
 }

@@ -1,24 +1,30 @@
 //! The control API from the other side: HTTP over the daemon's Unix socket.
 
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use cresset_hub::http::exchange;
-use http_body_util::Full;
-use hyper::body::Bytes;
-use hyper::{Method, Request, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Body, Bytes, Frame, Incoming};
+use hyper::client::conn::http1::handshake;
+use hyper::header::{HOST, RANGE};
+use hyper::{Method, Request, Response};
+use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tokio::net::UnixStream;
 use tokio::runtime::Builder;
+use tokio::time::timeout;
 
 use crate::error::{ErrorAnswer, ErrorCode};
 
 /// Largest answer; an object comes back whole.
-pub(crate) const ANSWER_BYTES_MAX: usize = 1 << 30;
+const ANSWER_BYTES_MAX: usize = 1 << 30;
 /// A document at the size limit takes minutes to encrypt; beyond this the daemon hangs.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Talks to one daemon, one connection per call. Every call blocks.
 #[derive(Clone, Debug)]
@@ -28,7 +34,7 @@ pub struct Client {
 
 /// A query string under construction.
 #[derive(Clone, Debug, Default)]
-pub struct Query(pub(crate) String);
+pub struct Query(String);
 
 impl Client {
     pub fn new(socket: &Path) -> Self {
@@ -57,30 +63,95 @@ impl Client {
 
     /// Returns the body of a successful response.
     fn call(&self, method: Method, target: String, body: Bytes) -> Result<Bytes, ClientError> {
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(ClientError::Runtime)?;
-        let answer = async { tokio::time::timeout(ANSWER_TIMEOUT, self.exchange(method, target, body)).await };
-        let (status, bytes) = runtime.block_on(answer).map_err(|_| ClientError::Silent)??;
-        if status.is_success() { Ok(bytes) } else { Err(ClientError::Refused(decode(&bytes)?)) }
+        let request = Request::builder().method(method).uri(target).header(HOST, "cresset").body(Full::new(body));
+        let request = request.map_err(ClientError::Request)?;
+        let response = async { whole(self.begin(request).await?).await };
+        block_on(async { timeout(ANSWER_TIMEOUT, response).await })?.map_err(|_| ClientError::Silent)?
     }
 
-    pub(crate) async fn connect(&self) -> Result<UnixStream, ClientError> {
+    async fn connect(&self) -> Result<UnixStream, ClientError> {
         let unreachable = |source| ClientError::Unreachable { socket: self.socket.clone(), source };
         UnixStream::connect(&self.socket).await.map_err(unreachable)
     }
 
-    async fn exchange(&self, method: Method, target: String, body: Bytes) -> Result<(StatusCode, Bytes), ClientError> {
-        let stream = self.connect().await?;
-        let request = Request::builder()
-            .method(method)
-            .uri(target)
-            .header(hyper::header::HOST, "cresset")
-            .body(Full::new(body))
-            .map_err(ClientError::Request)?;
-        exchange(stream, request, ANSWER_BYTES_MAX).await?.ok_or(ClientError::Cut)
+    /// `POST` with all that `body` yields. It has no deadline, because the hub's work grows with the file.
+    pub fn send<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: Query,
+        body: impl Read + Send + Unpin + 'static,
+    ) -> Result<T, ClientError> {
+        let request = Request::post(format!("{path}{}", query.0)).header(HOST, "cresset").body(ReaderBody(body));
+        block_on(async { decode(&whole(self.begin(request.map_err(ClientError::Request)?).await?).await?) })?
+    }
+
+    /// `GET` of a file from a byte on, which `take` gets in pieces. The inner error is that of `take`.
+    pub fn download(
+        &self,
+        path: &str,
+        from: u64,
+        mut take: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> Result<io::Result<()>, ClientError> {
+        let request = Request::get(path).header(HOST, "cresset").header(RANGE, format!("bytes={from}-"));
+        let request = request.body(Full::<Bytes>::default()).map_err(ClientError::Request)?;
+        block_on(async {
+            let response = timeout(ANSWER_TIMEOUT, self.begin(request)).await.map_err(|_| ClientError::Silent)??;
+            let mut body = response.into_body();
+            while let Some(frame) = timeout(ANSWER_TIMEOUT, body.frame()).await.map_err(|_| ClientError::Silent)? {
+                let frame = frame.map_err(|_| ClientError::Cut)?;
+                if let Some(Err(error)) = frame.data_ref().map(|piece| take(piece)) {
+                    return Ok(Err(error));
+                }
+            }
+            Ok::<_, ClientError>(Ok(()))
+        })?
+    }
+
+    /// A successful response whose body is still to come.
+    async fn begin<B>(&self, request: Request<B>) -> Result<Response<Incoming>, ClientError>
+    where
+        B: Body<Data = Bytes> + Send + 'static,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let (mut sender, connection) = handshake::<_, B>(TokioIo::new(self.connect().await?)).await?;
+        // It ends with the runtime.
+        tokio::spawn(connection);
+        let response = sender.send_request(request).await?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        Err(ClientError::Refused(decode(&whole(response).await?)?))
     }
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
+/// Read from a file at a time.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// What a reader yields. It blocks the runtime, which has nothing else to do.
+struct ReaderBody<R>(R);
+
+impl<R: Read + Unpin> Body for ReaderBody<R> {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let mut piece = Vec::with_capacity(PIECE_BYTES);
+        Poll::Ready(match self.get_mut().0.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut piece) {
+            Ok(0) => None,
+            read => Some(read.map(|_| Frame::data(Bytes::from(piece)))),
+        })
+    }
+}
+
+async fn whole(response: Response<Incoming>) -> Result<Bytes, ClientError> {
+    Ok(Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await.map_err(|_| ClientError::Cut)?.to_bytes())
+}
+
+fn block_on<F: Future>(work: F) -> Result<F::Output, ClientError> {
+    Ok(Builder::new_current_thread().enable_all().build().map_err(ClientError::Runtime)?.block_on(work))
+}
+
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
     serde_json::from_slice(body).map_err(ClientError::Answer)
 }
 
@@ -114,7 +185,7 @@ pub enum ClientError {
         /// Where it should.
         socket: PathBuf,
         /// Why.
-        source: std::io::Error,
+        source: io::Error,
     },
     /// Connected, then nothing.
     #[error("the hub accepted the request but did not answer within {} s", ANSWER_TIMEOUT.as_secs())]
@@ -136,7 +207,7 @@ pub enum ClientError {
     Json(#[source] serde_json::Error),
     /// No runtime.
     #[error("the hub's runtime failed")]
-    Runtime(#[source] std::io::Error),
+    Runtime(#[source] io::Error),
     /// The daemon said no.
     #[error("{}", .0.error)]
     Refused(ErrorAnswer),
@@ -161,7 +232,7 @@ impl ClientError {
     /// What to do next.
     pub fn hint(&self) -> Option<String> {
         match self {
-            Self::Unreachable { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
+            Self::Unreachable { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 Some("this user may not use the control socket; ask to be added to the group `cresset`".into())
             }
             Self::Unreachable { .. } => Some(

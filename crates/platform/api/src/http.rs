@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
+use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use serde::de::DeserializeOwned;
@@ -23,7 +23,17 @@ pub const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 pub type Answer<T> = Result<Json<T>, Refusal>;
 
-pub type Asked<T> = Result<Query<T>, QueryRejection>;
+/// Extracts the query string, and rejects an invalid one in the API's error format.
+pub struct Params<T>(pub T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Params<T> {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
+        let query = Query::<T>::try_from_uri(&parts.uri).map_err(|error| ServiceError::usage(error.body_text()))?;
+        Ok(Self(query.0))
+    }
+}
 
 /// Limits how many documents are in memory at once.
 #[derive(Clone)]
@@ -46,10 +56,6 @@ impl Uploads {
 pub async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, Refusal> {
     let body = read(body, bytes_max).await?;
     Ok(serde_json::from_slice(&body).map_err(ServiceError::usage)?)
-}
-
-pub fn asked<T>(query: Asked<T>) -> Result<T, Refusal> {
-    query.map(|Query(query)| query).map_err(|rejection| Refusal::from(ServiceError::usage(rejection.body_text())))
 }
 
 /// Reads a body, no further than its limit.

@@ -19,7 +19,6 @@ pub mod orders;
 pub mod output;
 pub mod plans;
 pub mod reading;
-mod streaming;
 mod users;
 
 pub use self::command_error::{CommandError, Outcome};

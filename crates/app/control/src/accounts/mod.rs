@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, blocking, read, read_json};
+use cresset_api::http::{Answer, Params, REQUEST_BYTES_MAX, blocking, read, read_json};
 use cresset_gateway::accounts::{
     AccountAdmin, AccountList, AccountQuery, AssetRequest, IMPORT_BYTES_MAX, ImportOptions, ImportReport,
     OrganisationAssets,
@@ -47,8 +47,7 @@ pub(crate) fn routes(admin: Arc<AccountAdmin>) -> Router {
         .with_state(admin)
 }
 
-async fn list(State(admin): Admin, query: Asked<AccountQuery>) -> Answer<AccountList> {
-    let query = asked(query)?;
+async fn list(State(admin): Admin, Params(query): Params<AccountQuery>) -> Answer<AccountList> {
     Ok(Json(blocking(move || Ok(admin.find(&query))).await?))
 }
 
@@ -57,8 +56,8 @@ async fn order(State(admin): Admin, caller: Caller, body: Body) -> Answer<Accoun
     Ok(Json(blocking(move || Ok(admin.apply(caller.person()?, order)?)).await?))
 }
 
-async fn assets(State(admin): Admin, query: Asked<AssetsQuery>) -> Answer<OrganisationAssets> {
-    Ok(Json(admin.assets(&asked(query)?.account)?))
+async fn assets(State(admin): Admin, Params(query): Params<AssetsQuery>) -> Answer<OrganisationAssets> {
+    Ok(Json(admin.assets(&query.account)?))
 }
 
 async fn change_assets(State(admin): Admin, caller: Caller, body: Body) -> Answer<OrganisationAssets> {
@@ -66,14 +65,18 @@ async fn change_assets(State(admin): Admin, caller: Caller, body: Body) -> Answe
     Ok(Json(blocking(move || Ok(admin.change_assets(caller.person()?, &request)?)).await?))
 }
 
-async fn import(State(admin): Admin, caller: Caller, query: Asked<ImportOptions>, body: Body) -> Answer<ImportReport> {
+async fn import(
+    State(admin): Admin,
+    caller: Caller,
+    Params(options): Params<ImportOptions>,
+    body: Body,
+) -> Answer<ImportReport> {
     let uid = caller.person()?;
-    let options = asked(query)?;
     let file = read(body, IMPORT_BYTES_MAX).await?;
     Ok(Json(blocking(move || Ok(admin.import(uid, file, &options)?)).await?))
 }
 
-async fn export(State(admin): Admin, query: Asked<ExportQuery>) -> Answer<AccountTable> {
-    let ExportQuery { search } = asked(query)?;
+async fn export(State(admin): Admin, Params(query): Params<ExportQuery>) -> Answer<AccountTable> {
+    let ExportQuery { search } = query;
     Ok(Json(blocking(move || Ok(AccountTable { csv: admin.export(search) })).await?))
 }

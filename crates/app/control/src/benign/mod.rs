@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Asked, Uploads, asked, read, read_json};
+use cresset_api::http::{Answer, Params, Uploads, read, read_json};
 use cresset_api::orders::{Orders, reason_of};
 use cresset_hub::benign::{Benign, Entry, Terms};
 use cresset_hub::error::ServiceError;
@@ -59,10 +59,10 @@ async fn change(State(control): State<BenignValues>, caller: Caller, body: Body)
 async fn import(
     State(control): State<BenignValues>,
     caller: Caller,
-    query: Asked<ImportQuery>,
+    Params(query): Params<ImportQuery>,
     body: Body,
 ) -> Answer<BenignAnswer> {
-    let ImportQuery { reason, expires_in_s } = asked(query)?;
+    let ImportQuery { reason, expires_in_s } = query;
     let _permit = control.uploads.permit()?;
     let json = read(body, LIST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.import(caller, json, reason, expires_in_s))?))

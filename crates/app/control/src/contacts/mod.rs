@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Asked, asked, read};
+use cresset_api::http::{Answer, Params, read};
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -70,8 +70,8 @@ async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAn
 }
 
 /// All contacts for a member without a log, if its role may read them.
-async fn copy(State(control): State<Contacts>, query: Asked<CopyQuery>) -> Answer<CopyAnswer> {
-    let CopyQuery { to } = asked(query)?;
+async fn copy(State(control): State<Contacts>, Params(query): Params<CopyQuery>) -> Answer<CopyAnswer> {
+    let CopyQuery { to } = query;
     let snapshot = control.log.membership.snapshot();
     let associate = snapshot.associates.iter().find(|associate| associate.name == to);
     let associate =

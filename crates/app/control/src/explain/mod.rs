@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Asked, Refusal, Uploads, asked, read};
+use cresset_api::http::{Answer, Params, Refusal, Uploads, read};
 use cresset_hub::log::LocalLog;
 use cresset_hub::policy::Policy;
 use cresset_hub::publish::Publisher;
@@ -36,30 +36,28 @@ pub(crate) fn routes(explainer: Explainer) -> Router {
         .with_state(explainer)
 }
 
-async fn explain(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
-    Ok(Json(control.explain(asked(query)?, None).await?))
+async fn explain(State(control): State<Explainer>, Params(query): Params<ExplainQuery>) -> Answer<ExplainAnswer> {
+    Ok(Json(control.explain(query, None).await?))
 }
 
 async fn explain_document(
     State(control): State<Explainer>,
-    query: Asked<ExplainQuery>,
+    Params(query): Params<ExplainQuery>,
     body: Body,
 ) -> Answer<ExplainAnswer> {
-    let query = asked(query)?;
     let _permit = control.uploads.permit()?;
     Ok(Json(control.explain(query, Some(document(body).await?)).await?))
 }
 
-async fn why_not(State(control): State<Explainer>, query: Asked<ExplainQuery>) -> Answer<ExplainAnswer> {
-    Ok(Json(control.why_not(asked(query)?, None).await?))
+async fn why_not(State(control): State<Explainer>, Params(query): Params<ExplainQuery>) -> Answer<ExplainAnswer> {
+    Ok(Json(control.why_not(query, None).await?))
 }
 
 async fn why_not_document(
     State(control): State<Explainer>,
-    query: Asked<ExplainQuery>,
+    Params(query): Params<ExplainQuery>,
     body: Body,
 ) -> Answer<ExplainAnswer> {
-    let query = asked(query)?;
     let _permit = control.uploads.permit()?;
     Ok(Json(control.why_not(query, Some(document(body).await?)).await?))
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Asked, asked, blocking};
+use cresset_api::http::{Answer, Params, blocking};
 use cresset_hub::error::ServiceError;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
@@ -27,8 +27,10 @@ pub(crate) fn routes(logs: Logs) -> Router {
 }
 
 /// Everything that a hub was given since a moment.
-async fn impact(State(Logs { log: local, store }): State<Logs>, query: Asked<ImpactQuery>) -> Answer<ImpactAnswer> {
-    let query = asked(query)?;
+async fn impact(
+    State(Logs { log: local, store }): State<Logs>,
+    Params(query): Params<ImpactQuery>,
+) -> Answer<ImpactAnswer> {
     let snapshot = local.membership.snapshot();
     let hub =
         snapshot.roster.find(&query.hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Asked, asked};
+use cresset_api::http::{Answer, Params};
 use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
@@ -76,8 +76,8 @@ pub(crate) fn routes(service: ObjectList) -> Router {
     Router::new().route("/v1/objects", get(objects)).with_state(service)
 }
 
-async fn objects(State(list): State<ObjectList>, query: Asked<ListQuery>) -> Answer<ListResponse> {
-    Ok(Json(list.page(asked(query)?).await?))
+async fn objects(State(list): State<ObjectList>, Params(query): Params<ListQuery>) -> Answer<ListResponse> {
+    Ok(Json(list.page(query).await?))
 }
 
 impl ObjectList {

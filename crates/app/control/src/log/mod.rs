@@ -12,7 +12,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, absolute, asked, blocking, read_json};
+use cresset_api::http::{Answer, Params, REQUEST_BYTES_MAX, absolute, blocking, read_json};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::Confirmations;
@@ -55,8 +55,8 @@ pub(crate) fn routes(logs: Logs) -> Router {
         .with_state(logs)
 }
 
-async fn log(State(control): State<Logs>, query: Asked<LogQuery>) -> Answer<LogAnswer> {
-    let LogQuery { origin, from, limit } = asked(query)?;
+async fn log(State(control): State<Logs>, Params(query): Params<LogQuery>) -> Answer<LogAnswer> {
+    let LogQuery { origin, from, limit } = query;
     Ok(Json(control.stretch(&control.log_or_own(origin.as_deref())?, from, limit.unwrap_or(LOG_LEAVES))?))
 }
 
@@ -94,8 +94,8 @@ async fn tiles(State(control): State<Logs>, body: Body) -> Answer<TilesAnswer> {
     }))
 }
 
-async fn proof(State(control): State<Logs>, query: Asked<ProofQuery>) -> Answer<ProofAnswer> {
-    Ok(Json(control.proof(asked(query)?)?))
+async fn proof(State(control): State<Logs>, Params(query): Params<ProofQuery>) -> Answer<ProofAnswer> {
+    Ok(Json(control.proof(query)?))
 }
 
 impl Logs {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Asked, asked};
+use cresset_api::http::{Answer, Params};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
@@ -45,9 +45,9 @@ pub(crate) fn routes(objects: Objects) -> Router {
 async fn object(
     State(control): State<Objects>,
     Path(uuid): Path<String>,
-    query: Asked<ObjectQuery>,
+    Params(query): Params<ObjectQuery>,
 ) -> Answer<ObjectAnswer> {
-    Ok(Json(control.object(&uuid, asked(query)?).await?))
+    Ok(Json(control.object(&uuid, query).await?))
 }
 
 impl Objects {

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Asked, Uploads, asked, read};
+use cresset_api::http::{Answer, Params, Uploads, read};
 use cresset_api::plans::{PlanAnswer, PlanQuery, Plans};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
@@ -18,10 +18,9 @@ pub(crate) fn routes(plans: Plans, uploads: Uploads) -> Router {
 
 async fn look(
     State((plans, uploads)): State<(Plans, Uploads)>,
-    query: Asked<PlanQuery>,
+    Params(query): Params<PlanQuery>,
     body: Body,
 ) -> Answer<PlanAnswer> {
-    let query = asked(query)?;
     let _permit = uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
     Ok(Json(tokio::task::block_in_place(|| plans.plan(&query, &body))?))
@@ -30,10 +29,9 @@ async fn look(
 async fn approve(
     State((plans, uploads)): State<(Plans, Uploads)>,
     caller: Caller,
-    query: Asked<PlanQuery>,
+    Params(query): Params<PlanQuery>,
     body: Body,
 ) -> Answer<PlanAnswer> {
-    let query = asked(query)?;
     let _permit = uploads.permit()?;
     let body = read(body, bytes_max(&query)).await?;
     Ok(Json(tokio::task::block_in_place(|| plans.approve_plan(caller, query, &body))?))

@@ -13,7 +13,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, Uploads, asked, read, read_json};
+use cresset_api::http::{Answer, Params, REQUEST_BYTES_MAX, Uploads, read, read_json};
 use cresset_api::orders::Orders;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
@@ -50,10 +50,9 @@ pub(crate) fn routes(publishing: Publishing) -> Router {
 async fn publish(
     State(control): State<Publishing>,
     caller: Caller,
-    query: Asked<PublishQuery>,
+    Params(query): Params<PublishQuery>,
     body: Body,
 ) -> Answer<PublishAnswer> {
-    let query = asked(query)?;
     let _permit = control.uploads.permit()?;
     let document_bytes_max = usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX);
     let plan_bytes_max = if query.plan_bytes.is_some() { PLAN_FILE_BYTES_MAX } else { 0 };

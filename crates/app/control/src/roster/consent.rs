@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Asked, asked, blocking, read};
+use cresset_api::http::{Answer, Params, blocking, read};
 use cresset_api::orders::{GateWord, OrderRecord};
 use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
@@ -36,10 +36,9 @@ pub(crate) fn routes(logs: Logs) -> Router {
 async fn consent(
     State(logs): State<Logs>,
     caller: Caller,
-    query: Asked<ConsentQuery>,
+    Params(query): Params<ConsentQuery>,
     body: Body,
 ) -> Answer<ConsentAnswer> {
-    let query = asked(query)?;
     let log = &logs.log;
     let body = read(body, ROSTER_BYTES_MAX).await?;
     let uid = caller.person()?;

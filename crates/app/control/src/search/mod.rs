@@ -12,7 +12,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{Answer, Asked, asked, read_json};
+use cresset_api::http::{Answer, Params, read_json};
 use cresset_hub::catalog::{Catalog, Found, Matcher, Order, Term, title};
 use cresset_hub::error::ServiceError;
 use cresset_interop::observable::{Sought, mentioned_in, of_typed_value, values_in};
@@ -42,8 +42,8 @@ pub(crate) fn routes(service: Search) -> Router {
     Router::new().route("/v1/search", get(one).post(many)).with_state(service)
 }
 
-async fn one(State(control): State<Search>, query: Asked<SearchQuery>) -> Answer<SearchResponse> {
-    let SearchQuery { q, limit } = asked(query)?;
+async fn one(State(control): State<Search>, Params(query): Params<SearchQuery>) -> Answer<SearchResponse> {
+    let SearchQuery { q, limit } = query;
     search(&control, SearchOrder { values: vec![q], limit })
 }
 

@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Asked, asked, read_json};
+use cresset_api::http::{Answer, Params, read_json};
 use cresset_api::orders::Orders;
 use cresset_hub::benign::{Benign, HubSites};
 use cresset_hub::error::ServiceError;
@@ -36,8 +36,8 @@ pub(crate) fn routes(sites: DeclaredSites) -> Router {
 }
 
 /// `GET /v1/sites`.
-async fn list(State(control): State<DeclaredSites>, query: Asked<SitesQuery>) -> Answer<SitesResponse> {
-    let hub = asked(query)?.hub.map(|hub| control.find(&hub)).transpose()?;
+async fn list(State(control): State<DeclaredSites>, Params(query): Params<SitesQuery>) -> Answer<SitesResponse> {
+    let hub = query.hub.map(|hub| control.find(&hub)).transpose()?;
     Ok(Json(SitesResponse { hubs: block_in_place(|| control.list(hub.as_ref())), recipients: None }))
 }
 

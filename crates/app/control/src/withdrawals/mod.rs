@@ -12,7 +12,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, read_json};
+use cresset_api::http::{Answer, Params, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::{OrderRecord, Orders, reason_of};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -76,9 +76,8 @@ async fn withdraw(State(control): State<Recalls>, caller: Caller, body: Body) ->
 
 async fn list(
     State((control, misp)): State<(Recalls, Arc<MispGateway>)>,
-    query: Asked<ListQuery>,
+    Params(query): Params<ListQuery>,
 ) -> Answer<WithdrawalsAnswer> {
-    let query = asked(query)?;
     let object = query.object.as_deref().map(parse_uuid).transpose()?;
     let mut answer = control.list(object, query.limit.unwrap_or(LISTED).min(LISTED_MAX)).await?;
     for object in answer.own.iter().map(|own| &own.object).chain(answer.received.iter().map(|one| &one.object)) {
