@@ -1,7 +1,7 @@
 //! The control API: HTTP and JSON over a Unix socket, whose directory is the access control.
 //!
-//! Each module has the handlers and logic of one topic, and gets only the services that it uses; `node/src/routes.rs` has their paths. The
-//! console calls the same structs. The crate is internal to the node: its API may change in any release.
+//! Each topic is a folder: `mod.rs` has its service and routes, `types` its requests and responses, and `commands` and `text` its
+//! command line. The console calls the same services. The crate is internal to the node: its API may change in any release.
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 

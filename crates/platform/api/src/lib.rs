@@ -1,4 +1,5 @@
-//! The control API's requests, responses and states (`protocol-spec/11-control-api.md`), and a client for it.
+//! What all control routes and commands share (`protocol-spec/11-control-api.md`): the client, errors, request parsing, the record
+//! of operators' actions, and text output. It imports no feature.
 //!
 //! A request that a command sends as it was typed is also that command's arguments: the docs of its fields are their help.
 //!
