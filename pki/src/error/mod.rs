@@ -276,13 +276,13 @@ impl PkiError {
                 Some("two rosters of one version would split the consortium; make the next version instead")
             }
             Self::SignedBeforeRescue { .. } => {
-                Some("a rescue cannot use another version number; see the guide lose-the-quorum.md")
+                Some("a rescue cannot use another version number; see docs/guides/lose-a-token.md")
             }
             Self::OtherHistory { .. } => Some(
                 "compare both digests with hubs and officers over a second channel; only if this roster is right, move the named file away",
             ),
             Self::Roster(RosterError::RescueNeeded) => {
-                Some("hubs, root key and new officers agree to the resolution: see the guide lose-the-quorum.md")
+                Some("hubs, root key and new officers agree to the resolution: see docs/guides/lose-a-token.md")
             }
             Self::NotListed(_) => {
                 Some("first put the hub into the roster: `cresset-pki roster next`, `sign`, `assemble`")
