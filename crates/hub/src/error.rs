@@ -137,7 +137,7 @@ mod tests {
     fn an_error_of_the_store_keeps_its_kind_and_hint() {
         let error = ServiceError::from(StoreError::from(PostgresError::ReadOnly));
         assert_eq!(error.kind, ErrorKind::ReadOnly);
-        assert_eq!(error.message, "the database refused: this process only reads the store");
+        assert_eq!(error.message, "database error: this process only reads the store");
         assert_eq!(error.hint.as_deref(), Some("send the request to the writer"));
     }
 

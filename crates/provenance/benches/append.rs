@@ -1,6 +1,5 @@
-//! Appending through the writer thread: 1 kB objects with leaf, opening, envelope and object, as a publish stores them, and
-//! leaves with openings alone. The limits measured beside them: signing alone, which is what one hybrid signature per object
-//! would cost, and the same bytes appended to a plain file with as many syncs.
+//! Benchmarks appending through the writer thread: whole 1 kB objects as a publish stores them, and leaves with openings only. The
+//! baselines are one hybrid signature per object, and the same bytes appended to a plain file with as many syncs.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark fails loudly and has no users")]
 
 #[path = "../tests/support/mod.rs"]
@@ -32,7 +31,7 @@ const CALL: u64 = 256;
 /// Objects of one measured round: several flushes.
 const ROUND: u64 = 8 * CALL;
 
-/// Without the token bucket, which would be all that a latency shows.
+/// Lifts the rate limit, which would otherwise dominate the measured latency.
 fn bench_pace() -> Pace {
     Pace { urgent_burst: 1_000_000, urgent_per_second: 1_000_000, ..Pace::default() }
 }
@@ -68,7 +67,7 @@ fn new_leaf(n: u64) -> NewLeaf {
     }
 }
 
-/// Appends [`ROUND`] objects a round, signed by the given store; beside it one hybrid signature per object, alone.
+/// Appends [`ROUND`] objects per round, and for comparison measures one hybrid signature per object.
 fn append(c: &mut Criterion, group: &str, dir: &Path, keys: &Arc<dyn KeyStore>, log_keys: LogKeys) {
     let store = store(dir);
     let (writer, _events) = writer_with(dir, &store, 1, Arc::clone(keys), log_keys, bench_pace());
@@ -135,8 +134,7 @@ fn with_file_keys(c: &mut Criterion) {
     append(c, "append_file_keys", dir.path(), &key_store, log_keys);
 }
 
-/// With `CRESSET_SOFTTOKEN` naming the module. Its configuration must be in the environment before the process starts, so
-/// that the benchmark runs itself once more.
+/// Uses the module in `CRESSET_SOFTTOKEN`. Runs in a child process, because the token reads its configuration at process start.
 fn with_softtoken(c: &mut Criterion) {
     let Some(module) = std::env::var_os("CRESSET_SOFTTOKEN").map(PathBuf::from) else {
         return eprintln!(
@@ -173,7 +171,7 @@ fn with_softtoken(c: &mut Criterion) {
     append(c, "append_softtoken", dir.path(), &token, log_keys);
 }
 
-/// The child runs the token's part only.
+/// The child process runs only the token benchmark.
 fn all(c: &mut Criterion) {
     if std::env::var_os("KRYOPTIC_CONF").is_none() {
         with_file_keys(c);

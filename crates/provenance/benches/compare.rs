@@ -1,5 +1,4 @@
-//! A round of comparing heads in which nothing differs, over a million leaves in a thousand logs: both hubs read their
-//! table, one asks, the other answers.
+//! Benchmarks a head comparison between two hubs that agree, with a million leaves in a thousand logs.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark fails loudly and has no users")]
 
 #[path = "../tests/support/mod.rs"]

@@ -1,5 +1,5 @@
-//! Contacts of the hubs: personal data, one card a hub, encrypted under a data key of its own. The key in `erase/` is destroyed before
-//! the next card takes the place, so that neither the database nor a backup of it opens the old one.
+//! The contact card of each hub. Cards are personal data, so each has its own data key. The key is destroyed before the card is
+//! replaced, so that the old card cannot be read from the database or a backup.
 
 use cresset_protocol::domain::AT_REST;
 use cresset_protocol::ids::{HubId, UnixSeconds};
@@ -13,7 +13,7 @@ use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
-/// A hub's card as this hub holds it.
+/// A hub's stored contact card.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoredContacts {
     /// The hub.
@@ -29,7 +29,7 @@ pub struct StoredContacts {
 struct ContactsRow {
     #[n(0)]
     issued: UnixSeconds,
-    /// Absent once the card was erased; the row then keeps an older one from coming back.
+    /// `None` after erasure. The row remains, so that an older card cannot be replayed.
     #[n(1)]
     data_key: Option<DataKeyId>,
     #[cbor(n(2), with = "minicbor::bytes")]
@@ -37,11 +37,12 @@ struct ContactsRow {
 }
 
 impl Store {
-    /// Puts a hub's card in the place of an older one, which is destroyed first. A card that is not newer changes nothing, unless the one
-    /// that is held is dated after our clock: a hub whose clock was wrong once must be able to state another. Returns whether it was taken.
+    /// Replaces a hub's card, destroying the old one first. Returns whether the card was stored. A card that is not newer is
+    /// ignored, unless the stored one is dated in the future: a hub whose clock was once wrong must still be able to update its
+    /// card.
     ///
     /// # Errors
-    /// Without data keys, I/O errors, the database's. The card may then have to come again.
+    /// Missing data keys, or an I/O or database error. The card may then have to be sent again.
     pub fn put_contacts(&self, hub: &HubId, issued: UnixSeconds, now: UnixSeconds, card: &[u8]) -> Result<bool> {
         let _commit = self.db.lock_commit();
         let held: Option<ContactsRow> = self.db.get_row(Cf::Contact, Key::hub(hub))?;
@@ -57,10 +58,7 @@ impl Store {
         Ok(true)
     }
 
-    /// All cards, in ascending hub id. One that a restored database holds without its data key is none: it was destroyed, or comes again.
-    ///
-    /// # Errors
-    /// I/O errors or the database's.
+    /// All cards, by ascending hub id. Skips cards whose data key is missing, as can happen after a restore.
     pub fn contacts(&self) -> Result<Vec<StoredContacts>> {
         let mut out = Vec::new();
         for row in self.db.scan(Cf::Contact, &[], None) {

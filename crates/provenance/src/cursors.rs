@@ -32,36 +32,36 @@ impl Cursors {
         }
     }
 
-    /// Sets a progress mark. Not synced: work after a mark is repeatable. Marks whose name starts with `private/` are encrypted.
+    /// Sets a cursor. Not synced, because the work it tracks is repeatable. Values under `private/` are encrypted.
     pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
         let mut batch = self.db.batch();
         batch.put(Cf::Cursor, name, self.keys.seal_row(Cf::Cursor, name, value)?);
         batch.commit_unsynced().inspect(|()| self.notify(name))
     }
 
-    /// Deletes a progress mark. Not synced.
+    /// Deletes a cursor. Not synced.
     pub fn remove_cursor(&self, name: &str) -> Result<()> {
         self.db.write_unsynced(|batch| batch.delete(Cf::Cursor, name)).inspect(|()| self.notify(name))
     }
 
-    /// A progress mark.
+    /// Reads a cursor.
     pub fn cursor(&self, name: &str) -> Result<Option<Vec<u8>>> {
         self.keys.get_private(Cf::Cursor, name)
     }
 
-    /// A progress mark that is a big-endian `u64`. `None` if it is missing or has another length.
+    /// Reads a cursor as a big-endian `u64`. `None` if it is missing or has another length.
     pub fn number(&self, name: &str) -> Result<Option<u64>> {
         Ok(self.cursor(name)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes))
     }
 
-    /// The names of the progress marks that begin with a prefix, without it.
+    /// The names of the cursors under `prefix`, with the prefix removed.
     pub fn cursor_names(&self, prefix: &str) -> Result<Vec<String>> {
         let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), None);
         rows.map(|row| Ok(String::from_utf8_lossy(row?.0.get(prefix.len()..).unwrap_or_default()).into_owned()))
             .collect()
     }
 
-    /// Up to `limit` progress marks that begin with a prefix, in the order of their names, starting at `from`. Names are without the prefix.
+    /// Up to `limit` cursors under `prefix`, in name order, starting at `from`. Names exclude the prefix.
     pub fn cursors_from(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>> {
         let open = |(key, value): crate::db::Row| {
             let name = String::from_utf8_lossy(key.get(prefix.len()..).unwrap_or_default()).into_owned();
@@ -72,7 +72,7 @@ impl Cursors {
         rows.filter_map(|row| row.and_then(open).transpose()).take(limit).collect()
     }
 
-    /// Sets progress marks, and removes those without a value, in one synced batch.
+    /// Sets cursors, and removes those without a value, in one synced batch.
     pub fn change_cursors(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<()> {
         let mut batch = self.db.batch();
         let mut names = Vec::new();

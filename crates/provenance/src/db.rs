@@ -47,11 +47,11 @@ pub(crate) struct Db {
     pub(crate) counters: Counters,
     /// Serialises read-modify-write commits; the back end orders the batches themselves.
     commit: Mutex<()>,
-    /// Held by whoever writes rows into files of their own.
+    /// Serialises `write_apart`.
     apart: Mutex<()>,
     /// Called after a batch that adds to the change feed.
     pub(crate) change_listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    /// Last: nobody else opens the database before it is closed.
+    /// Declared last, so that the lock is released after the database is closed.
     _lock: Option<StoreLock>,
 }
 
@@ -68,7 +68,6 @@ enum Commit {
     Unlogged,
 }
 
-/// A key with its value.
 pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
 
 impl Db {
@@ -95,7 +94,7 @@ impl Db {
         }
     }
 
-    /// Gives the lock back once the database is closed.
+    /// Holds `lock` until the database is closed.
     pub(crate) fn holding(self, lock: StoreLock) -> Self {
         Self { _lock: Some(lock), ..self }
     }
@@ -107,11 +106,11 @@ impl Db {
         }
     }
 
-    /// What keeps the database from working as it should, if anything does.
+    /// The current storage problem, if any.
     pub(crate) fn trouble(&self) -> Option<DiskTrouble> {
         match self.databases().map(|databases| databases.main.ensure_held()) {
             None => self.troubles.current(),
-            // Nothing else lasts: a rejected statement does not affect the next one.
+            // Only a lost lease is persistent: a rejected statement does not affect the next one.
             Some(held) => held.err().map(|lost| DiskTrouble::Refused { detail: lost.to_string() }),
         }
     }
@@ -128,7 +127,7 @@ impl Db {
         }
     }
 
-    /// Shows a value to `read` without copying it: for a small part of a long row.
+    /// Passes a value to `read` without copying it. Useful for reading a small part of a long row.
     pub(crate) fn read<T>(&self, cf: Cf, key: impl AsRef<[u8]>, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
         let Backend::Embedded(rocks) = &self.backend else { return Ok(self.get(cf, key)?.map(|value| read(&value))) };
         self.counters.read(1);
@@ -185,7 +184,7 @@ impl Db {
     pub(crate) fn compact(&self, cf: Cf, prefix: &[u8]) {
         match &self.backend {
             Backend::Embedded(rocks) => rocks.compact(cf, prefix),
-            // They hold no readable title or value once the data key is gone, and every query would wait for the rewrite.
+            // These rows reveal no title or value once the data key is gone, and a rewrite would block every query.
             Backend::Postgres(_) if cf.is_queried() => {}
             Backend::Postgres(databases) => {
                 if let Err(error) = databases.main.scrub(cf.name()) {
@@ -222,8 +221,8 @@ impl Db {
         flushed
     }
 
-    /// Writes rows so that they are on disk before any later synced commit is. RocksDB gets files that hold no rows of another call.
-    /// A file goes with the last of its values: shared, it would keep an erased envelope on the disk.
+    /// Writes rows so that they reach disk before any later synced commit. In RocksDB each call gets its own files: a file is only
+    /// deleted with its last value, so a shared file would keep an erased envelope on disk.
     pub(crate) fn write_apart<'v>(
         &self,
         cf: Cf,
@@ -303,7 +302,7 @@ impl Db {
     }
 }
 
-/// Decodes a row of our own making; a failure means damage or a foreign writer.
+/// Decodes a stored row. A failure means that it is damaged or was written by another program.
 pub(crate) fn decode_row<T>(cf: Cf, bytes: &[u8]) -> Result<T>
 where
     T: minicbor::Encode<()> + for<'b> minicbor::Decode<'b, ()>,
@@ -316,7 +315,7 @@ pub(crate) fn next_number(batch: &mut Batch<'_>, counter: &str) -> Result<u64> {
     next_numbers(batch, counter, 1)
 }
 
-/// The first of `count` such numbers.
+/// Reserves `count` consecutive numbers of a counter, and returns the first.
 pub(crate) fn next_numbers(batch: &mut Batch<'_>, counter: &str, count: u64) -> Result<u64> {
     let key = Key::bytes(counter.as_bytes());
     let next = match batch.db().get(Cf::Meta, &key)? {

@@ -61,7 +61,7 @@ impl Store {
         batch.commit_unsynced()
     }
 
-    /// Takes replaced values off the disk.
+    /// Removes replaced values from disk.
     #[deprecated(note = "replaced values are erased with the object's data key")]
     pub fn forget_replaced_values(&self) {
         self.db.compact(Cf::Summary, &[]);

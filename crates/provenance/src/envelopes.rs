@@ -1,4 +1,4 @@
-//! Encrypted envelopes by header digest, one's own and those kept for others, with retention and erasure.
+//! Stores this hub's and other hubs' encrypted envelopes by header digest, with retention and erasure.
 
 mod relayed;
 
@@ -16,35 +16,35 @@ use crate::schema::{Cf, Key};
 
 pub(crate) use relayed::{Relayed, Source};
 
-/// Why an envelope is held.
+/// Why an envelope is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum EnvelopeHolding {
     /// Published here: kept until ERASE.
     #[n(0)]
     Own,
-    /// Of another hub: kept until its retention ends.
+    /// Published by another hub: kept until its retention ends.
     #[n(1)]
     Foreign,
-    /// Destroyed after a WITHDRAW or ERASE: never taken or served again.
+    /// Destroyed after a WITHDRAW or ERASE: never accepted or served again.
     #[n(2)]
     Erased,
-    /// An opening backup of another hub: kept for it without an end.
+    /// A backup of another hub's openings: kept indefinitely.
     #[n(3)]
     Kept,
 }
 
-/// Standing of an envelope.
+/// The storage status of an envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EnvelopeStatus {
-    /// Why it is held, or that it was erased.
+    /// Why the envelope is stored, or that it was erased.
     #[n(0)]
     pub holding: EnvelopeHolding,
-    /// Bytes.
+    /// Length in bytes.
     #[n(1)]
     pub len: u64,
-    /// When a foreign one is dropped.
+    /// When the envelope expires, if another hub published it.
     #[n(2)]
     pub expires: Option<UnixSeconds>,
 }
@@ -75,7 +75,7 @@ pub struct Envelopes {
 }
 
 impl Envelopes {
-    /// Lets go of the bytes of another hub's envelope that are no longer what its header names: the next copy that comes is kept.
+    /// Deletes another hub's envelope that no longer matches its header, so that the next copy received is stored.
     pub fn drop_damaged_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -85,7 +85,7 @@ impl Envelopes {
         batch.commit_unsynced()
     }
 
-    /// Keeps an opening backup for the owner of a log, in the form in which it is given back: header and envelope.
+    /// Stores an opening backup for the owner of `log`. `bytes` holds the header and envelope, as they are later sent back.
     pub fn keep_backup(&self, log: &LogId, header: &HeaderDigest, bytes: &[u8]) -> Result<()> {
         let _commit = self.db.lock_commit();
         if self.status(header)?.is_some() {
@@ -108,7 +108,7 @@ impl Envelopes {
         Ok(split.map(|(log, bytes)| (LogId(*log), bytes.to_vec())))
     }
 
-    /// Takes back an envelope of one's own, checked against its header, that another hub kept.
+    /// Stores one of this hub's envelopes that was recovered from a peer. The caller has verified it against its header.
     ///
     /// # Errors
     /// [`StoreError::Erased`] if a WITHDRAW or ERASE named it.
@@ -128,7 +128,7 @@ impl Envelopes {
         Ok(self.envelope_range(header, 0, u64::MAX)?.map(|(_, bytes)| bytes))
     }
 
-    /// Reads an envelope's bytes from any place on.
+    /// Returns a seekable reader for an envelope.
     pub fn envelope_reader(&self, header: &HeaderDigest) -> Result<Option<BulkReader<'static>>> {
         Ok(match self.db.held(Cf::Envelope, header)? {
             Some(Held::Whole(bytes)) => Some(BulkReader::whole(bytes.into())),
@@ -137,8 +137,7 @@ impl Envelopes {
         })
     }
 
-    /// An envelope's length and up to `length` of its bytes from `offset` on: fewer at its end, none behind it. Of a large one only the
-    /// pieces are read that hold them.
+    /// Returns an envelope's total length and up to `length` bytes at `offset`. Reads only the pieces needed.
     pub fn envelope_range(&self, header: &HeaderDigest, offset: u64, length: u64) -> Result<Option<(u64, Vec<u8>)>> {
         let Some(mut reader) = self.envelope_reader(header)? else { return Ok(None) };
         match reader.range(offset, length) {
@@ -165,7 +164,7 @@ impl Envelopes {
         Ok(self.status(header)?.is_some_and(|status| status.holding == EnvelopeHolding::Erased))
     }
 
-    /// Destroys an envelope for good, held or not yet seen: it is never fetched, stored or served again.
+    /// Erases an envelope, even one not yet received. It is never fetched, stored or served again.
     pub fn erase_envelope(&self, header: &HeaderDigest) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -175,7 +174,7 @@ impl Envelopes {
         Ok(())
     }
 
-    /// [`Envelopes::erase_envelope`] for many, in one write. Those that are erased already cost nothing.
+    /// Erases several envelopes in one write, skipping those that are already erased.
     pub fn erase_envelopes(&self, headers: &[HeaderDigest]) -> Result<()> {
         let commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -195,7 +194,7 @@ impl Envelopes {
         Ok(())
     }
 
-    /// The rows of [`Envelopes::erase_envelope`]; says whether there were bytes, which are gone from the disk only after a compaction.
+    /// Adds an erasure to `batch`. Returns whether bytes were stored, which remain on disk until a compaction.
     pub(crate) fn destroy_envelope(&self, batch: &mut Batch<'_>, header: &HeaderDigest) -> Result<bool> {
         if let Some(expires) = self.status(header)?.and_then(|standing| standing.expires) {
             batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(header.as_bytes()));
@@ -218,7 +217,7 @@ impl Envelopes {
         Ok(())
     }
 
-    /// Begins to take an envelope's bytes. They belong to nothing until a leaf or a reception brings them.
+    /// Returns a writer for an envelope's bytes. They are temporary until they are committed with a leaf or a reception.
     ///
     /// # Errors
     /// Only if the operating system has no randomness.
@@ -226,7 +225,7 @@ impl Envelopes {
         SpoolWriter::new(&self.db)
     }
 
-    /// Reads what is not taken in yet.
+    /// Returns a reader for bytes that are not committed yet.
     pub fn read_bulk<'a>(&self, bulk: &'a Bulk) -> BulkReader<'a> {
         match &bulk.0 {
             Held::Whole(bytes) => BulkReader::whole(bytes.into()),
@@ -234,7 +233,7 @@ impl Envelopes {
         }
     }
 
-    /// Whoever has a large value in memory gets it onto the disk in pieces, too: batches stay small, and ranges cheap.
+    /// Writes a large in-memory value to disk in pieces, which keeps batches small and range reads cheap.
     pub(crate) fn spooled(&self, bulk: Bulk) -> Result<Held> {
         let bytes = match bulk.0 {
             Held::Whole(bytes) if bytes.len() > MEMORY_BYTES_MAX => bytes,

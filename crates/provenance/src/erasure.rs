@@ -1,5 +1,5 @@
-//! Data keys of opened objects, in `erase/`: destroying one makes its payload unreadable in the database at once, and in all backups
-//! of a directory with the next backup into it.
+//! The data keys of stored objects, in `erase/`. Destroying a key makes its payload unreadable in the database at once, and in all
+//! backups of a directory after the next backup to it.
 //!
 //! `erase/kek` holds the key-encryption key, wrapped by the hub's token. `erase/<segment>` holds 4,096 fixed slots of one
 //! data key each, encrypted under it; a segment has its full length from the start, so that adding a key costs one data
@@ -36,13 +36,13 @@ pub(crate) use piece_cipher::PieceCipher;
 #[cbor(transparent)]
 pub struct DataKeyId(#[n(0)] pub u64);
 
-/// Encrypts one payload. No disk has it before [`DataKeys::keep`].
+/// The key for one payload. It exists only in memory until [`DataKeys::keep`].
 pub(crate) struct DataKey(Zeroizing<[u8; KEY_BYTES]>);
 
 /// The data keys, opened with the token.
 pub struct DataKeys {
     dir: PathBuf,
-    /// Takes the place of the files in `dir`.
+    /// On PostgreSQL, used instead of the files in `dir`.
     rows: Option<KeySlots>,
     kek: LessSafeKey,
     pub(crate) derived: attached::DerivedKeys,
@@ -64,14 +64,14 @@ impl DataKeys {
     /// Opens the directory, or creates it with a fresh key that `keys` wraps under `name`.
     ///
     /// # Errors
-    /// The key store's refusal, [`StoreError::DataKeys`] for a damaged file, I/O errors.
+    /// A key store or I/O error, or [`StoreError::DataKeys`] for a damaged file.
     pub fn open(dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<Self> {
         create_private(dir)?;
         let path = dir.join(KEK);
         let kek = match read_if_present(&path)? {
             Some(wrapped) => keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?,
             None => {
-                // Segments of a lost key must not pass for those of the new one.
+                // Set aside segments that were encrypted under a lost key-encryption key.
                 for segment in segments::list(dir)?.into_values() {
                     std::fs::rename(&segment, segment.with_extension("orphaned")).map_err(StoreError::io(&segment))?;
                 }
@@ -102,7 +102,7 @@ impl DataKeys {
     /// the hub destroyed after the backup.
     ///
     /// # Errors
-    /// Those of `handle`, I/O errors.
+    /// An error from `handle`, or an I/O error.
     pub fn after_restore(dir: &Path, handle: impl FnOnce() -> Result<()>) -> Result<()> {
         let marker = dir.join(RESTORED);
         if !marker.exists() {
@@ -119,16 +119,16 @@ impl DataKeys {
         work(&self.dir)
     }
 
-    /// Keeps a slot that the database names from being used again after its segment was lost.
+    /// Prevents reuse of a slot that the database refers to, even if its segment was lost.
     pub(crate) fn reserve(&self, id: DataKeyId) {
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         *next = (*next).max(id.0.saturating_add(1));
     }
 
-    /// Wraps the key-encryption key anew, for a hub that moves to another token. Does nothing before there is one.
+    /// Rewraps the key-encryption key, if it exists, when a hub moves to another token.
     ///
     /// # Errors
-    /// The key store's refusal, I/O errors; the old file is then still there.
+    /// A key store or I/O error. The old file is then unchanged.
     pub fn rewrap(dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<()> {
         let path = dir.join(KEK);
         if !path.exists() {
@@ -143,7 +143,7 @@ impl DataKeys {
     /// authenticated with the i-th payload.
     ///
     /// # Errors
-    /// I/O errors; nothing is promised then.
+    /// I/O errors. The keys may then not be on disk.
     pub fn encrypt(&self, payloads: &[(&[u8], &[u8])]) -> Result<Vec<(DataKeyId, Vec<u8>)>> {
         let sealed = payloads.iter().map(|(context, plaintext)| self.seal(context, plaintext));
         let (keys, ciphertexts): (Vec<_>, Vec<_>) = sealed.collect::<Result<Vec<_>>>()?.into_iter().unzip();
@@ -154,7 +154,7 @@ impl DataKeys {
         Ok(DataKey(Zeroizing::new(random::<KEY_BYTES>(&self.dir)?)))
     }
 
-    /// Encrypts one payload under a key of its own, which is still to be kept.
+    /// Encrypts a payload under a new key, which the caller must persist.
     pub(crate) fn seal(&self, context: &[u8], plaintext: &[u8]) -> Result<(DataKey, Vec<u8>)> {
         let key = self.fresh()?;
         let cipher = self.cipher_of(&key)?;
@@ -166,7 +166,7 @@ impl DataKeys {
     /// Writes keys to the disk, all under one sync.
     ///
     /// # Errors
-    /// I/O errors; nothing is promised then.
+    /// I/O errors. The keys may then not be on disk.
     pub(crate) fn keep(&self, keys: &[DataKey]) -> Result<Vec<DataKeyId>> {
         let ids = self.allocate(keys.len() as u64);
         let slots = ids.clone().zip(keys).map(|(id, key)| self.seal_with_nonce(&self.kek, &slot_context(id), &*key.0));
@@ -178,7 +178,7 @@ impl DataKeys {
     /// Decrypts one payload.
     ///
     /// # Errors
-    /// [`StoreError::Erased`] if its key was destroyed, [`StoreError::DataKeys`] if anything does not fit.
+    /// [`StoreError::Erased`] if the key was destroyed, [`StoreError::DataKeys`] if it is missing or decryption fails.
     pub fn decrypt(&self, id: DataKeyId, context: &[u8], ciphertext: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         let cipher = self.cipher(id)?;
         open(&cipher, [0; NONCE_LEN], context, ciphertext.to_vec()).ok_or_else(|| damaged(&self.dir))
@@ -192,11 +192,8 @@ impl DataKeys {
         gcm(&*key.0).ok_or_else(|| damaged(&self.dir))
     }
 
-    /// Decrypts a payload if the data key is its own. Where `erase/` was lost, a row from before names one that was never made, or that by
-    /// now belongs to something else: it must neither stop the reader nor be destroyed.
-    ///
-    /// # Errors
-    /// I/O errors.
+    /// Decrypts a payload, or returns `None` if `id` is not its key. After a loss of `erase/`, an old row may refer to a missing
+    /// key or to another payload's key, which must not cause an error or be destroyed.
     pub fn decrypt_own(&self, id: DataKeyId, context: &[u8], ciphertext: &[u8]) -> Result<Option<Zeroizing<Vec<u8>>>> {
         match self.decrypt(id, context, ciphertext) {
             Ok(payload) => Ok(Some(payload)),
@@ -208,7 +205,7 @@ impl DataKeys {
     /// Destroys data keys. When this returns, no file below `erase/` holds them.
     ///
     /// # Errors
-    /// I/O errors; some may then still be there, and the call can be repeated.
+    /// I/O errors. Some keys may then remain, and the call can be retried.
     pub fn destroy(&self, ids: &[DataKeyId]) -> Result<()> {
         // No slot may be added to a segment while it is being rewritten, and no key destroyed while a backup begins.
         let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
@@ -220,7 +217,7 @@ impl DataKeys {
         for segment in ids.chunk_by(|a, b| a / SLOTS_PER_SEGMENT == b / SLOTS_PER_SEGMENT) {
             let Some(first) = segment.first() else { continue };
             let path = segments::path(&self.dir, first / SLOTS_PER_SEGMENT);
-            // Lost with its segment.
+            // If the segment is missing, its keys are already gone.
             let Some(mut bytes) = read_if_present(&path)?.map(Zeroizing::new) else { continue };
             for id in segment {
                 let start = usize::try_from(slot_offset(*id)).unwrap_or(usize::MAX);
@@ -244,7 +241,7 @@ impl DataKeys {
     /// Undoes [`DataKeys::wrap`].
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] if anything does not fit.
+    /// [`StoreError::DataKeys`] if decryption fails.
     pub fn unwrap(&self, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         self.open_sealed(&self.kek, &AT_REST.message(&[context]), wrapped)
     }

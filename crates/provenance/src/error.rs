@@ -1,4 +1,4 @@
-//! What can go wrong with the store.
+//! Store errors.
 
 mod postgres;
 
@@ -10,18 +10,17 @@ use thiserror::Error;
 
 pub use self::postgres::PostgresError;
 
-const REFUSED: &str = "the database refused";
-const DISK_HINT: &str =
-    "look at the disk; once it takes writes again the node goes on by itself, and nothing acknowledged is lost";
+const REFUSED: &str = "database error";
+const DISK_HINT: &str = "check the disk; the node resumes once it can write again, and nothing acknowledged is lost";
 
-/// Faults of the store.
+/// An error of the store.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 #[error("{}", self.problem())]
 pub enum StoreError {
     /// Another process has the database open.
     Locked {
-        /// Its directory.
+        /// The database directory.
         path: PathBuf,
     },
     /// No space left.
@@ -31,19 +30,19 @@ pub enum StoreError {
     },
     /// RocksDB found a checksum mismatch or a damaged file.
     Damaged {
-        /// RocksDB's words.
+        /// RocksDB's error message.
         detail: String,
     },
     /// Written by a newer version.
     NewerSchema {
-        /// On disk.
+        /// The database's schema version.
         found: u32,
-        /// Of this program.
+        /// The newest schema version that this program supports.
         known: u32,
     },
     /// No database where one was expected.
     Absent {
-        /// Its directory.
+        /// The expected directory.
         path: PathBuf,
     },
     /// Any other input or output error.
@@ -55,30 +54,30 @@ pub enum StoreError {
         #[source]
         source: std::io::Error,
     },
-    /// Any other refusal of RocksDB.
+    /// Any other RocksDB error.
     Database {
-        /// The database's words.
+        /// RocksDB's error message.
         detail: String,
     },
-    /// A fault of PostgreSQL.
+    /// A PostgreSQL error.
     Postgres(PostgresError),
     /// The store was migrated away, copied only in part, or waits for its writer's upgrade.
     Unusable(Problem),
     /// A stored row that does not decode, or contradicts another.
     Inconsistent {
-        /// Which.
+        /// The kind of row.
         what: &'static str,
     },
-    /// Leaves that damage took; the node fetches them again.
+    /// The leaves were lost to disk damage, and the node is fetching them again.
     #[error("leaves {first} to {end} were damaged on disk and are being fetched again from peers")]
     Gap {
-        /// The first asked for.
+        /// The first requested index.
         first: LeafIndex,
-        /// The end of what was asked for, exclusive.
+        /// The end of the requested range, exclusive.
         end: LeafIndex,
     },
-    /// Leaves offered for a gap that are not the ones that were lost.
-    #[error("the leaves offered from index {first} on are not those that the signed tree has there")]
+    /// The leaves received for a gap differ from the lost ones.
+    #[error("the leaves received from index {first} on do not match the signed tree")]
     Refilled {
         /// First index of the gap.
         first: LeafIndex,
@@ -89,34 +88,34 @@ pub enum StoreError {
         /// The id.
         log: LogId,
     },
-    /// Leaves offered that do not continue the stored ones.
-    #[error("leaves from index {offered} offered where the log has {size}")]
+    /// The new leaves do not directly follow the stored ones.
+    #[error("cannot append leaves at index {offered}: the log has {size} leaves")]
     NotContiguous {
-        /// First index offered.
+        /// Index of the first new leaf.
         offered: LeafIndex,
         /// Leaves stored.
         size: TreeSize,
     },
     /// A log that has ended with a CLOSE leaf.
-    #[error("the log has ended with a CLOSE leaf, and nothing follows it")]
+    #[error("the log has ended with a CLOSE leaf and cannot be extended")]
     Closed,
-    /// Leaves offered that do not hash to the head that came with them.
-    #[error("the leaves do not give the root of their head at size {size}")]
+    /// The received leaves do not match the root hash of their head.
+    #[error("the leaves do not match the root hash of their head at size {size}")]
     RootMismatch {
         /// Size of that head.
         size: TreeSize,
     },
     /// A leaf index beyond the stored ones.
-    #[error("the log has {size} leaves, index {index} was asked for")]
+    #[error("leaf index {index} is out of range: the log has {size} leaves")]
     OutOfRange {
-        /// Asked for.
+        /// The requested index.
         index: LeafIndex,
-        /// Stored.
+        /// The number of stored leaves.
         size: TreeSize,
     },
-    /// Damage took the payload of an object whose record is here.
+    /// The object's record exists, but its payload was lost to disk damage.
     PayloadLost,
-    /// The bytes were destroyed after a WITHDRAW or ERASE and are not taken again.
+    /// The data was destroyed after a WITHDRAW or ERASE, and is not accepted again.
     #[error("these bytes were erased")]
     Erased,
     /// The data directory belongs to another consortium, hub or log.
@@ -125,7 +124,7 @@ pub enum StoreError {
         /// What differs.
         what: &'static str,
     },
-    /// More files than a verifier reads.
+    /// The audit bundle would exceed the verifier's file limit.
     BundleTooLarge,
     /// The fence holds another value than expected.
     FenceConflict {
@@ -137,8 +136,8 @@ pub enum StoreError {
         /// Directory of the data keys.
         path: PathBuf,
     },
-    /// The key store refused.
-    #[error("the key store refused")]
+    /// A key store operation failed.
+    #[error("key store error")]
     KeyStore(#[from] cresset_token::error::KeyStoreError),
 }
 
@@ -151,16 +150,15 @@ impl Diagnostic for StoreError {
             ),
             Self::DiskFull { path } => Problem::hinted(
                 format!("no space left on the file system of `{}`", path.display()),
-                "free some space: the node goes on by itself, and nothing acknowledged is lost",
+                "free some space: the node then resumes, and nothing acknowledged is lost",
             ),
             Self::Damaged { detail } => Problem::hinted(
                 format!("the database is damaged: {detail}"),
-                "stop the node and run `cresset log fsck --repair`; what is lost comes back from peers",
+                "stop the node and run `cresset log fsck --repair`; lost data is fetched from peers",
             ),
             Self::NewerSchema { found, known } => Problem::hinted(
                 format!("the database has schema version {found}, this program knows up to {known}"),
-                "install the newer `cresset` again; a database never goes back to an older schema, a backup \
-                 of it does",
+                "install the newer `cresset` again, or restore an older backup; a database cannot be downgraded",
             ),
             Self::Absent { path } => Problem::hinted(
                 format!("there is no database at `{}`", path.display()),
@@ -175,8 +173,7 @@ impl Diagnostic for StoreError {
             ),
             Self::PayloadLost => Problem::hinted(
                 "the content of this object was lost to a damaged disk",
-                "it comes back by itself from a hub that keeps its envelope; `cresset log fsck` names what \
-                 only a backup has",
+                "it is fetched automatically from a hub that has its envelope; `cresset log fsck` lists what needs a backup",
             ),
             Self::BundleTooLarge => Problem::hinted(
                 "the bundle would have too many files to verify",
@@ -207,14 +204,14 @@ impl Diagnostic for StoreError {
 }
 
 impl StoreError {
-    /// The fault with its causes, for logs and refusals: without them an I/O error names a file and not what is wrong with it.
+    /// Formats the error with its causes. Without them, an I/O error shows only the file name.
     pub fn with_causes(&self) -> String {
         let causes = std::iter::successors(std::error::Error::source(self), |cause| cause.source());
         causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
     }
 
-    /// Whether, of [`Objects::payload`](crate::objects::Objects::payload), it says that this one object cannot be opened: it was destroyed, damage took
-    /// it, or its data key went with `erase/`. Others can be, so that lists and searches go on.
+    /// Whether an error from [`Objects::payload`](crate::objects::Objects::payload) affects only that object, which was erased or
+    /// damaged or has lost its data key. Lists and searches can skip the object and continue.
     pub fn is_of_one_payload(&self) -> bool {
         match self {
             Self::Erased | Self::PayloadLost | Self::DataKeys { .. } => true,
@@ -223,7 +220,7 @@ impl StoreError {
         }
     }
 
-    /// What a reader or writer of the store gave as an error of [`std::io`].
+    /// Recovers the store error from a [`std::io`] error returned by one of the store's readers or writers.
     pub fn of_stream(error: std::io::Error) -> Self {
         error.downcast().unwrap_or_else(|source| Self::Io { path: "a stream".into(), source })
     }

@@ -1,7 +1,7 @@
 //! Exporting an audit bundle: a directory or archive that `cresset-audit` replays without this hub.
 //!
-//! The layout is `cresset_protocol::log::bundle`'s; the manifest, which digests every other file, is written last, so that
-//! an interrupted export is no bundle.
+//! See `cresset_protocol::log::bundle` for the layout. The manifest lists the digests of all other files and is written last, so an
+//! interrupted export is not a valid bundle.
 
 mod writer;
 
@@ -36,11 +36,11 @@ pub struct BundleScope {
     pub own: LogId,
     /// Logs to export.
     pub logs: LogSelection,
-    /// What of the own log's openings is shown.
+    /// Which openings of this hub's log to include.
     pub openings: OpeningSelection,
-    /// What of other hubs' opening backups goes along.
+    /// Whether to include other hubs' opening backups.
     pub backups: BackupSelection,
-    /// Signed rosters, ascending by version, twins in the order in which they were accepted.
+    /// Signed rosters by ascending version. Conflicting rosters of one version are in the order of acceptance.
     pub rosters: Vec<(RosterVersion, Vec<u8>)>,
     /// Officers' suspensions that the hub acted on, as one file; empty for none.
     pub suspensions: Vec<u8>,
@@ -48,39 +48,39 @@ pub struct BundleScope {
     pub created: UnixSeconds,
 }
 
-/// Which logs.
+/// Which logs to export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogSelection {
-    /// Own and mirrored.
+    /// This hub's logs and all mirrors.
     All,
-    /// These.
+    /// Only the listed logs.
     Only(BTreeSet<LogId>),
 }
 
-/// Which private openings of the own log.
+/// Which openings of this hub's log to export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpeningSelection {
-    /// All that are held, with their audit parts: for the hub's auditor.
+    /// Also private openings and their audit parts, for the hub's auditor.
     Private,
-    /// None.
+    /// Only public openings.
     PublicOnly,
 }
 
-/// Which opening backups that are kept for other hubs. Only those hubs and the roster's auditors open them.
+/// Whether to export the opening backups kept for other hubs. Only those hubs and the roster's auditors can decrypt them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupSelection {
-    /// All: an auditor is listed.
+    /// Include all backups. Used when the roster lists an auditor.
     Kept,
-    /// None.
+    /// Include no backups.
     LeftOut,
 }
 
-/// Narrows the private records of the own log. Leaves and public records are always complete, because the tree and the
+/// Narrows the private records of this hub's log. Leaves and public records are always complete, because the tree and the
 /// confirmations cannot be verified without them; so are key grants, because a view may use a key that was granted long before.
 pub struct RecordSelection<'f> {
     /// Records outside this period are left out.
     pub period: Period,
-    /// Asked, in the order of the log, whether a record of the period is shown.
+    /// Decides whether to include a record within the period. Called in log order.
     pub filter: &'f mut dyn FnMut(LeafIndex, &Leaf, &Opening) -> Result<bool>,
 }
 
@@ -93,7 +93,7 @@ impl Store {
     /// Logs without a checkpoint over their stored leaves are left out: there is nothing to audit in them.
     ///
     /// # Errors
-    /// [`StoreError::Foreign`] if `dir` is not empty, I/O errors, the database's.
+    /// [`StoreError::Foreign`] if `dir` is not empty, or an I/O or database error.
     pub fn export_bundle(&self, dir: &Path, scope: &BundleScope) -> Result<BundleManifest> {
         let all = RecordSelection { period: Period::default(), filter: &mut |_, _, _| Ok(true) };
         self.write_bundle(Destination::Directory(dir), scope, all)?.finish()

@@ -1,8 +1,8 @@
 //! The fence: one small file per log generation, outside the database, that remembers the newest head which may have been
 //! signed. It catches a database that was restored from a backup or lost its synced tail.
 //!
-//! The file has two slots that are written in turn, so that a torn write leaves the former value, and a move costs one
-//! data sync and no change of metadata. With PostgreSQL the same bytes are a row, and the epoch keeps a second writer out.
+//! The file has two slots that are written alternately, so a torn write leaves the previous value, and an update costs one data
+//! sync with no metadata change. On PostgreSQL the same bytes are a row, and the lease epoch excludes a second writer.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -34,7 +34,6 @@ enum Medium {
     Row(Tables),
 }
 
-/// Content of a slot.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 struct Slot {
@@ -42,7 +41,7 @@ struct Slot {
     origin: Origin,
     #[n(1)]
     value: FenceValue,
-    /// Ascends with every move; the slot with the larger one counts.
+    /// Incremented with each update. The slot with the higher number is current.
     #[n(2)]
     sequence: u64,
 }
@@ -89,21 +88,21 @@ impl Fence {
         Ok(self.newest()?.map(|slot| slot.value))
     }
 
-    /// Replaces `old` by `new` and waits until it is on disk. Repeating a move that failed half-way is harmless.
+    /// Replaces `old` with `new` and syncs. A failed update can safely be retried.
     ///
     /// # Errors
     /// [`StoreError::FenceConflict`] if the file holds another value than `old`.
     pub fn compare_and_swap(&self, old: Option<&FenceValue>, new: &FenceValue) -> Result<()> {
         let newest = self.newest()?;
         let current = newest.as_ref().map(|slot| &slot.value);
-        // An earlier attempt may have moved the fence and failed to sync it: the new value names this very run.
+        // Accept `new` too: an earlier attempt may have written it and failed to sync. The value is unique to this run.
         if current != old && current != Some(new) {
             return Err(StoreError::FenceConflict { path: self.file.clone() });
         }
         let sequence = newest.as_ref().map_or(0, |slot| slot.sequence + 1);
         let slot = Slot { origin: self.origin.clone(), value: *new, sequence };
         if let Medium::Row(tables) = &self.medium {
-            // A row is never torn, so it needs no former value. The slot is in both places, whichever a file would write next.
+            // A row write is atomic, so the previous value is not needed. Both slots are filled to match the file format.
             return Ok(tables.put(FENCES, self.name(), &encode_slot(&slot).repeat(2))?);
         }
         let offset = (sequence % 2) * SLOT_BYTES as u64;
@@ -117,7 +116,7 @@ impl Fence {
         result.map_err(StoreError::io(&self.file))
     }
 
-    /// The file appears with its first slot or not at all: half a file would keep the next run from starting.
+    /// Creates the file atomically, because a partial file would prevent the next start.
     fn create(&self, slot: &Slot) -> std::io::Result<()> {
         let temporary = self.file.with_extension("new");
         let file = private().create(true).truncate(true).open(&temporary)?;
@@ -146,7 +145,7 @@ impl Fence {
         if slots.len() != 2 || !rest.is_empty() {
             return Err(StoreError::Inconsistent { what: "fence" });
         }
-        // A torn write spoils the older slot only. Two spoilt slots are damage, never an empty fence.
+        // A torn write corrupts only the older slot. Two corrupt slots are an error, never an empty fence.
         let newest = slots.iter().filter_map(decode_slot).max_by_key(|slot| slot.sequence);
         let newest = newest.ok_or(StoreError::Inconsistent { what: "fence" })?;
         if newest.origin != self.origin {
@@ -155,7 +154,7 @@ impl Fence {
         Ok(Some(newest))
     }
 
-    /// Path of the file, for doctor and for people.
+    /// The path of the fence file, for diagnostics.
     pub fn path(&self) -> &Path {
         &self.file
     }

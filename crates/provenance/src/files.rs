@@ -39,7 +39,6 @@ pub(crate) fn private() -> OpenOptions {
     options
 }
 
-/// The content of a file, or `None` if it is missing.
 pub(crate) fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -47,7 +46,7 @@ pub(crate) fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// The entries of a folder. A missing folder has none.
+/// The entries of a directory. A missing directory has none.
 pub(crate) fn entries(folder: &Path) -> Result<Vec<fs::DirEntry>> {
     match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
@@ -81,7 +80,7 @@ pub(crate) fn digest(path: &Path) -> Result<[u8; DIGEST_BYTES]> {
     context.finish().as_ref().try_into().map_err(|_| StoreError::Inconsistent { what: "digest" })
 }
 
-/// The regular files of a folder, without those that are being written. A missing folder has none.
+/// The regular files of a directory, without those that are being written. A missing directory has none.
 pub(crate) fn files_in(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
     let mut files = Vec::new();
     for entry in entries(folder)? {
@@ -91,7 +90,7 @@ pub(crate) fn files_in(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
             files.push((name, path));
         }
     }
-    // A backup must copy the changes of accounts before the file that they continue.
+    // Sorted, because a backup must copy the account change journal before its base file.
     files.sort_unstable();
     Ok(files)
 }

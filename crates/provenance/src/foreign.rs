@@ -1,5 +1,4 @@
-//! What this store holds of other hubs, and its destruction when the hub leaves the consortium. Leaves, notes and public openings stay: they
-//! are the logs, which everybody keeps.
+//! Counts other hubs' data, and destroys it when this hub leaves the consortium. The public logs are kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,15 +14,14 @@ use crate::record::{ObjectRecord, ObjectStatus};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
-/// Rows that change in one batch.
 const ROWS_PER_BATCH: usize = 1_024;
 
-/// What is held of others, counted.
+/// Counts of the stored data that belongs to other hubs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForeignHoldings {
     /// Objects whose content is here, by the hub that published them.
     pub objects: BTreeMap<HubId, u64>,
-    /// Encrypted envelopes, kept for whoever fetches them.
+    /// Encrypted envelopes kept for relaying.
     pub envelopes: u64,
     /// Opening backups that are kept for their owners.
     pub backups: u64,
@@ -31,19 +29,19 @@ pub struct ForeignHoldings {
     pub audience_keys: u64,
 }
 
-/// What becomes of an object of another hub.
+/// What to do with another hub's object when leaving the consortium.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It is destroyed, and the next slot leaf states this about it.
+    /// Destroy the object, and queue this statement for the next slot leaf.
     Destroyed(Vec<u8>),
-    /// It stays, and the next slot leaf states this about it.
+    /// Keep the object, and queue this statement for the next slot leaf.
     Kept(Vec<u8>),
-    /// It stays, and was stated before.
+    /// Keep the object. Its statement was queued earlier.
     Stated,
 }
 
 impl Store {
-    /// Counts what is held of others than `me`, whose logs are `own`.
+    /// Counts the data of hubs other than `me`. `own` lists this hub's logs.
     pub fn foreign_holdings(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<ForeignHoldings> {
         let mut holdings = ForeignHoldings::default();
         for row in self.db.scan(Cf::Object, &[], None) {
@@ -66,11 +64,11 @@ impl Store {
         Ok(holdings)
     }
 
-    /// Destroys objects of others than `me`, data keys first, and queues what `fate` states about each with its leaf's hash. What is gone is not
-    /// asked about again, whenever a crash interrupts this; what is kept is. Gives how many were destroyed.
+    /// Calls `fate` with each object of another hub and its leaf hash, applies the decision, and returns the number destroyed. Data
+    /// keys are destroyed first. A repeated call, as after a crash, passes kept objects to `fate` again, but not destroyed ones.
     ///
     /// # Errors
-    /// I/O errors and the database's; the call can be repeated.
+    /// An I/O or database error; the call can be repeated.
     pub fn destroy_foreign_objects(
         &self,
         me: &HubId,
@@ -139,11 +137,11 @@ impl Store {
         Ok(destroyed)
     }
 
-    /// Destroys everything else that is held of others: envelopes, backups, audience keys, private openings, and what waits for any of them.
-    /// The opening of an object that is kept stays with it: it proves what the object is, and whose.
+    /// Destroys other hubs' envelopes, backups, audience keys and private openings, and the queue entries for them. A kept object
+    /// retains its opening, which proves its content and origin.
     ///
     /// # Errors
-    /// The database's; the call can be repeated.
+    /// A database error; the call can be repeated.
     pub fn destroy_foreign_envelopes(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<()> {
         let kept = self.kept_leaves(me)?;
         for log in self.logs.logs()?.iter().filter(|log| !own.contains(&log.id)) {

@@ -1,4 +1,4 @@
-//! When audience keys are destroyed, and how one comes back for an envelope that still needs it.
+//! Destroys expired audience keys, and recovers a key that an envelope still needs.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ impl Store {
     /// retired keys whose grace period is over and that no leaf in the inbox needs. Returns how many were destroyed.
     ///
     /// # Errors
-    /// The database's; nothing is destroyed then.
+    /// A database error. No key is destroyed then.
     pub fn expire_audience_keys(
         &self,
         consortium: &ConsortiumId,
@@ -67,13 +67,13 @@ impl Store {
         Ok(GrantSerial(held.chain(destroyed).max().unwrap_or(0)))
     }
 
-    /// Whether this hub had an audience key and destroyed it when its time was over.
+    /// Whether this hub had an audience key and destroyed it on expiry.
     pub fn has_audience_expired(&self, log: &LogId, audience: &AudienceId) -> Result<bool> {
         Ok(self.cursors.cursor(&expired_cursor(log, audience))?.is_some())
     }
 
-    /// For the leaf at `index`, whose audience key has expired or was lost with `erase/`: puts the grant back into the inbox. It opens
-    /// for as long as the hub has the encryption key of its time. Does nothing for a key that the hub never had.
+    /// Puts the key grant for the leaf at `index` back into the inbox, if its audience key has expired or was lost with `erase/`.
+    /// Decrypting the grant needs the hub's encryption key of that time. Does nothing for a key that the hub never had.
     pub fn reopen_grant(
         &self,
         consortium: &ConsortiumId,

@@ -1,4 +1,5 @@
-//! Audience keys, wrapped under the key of `erase/` and kept by (log, audience), so that a copied id opens nothing.
+//! Audience keys, wrapped by the key-encryption key. They are stored by log and audience, so an id copied from another log is
+//! useless.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -21,7 +22,7 @@ pub const AUDIENCE_LIFE_S: u64 = 86_400;
 /// How long a key is kept after that, in seconds.
 pub const AUDIENCE_GRACE_S: u64 = 7 * 86_400;
 
-/// What the store knows of an audience key.
+/// The metadata of an audience key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct AudienceKeyInfo {
@@ -31,7 +32,7 @@ pub struct AudienceKeyInfo {
     /// When it was granted.
     #[n(1)]
     pub granted: UnixSeconds,
-    /// From when on it is to be destroyed, once rotated.
+    /// When to destroy the key. Set once it is rotated.
     #[n(2)]
     pub destroy_after: Option<UnixSeconds>,
 }
@@ -45,7 +46,7 @@ struct AudienceKeyRow {
     wrapped: Vec<u8>,
 }
 
-/// Data keys and audience keys, and the items that their data key does not open.
+/// Data keys and audience keys. Also tracks the items that cannot be decrypted.
 pub struct Keys {
     pub(crate) db: Arc<Db>,
     pub(crate) data_keys: OnceLock<DataKeys>,
@@ -55,10 +56,10 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Keeps an audience key.
+    /// Stores an audience key.
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] without data keys, or the database's.
+    /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn put_audience_key(
         &self,
         log: &LogId,
@@ -88,7 +89,7 @@ impl Keys {
     /// An audience key.
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] if it cannot be unwrapped, or the database's.
+    /// [`StoreError::DataKeys`] if it cannot be unwrapped.
     pub fn audience_key(
         &self,
         log: &LogId,
@@ -104,7 +105,7 @@ impl Keys {
         Ok(Some((out, row.info)))
     }
 
-    /// Audiences of a log, with what is known of their keys.
+    /// The audiences of a log, with their key metadata.
     pub fn audiences(&self, log: &LogId) -> Result<Vec<(AudienceId, AudienceKeyInfo)>> {
         let rows = self.db.scan(Cf::AudienceKey, log.as_bytes(), None);
         rows.map(|row| {
@@ -146,7 +147,7 @@ impl Keys {
         }
     }
 
-    /// Whether a key is present, for a store that has only the directory of its keys. Succeeds if it has not even that.
+    /// Checks that a data key exists, without the token. Succeeds if no key directory is attached.
     pub(crate) fn check_locked_key(&self, id: DataKeyId) -> Result<()> {
         match self.locked_keys.get() {
             None => Ok(()),

@@ -5,13 +5,10 @@
 //! opened objects live in `erase/`, outside the database; a large value is there as a whole or not at all; no title or
 //! value reaches the disk in the clear.
 //!
-//! Errors: every function that returns a [`StoreError`] can fail with a fault of the database. A section "Errors" appears where
-//! there is more to say.
+//! Every method that returns a `Result` can fail with a database or I/O error. `Errors` sections list any other [`StoreError`].
 //!
-//! Every method that returns a `Result` can fail with the errors of the database. An `Errors` section names what it adds to those.
-//!
-//! Deliberately absent: verification of what peers send (done by `cresset_protocol` before it gets here), policy,
-//! networking, parsing of CTI. No type of RocksDB or of the PostgreSQL client appears in the public interface.
+//! This crate does not verify peers' data (`cresset_protocol` does that first), apply policy, talk to peers or parse CTI. Its
+//! public interface exposes no RocksDB or PostgreSQL client type.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

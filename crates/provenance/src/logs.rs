@@ -1,4 +1,4 @@
-//! All logs, own and mirrored: registering, committing verified leaves with their head, reading back.
+//! Stores this hub's log and its mirrors of other hubs' logs.
 
 pub(crate) mod bundles;
 pub mod gaps;
@@ -27,16 +27,16 @@ use crate::logs::tree::{Edges, LogTree};
 use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 
-/// A log that the store knows.
+/// A registered log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LogRecord {
     #[n(0)]
     pub(crate) number: u32,
-    /// Its id.
+    /// The log id.
     #[n(1)]
     pub id: LogId,
-    /// Its origin.
+    /// The origin line of the log's checkpoints.
     #[n(2)]
     pub origin: String,
     /// Canonical bytes of its manifest.
@@ -54,7 +54,7 @@ pub struct StoredHead {
     /// Time stamp of both signature lines.
     #[n(1)]
     pub timestamp: UnixSeconds,
-    /// The note.
+    /// The signed checkpoint, in signed-note format.
     #[n(2)]
     pub note: String,
 }
@@ -62,7 +62,8 @@ pub struct StoredHead {
 pub(crate) const HEAD_SIGNED: u8 = 0;
 pub(crate) const HEAD_PENDING: u8 = 1;
 
-/// The own log and the mirrors of all others: leaves, trees, heads, openings and what peers hold of them.
+/// This hub's log and its mirrors: leaves, trees, heads, openings, and the heads that peers report. Except for registration and
+/// fork evidence, methods fail with [`StoreError::UnknownLog`] for an unregistered log.
 pub struct Logs {
     pub(crate) db: Arc<Db>,
     pub(crate) numbers: RwLock<BTreeMap<LogId, LocalLog>>,
@@ -70,7 +71,7 @@ pub struct Logs {
 }
 
 impl Logs {
-    /// Makes a log known. Repeating it is harmless.
+    /// Registers a log. Idempotent.
     ///
     /// # Errors
     /// [`StoreError::Foreign`] if the id is known under another origin or manifest.
@@ -94,51 +95,33 @@ impl Logs {
     }
 
     /// One log.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`].
     pub fn log(&self, id: &LogId) -> Result<LogRecord> {
         self.db.get_row(Cf::Log, id)?.ok_or(StoreError::UnknownLog { log: *id })
     }
 
-    /// Leaves stored of a log.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// The number of stored leaves of a log.
     pub fn log_size(&self, id: &LogId) -> Result<TreeSize> {
         self.size(self.number(id)?)
     }
 
     /// Frontier over all stored leaves, recomputed from the right-edge tiles.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
     pub fn frontier(&self, id: &LogId) -> Result<Frontier> {
         self.edges(self.number(id)?)?.frontier()
     }
 
     /// The log's nodes, for proofs.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
     pub fn tree(&self, id: &LogId) -> Result<LogTree<'_>> {
         let number = self.number(id)?;
         Ok(LogTree::new(&self.db, number, self.edges(number)?))
     }
 
     /// Newest verified head. It may be ahead of the stored leaves of a mirror.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
     pub fn head(&self, id: &LogId) -> Result<Option<StoredHead>> {
         let number = self.number(id)?;
         self.db.get_row(Cf::Head, Key::log(number).then_byte(HEAD_SIGNED))
     }
 
     /// Stores a verified head of a mirror before it is used. A head that is not larger than the last one is ignored.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
     pub fn commit_head(&self, id: &LogId, head: &StoredHead) -> Result<()> {
         let _commit = self.db.lock_commit();
         let number = self.number(id)?;
@@ -174,7 +157,7 @@ impl Logs {
             }
             self.put_head(&mut batch, id, number, head)?;
         }
-        // In the same batch: a crash can lose neither the leaf nor the knowledge that its envelope is still to come.
+        // Use the same batch, so that a crash cannot leave a leaf without its inbox entry.
         inbox::add(&mut batch, number, awaited)?;
         batch.commit()?;
         let size = edges.size();
@@ -182,10 +165,7 @@ impl Logs {
         Ok(size)
     }
 
-    /// Whether the last stored leaf is CLOSE. One that damage took is fetched again, and says nothing until then.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// Whether the last stored leaf is CLOSE. Returns `false` while that leaf is lost and being fetched again.
     pub fn is_closed(&self, id: &LogId) -> Result<bool> {
         let Some(last) = self.log_size(id)?.0.checked_sub(1) else { return Ok(false) };
         match self.entry(id, LeafIndex(last)) {
@@ -195,17 +175,11 @@ impl Logs {
     }
 
     /// The note of a head that was stored for exactly this size.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
     pub fn checkpoint(&self, id: &LogId, size: TreeSize) -> Result<Option<StoredHead>> {
         self.db.get_row(Cf::Checkpoint, Key::log(self.number(id)?).then_number(size.0))
     }
 
     /// Stored heads from a size on, ascending, at most `limit`.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
     pub fn checkpoints(&self, id: &LogId, from: TreeSize, limit: usize) -> Result<Vec<StoredHead>> {
         let prefix = Key::log(self.number(id)?);
         let start = Key::log(self.number(id)?).then_number(from.0);
@@ -216,7 +190,7 @@ impl Logs {
     /// Entries of a range, with public openings. Ends early at the end of the log.
     ///
     /// # Errors
-    /// [`StoreError::UnknownLog`], [`StoreError::Gap`] for leaves that are being fetched again, or the database's.
+    /// [`StoreError::UnknownLog`], [`StoreError::Gap`] for leaves that are being fetched again.
     pub fn entries(&self, id: &LogId, range: Range<u64>) -> Result<Vec<Entry>> {
         let number = self.number(id)?;
         let end = range.end.min(self.size(number)?.0);
@@ -265,7 +239,7 @@ impl Logs {
     }
 }
 
-/// Shared by mirrors and the own log.
+/// Shared by mirrors and this hub's log.
 impl Logs {
     pub(crate) fn number(&self, id: &LogId) -> Result<LocalLog> {
         self.find_log(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
@@ -280,7 +254,7 @@ impl Logs {
         id.ok().flatten()
     }
 
-    /// A replica looks again for a log that it does not know: the writer may have registered it since.
+    /// A replica reloads the logs on a miss, because the writer may have registered a new one.
     fn find_log<T>(&self, find: impl Fn(&BTreeMap<LogId, LocalLog>) -> Option<T>) -> Result<Option<T>> {
         let found = find(&self.numbers.read().unwrap_or_else(PoisonError::into_inner));
         if found.is_some() || !self.db.is_read_only() {
@@ -293,7 +267,7 @@ impl Logs {
     }
 
     pub(crate) fn edges(&self, number: LocalLog) -> Result<Edges> {
-        // Only the writer knows when they change.
+        // A replica cannot cache edges, because it does not learn when they change.
         if self.db.is_read_only() {
             return Edges::load(&self.db, number);
         }
@@ -306,7 +280,7 @@ impl Logs {
         Ok(edges)
     }
 
-    /// The size of the edges, without copying them.
+    /// The tree size, read without cloning the edges.
     fn size(&self, number: LocalLog) -> Result<TreeSize> {
         let cached = self.edges.lock().unwrap_or_else(PoisonError::into_inner).get(&number).map(Edges::size);
         cached.map_or_else(|| Ok(self.edges(number)?.size()), Ok)
@@ -349,13 +323,13 @@ impl Logs {
         Ok(newer)
     }
 
-    /// Puts the own log's note, which may repeat a size with a newer time.
+    /// Puts this hub's log's note, which may repeat a size with a newer time.
     pub(crate) fn put_own_head(batch: &mut Batch<'_>, number: LocalLog, head: &StoredHead) {
         batch.put_row(Cf::Head, Key::log(number).then_byte(HEAD_SIGNED), head);
         batch.put_row(Cf::Checkpoint, Key::log(number).then_number(head.head.size.0), head);
     }
 
-    /// Forgets notes over more than `size` leaves; the newest of the others is the head again.
+    /// Deletes checkpoints larger than `size`, and makes the largest remaining one the head.
     pub(crate) fn cut_heads(&self, batch: &mut Batch<'_>, number: LocalLog, size: TreeSize) -> Result<()> {
         let mut newest = None;
         for row in self.db.scan(Cf::Checkpoint, Key::log(number).as_ref(), None) {

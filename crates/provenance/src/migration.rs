@@ -19,7 +19,6 @@ const SCHEMA_KEY: &str = "schema";
 const PLAINTEXT_KEY: &str = "plaintext";
 /// The index of schema 5, whose keys were values in the clear.
 pub(crate) const PLAINTEXT_INDEX: &str = "observable";
-/// Size at which a batch is written.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// 0 for an empty database.
@@ -28,7 +27,6 @@ pub(crate) fn schema_version(db: &Db) -> Result<u32> {
     Ok(db.get(Cf::Meta, SCHEMA_KEY)?.map(version).transpose()?.map_or(0, u32::from_be_bytes))
 }
 
-/// Brings the database to [`SCHEMA_VERSION`].
 pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
     let found = schema_version(db)?;
     if found > SCHEMA_VERSION {
@@ -42,14 +40,14 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
         let mut batch = db.batch();
         match version {
             1 => crate::logs::leaf_index::shorten(db)?,
-            // The review queue had text that nobody could act upon. Its objects stay held until their next version.
+            // Review entries of schema 2 cannot be acted on. Their objects stay held until their next version.
             2 if found > 0 => batch.delete_from(Cf::Review, &[], &[]),
             5 if found > 0 || db.last_key(Cf::Object, &[])?.is_some() => {
                 rebuild::indexes(db)?;
                 rebuild::clear_feed(&mut batch);
                 batch.put(Cf::Meta, PLAINTEXT_KEY, []);
             }
-            // Versions 4, 5 and 7 add forms of rows and still read the old ones: they only keep older programs out.
+            // Versions 4, 5 and 7 only add row formats. Raising the version keeps older programs from opening the database.
             _ => {}
         }
         batch.put(Cf::Meta, SCHEMA_KEY, (version + 1).to_be_bytes());
@@ -65,7 +63,9 @@ impl Store {
             return Ok(());
         }
         if self.has_lost_every_data_key()? {
-            tracing::warn!("database: no data key opens, so titles and values stay unencrypted until erase/ is back");
+            tracing::warn!(
+                "database: cannot decrypt any data key; titles and values stay unencrypted until erase/ is restored"
+            );
             return Ok(());
         }
         let _commit = self.db.lock_commit();
@@ -92,7 +92,8 @@ impl Store {
         Ok(())
     }
 
-    /// Then the key-encryption key is probably a new one, and what is encrypted under it is lost when the real one is put back.
+    /// If no data key decrypts, the key-encryption key is probably new. Data encrypted with it would be lost once the old one
+    /// returns.
     fn has_lost_every_data_key(&self) -> Result<bool> {
         let mut is_lost = false;
         for row in self.db.scan(Cf::Object, &[], None) {
@@ -150,7 +151,7 @@ impl Store {
         Ok(())
     }
 
-    /// The title and values of a record, encrypted. Without its data key they are dropped: the payload has them, should the key return.
+    /// Removes and encrypts a record's title and values. If the data key is lost they are dropped, as the payload also has them.
     fn take_plaintext(&self, record: &mut ObjectRecord) -> Result<Option<Vec<u8>>> {
         let details = Details::take(record);
         match self.catalog.seal_details(record, &details) {

@@ -27,12 +27,12 @@ pub(crate) use payload::EnvelopeKey;
 pub use payload::{NewPayload, PayloadWriter};
 pub use payload_reader::PayloadReader;
 
-/// An object on its way into the store.
+/// An object to be stored.
 #[derive(Debug)]
 pub struct NewObject {
     /// The record; the store fills in data key and observables.
     pub record: ObjectRecord,
-    /// The payload: from the clear, or from [`Objects::payload_writer`] for this object.
+    /// The payload, made from plaintext or by [`Objects::payload_writer`] for this object.
     pub payload: NewPayload,
     /// Values under which [`Store::search`](crate::Store::search) finds it. The catalog takes its terms from [`NewPayload::with_entry`] instead.
     pub observables: Vec<String>,
@@ -53,7 +53,7 @@ impl Objects {
     /// One object's record.
     ///
     /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// [`StoreError::UnknownLog`].
     pub fn object(&self, object: &ObjectRef) -> Result<Option<ObjectRecord>> {
         let record = self.db.get_row(Cf::Object, self.logs.object_key(object)?)?;
         record.map(|record| self.with_details(record)).transpose()
@@ -83,16 +83,16 @@ impl Objects {
         rows.map(move |row| self.with_details(decode_row(Cf::Object, &row?.1)?))
     }
 
-    /// Opens an object's whole payload; [`Objects::read_payload`] does it piece by piece.
+    /// Decrypts an object's whole payload. [`Objects::read_payload`] streams it instead.
     ///
     /// # Errors
-    /// [`StoreError::Erased`] if it was destroyed, [`StoreError::PayloadLost`] if damage took it, [`StoreError::DataKeys`] if it
-    /// cannot be opened.
+    /// [`StoreError::Erased`] if destroyed, [`StoreError::PayloadLost`] if lost to damage, [`StoreError::DataKeys`] if
+    /// undecryptable.
     pub fn payload(&self, object: &ObjectRef) -> Result<Option<Zeroizing<Vec<u8>>>> {
         self.read_payload(object)?.map(PayloadReader::into_whole).transpose()
     }
 
-    /// Changes an object's standing.
+    /// Changes an object's status.
     pub fn set_status(&self, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
         let _commit = self.db.lock_commit();
         let key = self.logs.object_key(object)?;
@@ -102,8 +102,7 @@ impl Objects {
         batch.commit()
     }
 
-    /// Destroys an object: data key first, then payload, title, marking and index entries; what remains says only that
-    /// it was here.
+    /// Erases an object: its data key first, then payload, title, marking and index entries. Only an empty record remains.
     ///
     /// # Errors
     /// I/O errors; the call can be repeated.
@@ -130,7 +129,7 @@ impl Objects {
     pub(crate) fn empty_object(&self, batch: &mut Batch<'_>, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
         let key = self.logs.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
-        // Destroying a copy that does not count must not hide the view that replaced it, or the object of the hub that owns the uuid.
+        // Erasing a dropped or held copy must not hide the view that replaced it, or the object of the hub that owns the uuid.
         let standing = match record.standing {
             ObjectStatus::Dropped => ObjectStatus::Dropped,
             ObjectStatus::Held if self.catalog.has_other_owner(&record)? => ObjectStatus::Dropped,
@@ -160,13 +159,13 @@ impl Objects {
         Ok(encrypted)
     }
 
-    /// Opens an object that is not, or no longer, in its place.
+    /// Decrypts an object that is not stored under a leaf, such as a queued one.
     pub(crate) fn open_object(&self, object: EncryptedObject) -> Result<Zeroizing<Vec<u8>>> {
         let id = object.record.data_key.ok_or(StoreError::Erased)?;
         self.open_held(id, &payload_context(&object.record.object), object.ciphertext)?.into_whole()
     }
 
-    /// Takes an object out again, for a leaf that gets another index.
+    /// Removes and returns a stored object, so that it can be stored under a new leaf index.
     pub(crate) fn take_object(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<Option<EncryptedObject>> {
         let key = self.logs.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
@@ -189,7 +188,7 @@ impl Objects {
         self.catalog.as_it_counts(record)
     }
 
-    /// The data key of an object, unless the payload shows that by now it is something else's: see [`Objects::is_own_key`].
+    /// An object's data key, or `None` if that key does not decrypt its payload. See [`Objects::is_own_key`].
     pub(crate) fn own_data_key(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
         let Some((id, ciphertext)) = record.data_key.zip(self.db.held(Cf::Payload, key)?) else {
             return Ok(record.data_key);
@@ -211,7 +210,7 @@ pub(crate) struct EncryptedObject {
     pub(crate) entry: Option<StoredEntry>,
 }
 
-/// Stores objects, each at a leaf. The caller holds the commit lock, and calls this once for a batch: they share rows of the catalog.
+/// Stores objects at their leaves. Call once per batch, because objects share catalog rows, and hold the commit lock.
 pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LocalLog, LeafIndex, &EncryptedObject)]) -> Result<()> {
     let key = |(log, index, object): &(LocalLog, LeafIndex, &EncryptedObject)| {
         Key::object(&object.record.object.uuid, object.record.object.version, *log, *index)
@@ -234,7 +233,7 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LocalLog, LeafIndex
     feed::append(batch, &changes)
 }
 
-/// Changes a record's standing. The caller holds the commit lock.
+/// Changes a record's status. The caller holds the commit lock.
 pub(crate) fn put_status(batch: &mut Batch<'_>, key: &Key, record: ObjectRecord, standing: ObjectStatus) -> Result<()> {
     put_changed(batch, key, ChangeKind::of(&record), &ObjectRecord { standing, ..record })
 }
@@ -249,7 +248,6 @@ fn put_changed(batch: &mut Batch<'_>, key: &Key, before: Option<ChangeKind>, rec
     }
 }
 
-/// Takes a record out of the family and the catalog.
 pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) -> Result<()> {
     batch.delete(Cf::Object, key);
     batch.delete(Cf::ObjectByTime, time_key(key, record));

@@ -43,15 +43,14 @@ impl Store {
         store.remove_interrupted_backup();
         // A full or damaged disk must not keep a node from starting.
         if let Err(error) = store.sweep_pieces() {
-            tracing::warn!(%error, "pieces of large values that nobody needs stay on the disk until the next start");
+            tracing::warn!(%error, "cannot delete unused pieces of large values; retrying at the next start");
         }
         Ok(store)
     }
 
-    /// Gives the store the keys of opened objects; without them payloads and audience keys stay closed. After a migration from
-    /// schema 5 this encrypts the titles and values that were stored in the clear.
+    /// Attaches the data keys, which are needed to decrypt payloads and audience keys. After a migration from schema 5, this also
+    /// encrypts the titles and values that were stored in the clear.
     pub fn attach_data_keys(&self, keys: DataKeys) {
-        // Attached once at start-up; a second attempt has nothing to add.
         let _ = self.keys.data_keys.set(keys);
         // A full or damaged disk must not keep a node from starting.
         if let Err(error) = self.encrypt_plaintext_rows() {

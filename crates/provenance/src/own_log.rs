@@ -1,4 +1,4 @@
-//! The own log as the writer's commands change it: flushes, notes, the durable queue, and what a restart finds.
+//! The writer's storage operations on this hub's log: flushes, checkpoints, the durable queue, and loading state at start-up.
 
 use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::Entry;
@@ -18,16 +18,16 @@ use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 
-/// Makes a repeated publish harmless: a digest over object, version and view, chosen by the caller.
+/// The idempotency key of a publish: a digest over object, version and view, chosen by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(transparent)]
 pub struct PublishKey(#[cbor(with = "minicbor::bytes")] pub [u8; 32]);
 
-/// What became of a leaf with a [`PublishKey`].
+/// The state of a leaf that has a [`PublishKey`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PublishState {
-    /// Its index; absent while it is in the durable queue.
+    /// The leaf index, or `None` while the leaf is in the durable queue.
     #[n(0)]
     pub index: Option<LeafIndex>,
     /// Local number of the log in which it has that index.
@@ -66,7 +66,6 @@ pub(crate) struct PreparedLeaf {
 }
 
 impl PreparedLeaf {
-    /// Pieces of its envelope and of its object's payload.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = &Pieces> {
         let payload = self.object.as_ref().map(|object| &object.ciphertext);
         self.envelope.iter().chain(payload).filter_map(|held| match held {
@@ -75,7 +74,7 @@ impl PreparedLeaf {
         })
     }
 
-    /// Deletes what it has in pieces, for a leaf that nobody will write.
+    /// Deletes the pieces of a leaf that will never be appended.
     pub(crate) fn let_go(&self, batch: &mut Batch<'_>) {
         self.pieces().for_each(|pieces| batch.delete_pieces(&pieces.id));
     }
@@ -109,12 +108,12 @@ pub(crate) struct PendingRow {
     pub(crate) head: Head,
     #[n(1)]
     pub(crate) first: LeafIndex,
-    /// Absent if no leaf took anything.
+    /// `None` if no leaf has an idempotency key or an object.
     #[n(2)]
     pub(crate) taken: Option<Vec<Taken>>,
 }
 
-/// What a leaf of the pending flush took with it and nothing else in the store tells, so that the flush can be undone.
+/// The idempotency key and object stored with a pending leaf, recorded so that the flush can be undone.
 #[derive(Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Taken {
@@ -134,18 +133,18 @@ impl Taken {
     }
 }
 
-/// The own log as it stands on disk.
+/// The state of this hub's log on disk.
 pub(crate) struct OwnState {
     pub(crate) frontier: Frontier,
     pub(crate) signed: Option<StoredHead>,
     pub(crate) pending: Option<Pending>,
 }
 
-/// Marks queue rows of a closed generation: no writer takes them.
+/// Marks queue rows of a closed log generation, which the writer ignores.
 pub(crate) const CLOSED: u64 = 1 << 63;
 
 impl Store {
-    /// What became of a publish.
+    /// The state of the publish with this idempotency key, if it was accepted.
     pub fn publish_state(&self, key: &PublishKey) -> Result<Option<PublishState>> {
         let state = self.db.get_row(Cf::PublishKey, key.0)?;
         // A repeated publish is acknowledged on the strength of this read.
@@ -183,7 +182,7 @@ impl Store {
         Ok(OwnState { frontier, signed, pending })
     }
 
-    /// Leaves and everything that belongs to them, tiles, edges, pending head; clears the queue rows they came from.
+    /// Atomically stores leaves with their associated data, tiles, edges and the pending head, and deletes their queue rows.
     pub(crate) fn persist_flush(
         &self,
         log: &LogId,
@@ -233,11 +232,11 @@ impl Store {
         self.db.get_row(Cf::Head, pending_key(number))
     }
 
-    /// Whether every one of these idempotency keys was accepted before; then with the first leaf's index, if it has one.
+    /// Returns `Some` if all these idempotency keys were already accepted, with the first leaf's index if it has one.
     pub(crate) fn accepted_before(&self, keys: &[PublishKey]) -> Result<Option<Option<LeafIndex>>> {
         let mut first = None;
         for key in keys {
-            // A repetition is harmless only as a whole: an append that brings one new view is appended, all of it.
+            // If any view is new, the whole append counts as new.
             let Some(state) = self.publish_state(key)? else { return Ok(None) };
             first = first.or(Some(state.index));
         }
@@ -257,8 +256,7 @@ impl Store {
         Ok(number)
     }
 
-    /// Drops HEADS leaves out of the queue, before a writer finds them: the heartbeat makes new ones, over newer heads, and these
-    /// would stand between with another idea of what the log has named.
+    /// Drops queued HEADS leaves before the writer starts. They would be inconsistent with the newer ones that the heartbeat makes.
     pub(crate) fn forget_queued_heads(&self) -> Result<()> {
         let mut queued = self.intakes()?;
         queued.retain(|(_, intake)| intake.leaves.iter().all(|leaf| leaf.entry.leaf.kind == LeafKind::Heads));
@@ -268,7 +266,6 @@ impl Store {
         self.db.write(|batch| queued.iter().for_each(|(row, _)| batch.delete(Cf::Intake, Key::number(*row))))
     }
 
-    /// Whether a CLOSE leaf waits for the writer.
     pub(crate) fn close_is_queued(&self) -> Result<bool> {
         let is_close = |leaf: &PreparedLeaf| leaf.entry.leaf.kind == LeafKind::Close;
         Ok(self.intakes()?.iter().any(|(_, intake)| intake.leaves.iter().any(is_close)))
@@ -289,7 +286,7 @@ impl Store {
     }
 }
 
-/// Writes what belongs to a leaf, except its object. The caller also removes the statements that it takes.
+/// Writes the data associated with a leaf, except its object. The caller removes the leaf's statements from their queue.
 pub(crate) fn put_companions(
     batch: &mut Batch<'_>,
     number: LocalLog,

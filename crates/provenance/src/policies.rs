@@ -20,7 +20,7 @@ impl Policies {
         rows.map(|row| row.map(|(_, approval)| approval.into_vec())).collect()
     }
 
-    /// Keeps what one user said of a plan, and forgets the approvals that `is_over` names.
+    /// Stores a user's approval of a plan, and deletes all approvals for which `is_over` returns `true`.
     pub fn put_approval(
         &self,
         plan: &PlanDigest,
@@ -39,7 +39,7 @@ impl Policies {
         batch.commit()
     }
 
-    /// Keeps a policy bundle, also in the place of a damaged one.
+    /// Stores a policy bundle, replacing a damaged copy.
     pub fn put_policy(&self, digest: &PolicyDigest, bundle: &[u8]) -> Result<()> {
         if self.policy(digest)?.as_deref() == Some(bundle) {
             return Ok(());

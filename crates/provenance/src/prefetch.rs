@@ -1,6 +1,6 @@
 //! Hints for callers that are about to read many objects one by one, where each read would be a round trip to PostgreSQL.
 //!
-//! A hint changes no answer and cannot fail. The embedded store and read-only processes ignore it.
+//! A hint never changes a result and cannot fail. The embedded store and read-only processes ignore it.
 
 use std::ops::Range;
 
@@ -15,12 +15,12 @@ use crate::schema::{Cf, Key};
 use crate::store::Store;
 
 impl Store {
-    /// For [`Catalog::object_records`](crate::catalog::Catalog::object_records) and what builds on it.
+    /// Prefetches for [`Catalog::object_records`](crate::catalog::Catalog::object_records) and its callers.
     pub fn prefetch_records(&self, uuids: impl IntoIterator<Item = ObjectUuid>) -> Prefetch {
         self.db.prefetch(Cf::Object, uuids.into_iter().map(|uuid| uuid.0))
     }
 
-    /// For [`Catalog::current`](crate::catalog::Catalog::current) and its [`Catalog::details`](crate::catalog::Catalog::details).
+    /// Prefetches for [`current`](crate::catalog::Catalog::current) and [`details`](crate::catalog::Catalog::details).
     pub fn prefetch_current(&self, uuids: &[ObjectUuid]) -> Prefetch {
         let records = self.prefetch_records(uuids.iter().copied());
         let Some(databases) = self.db.databases().filter(|_| !records.0.is_empty()) else { return records };
@@ -33,17 +33,17 @@ impl Store {
         records.and(evidence).and(details).and(Prefetch(slots))
     }
 
-    /// For [`Cursors::cursor`](crate::cursors::Cursors::cursor).
+    /// Prefetches for [`Cursors::cursor`](crate::cursors::Cursors::cursor).
     pub fn prefetch_cursors(&self, names: impl IntoIterator<Item = String>) -> Prefetch {
         self.db.prefetch(Cf::Cursor, names.into_iter())
     }
 
-    /// For [`Store::publish_state`].
+    /// Prefetches for [`Store::publish_state`].
     pub fn prefetch_publish_states(&self, keys: impl IntoIterator<Item = PublishKey>) -> Prefetch {
         self.db.prefetch(Cf::PublishKey, keys.into_iter().map(|key| key.0))
     }
 
-    /// For [`Logs::opening`](crate::logs::Logs::opening) and [`Logs::audit_part`](crate::logs::Logs::audit_part).
+    /// Prefetches for [`Logs::opening`](crate::logs::Logs::opening) and [`Logs::audit_part`](crate::logs::Logs::audit_part).
     pub fn prefetch_openings(&self, log: &LogId, indexes: Range<u64>) -> Prefetch {
         let Ok(number) = self.logs.number(log) else { return Prefetch::default() };
         let keys = indexes.map(|index| Key::leaf(number, LeafIndex(index)));

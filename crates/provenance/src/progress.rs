@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
-/// Logs how far a long step has come.
 pub(crate) struct Progress {
     step: &'static str,
     rows: u64,

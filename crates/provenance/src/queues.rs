@@ -1,4 +1,4 @@
-//! Work that survives a restart: inbox, outbox, slot statements, and entries that wait for a time or a person.
+//! Durable queues: the inbox, the outbox, slot statements, and entries that await a deadline or a person's decision.
 
 pub mod deferred;
 mod entries;
@@ -20,14 +20,14 @@ pub use crate::logs::inbox::{Awaits, InboxEntry};
 pub use crate::record::{Queue, QueueNumber};
 pub use entries::{NewEntry, Ruling};
 
-/// Something to hand to one hub directly, until it acknowledges.
+/// A message that is sent directly to one hub, and retried until acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Delivery {
-    /// To whom.
+    /// The recipient.
     #[n(0)]
     pub to: HubId,
-    /// Own leaf that it belongs to; set by the store when it is queued together with its leaf.
+    /// The related leaf of this hub's log. Set by the store if the delivery is queued with a leaf.
     #[n(1)]
     pub index: Option<LeafIndex>,
     /// What to send.
@@ -41,7 +41,8 @@ pub struct Delivery {
     pub next_try: UnixSeconds,
 }
 
-/// The inbox, the outbox, slot statements and the entries of each [`Queue`].
+/// The inbox, the outbox, slot statements and the entries of each [`Queue`]. Methods that take a log id fail with
+/// [`crate::StoreError::UnknownLog`] if it is not registered.
 pub struct Queues {
     pub(crate) db: Arc<Db>,
     pub(crate) logs: Arc<Logs>,
@@ -51,9 +52,6 @@ pub struct Queues {
 
 impl Queues {
     /// Changes the state of leaves in the inbox. Not synced: an older state only means one more try.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn put_inbox(&self, rows: &[(LogId, LeafIndex, InboxEntry)]) -> Result<()> {
         let mut batch = self.db.batch();
         for (log, index, entry) in rows {
@@ -63,17 +61,11 @@ impl Queues {
     }
 
     /// State of a leaf in the inbox.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn inbox_entry(&self, log: &LogId, index: LeafIndex) -> Result<Option<InboxEntry>> {
         inbox::get(&self.db, self.logs.number(log)?, index)
     }
 
-    /// Makes up to `limit` leaves of a log that await the same thing due at once.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
+    /// Among a log's first `limit` inbox entries, makes those waiting for `awaits` due now.
     pub fn wake_inbox(&self, log: &LogId, awaits: Awaits, limit: usize) -> Result<()> {
         let number = self.logs.number(log)?;
         let mut batch = self.db.batch();
@@ -87,9 +79,6 @@ impl Queues {
     }
 
     /// Takes a leaf out of the inbox.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn remove_inbox(&self, log: &LogId, index: LeafIndex) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -97,8 +86,7 @@ impl Queues {
         batch.commit_unsynced()
     }
 
-    /// Inbox entries that are due, in the order of their logs, at most `limit` of each: what one log cannot get does not
-    /// hold up another's.
+    /// Inbox entries that are due, by log. `limit` applies per log, so that one stalled log cannot block the others.
     pub fn due_inbox(&self, now: UnixSeconds, limit: usize) -> Result<Vec<(LogId, LeafIndex, InboxEntry)>> {
         let mut out = Vec::new();
         for log in self.logs.logs()? {
@@ -130,7 +118,7 @@ impl Queues {
         self.numbered(Cf::Outbox, &[], limit)
     }
 
-    /// Notes an attempt.
+    /// Updates a delivery after an attempt.
     pub fn update_delivery(&self, number: QueueNumber, delivery: &Delivery) -> Result<()> {
         self.db.write_unsynced(|batch| batch.put_row(Cf::Outbox, outbox_key(&delivery.to, number.0), delivery))
     }
@@ -145,7 +133,7 @@ impl Queues {
         statements::oldest(&self.db, limit)
     }
 
-    /// Drops statements that a slot leaf has taken. Normally part of that leaf's batch ([`crate::NewLeaf::statements`]).
+    /// Removes statements that a slot leaf covers. Normally part of that leaf's batch ([`crate::NewLeaf::statements`]).
     pub fn remove_statements(&self, numbers: &[QueueNumber]) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -170,13 +158,12 @@ pub(crate) fn outbox_key(hub: &HubId, number: u64) -> Key {
     Key::hub(hub).then_number(number)
 }
 
-/// Number of a leaf's delivery in the outbox. Above every counter and needing none within a batch; each generation of the own
-/// log has numbers of its own, ascending by leaf.
+/// The outbox number of a leaf's delivery. It is above all counter values, distinct per log generation, and ascends by leaf.
 pub(crate) fn delivery_number(log: LocalLog, index: LeafIndex, row: u64) -> u64 {
     const BY_LEAF: u64 = 1 << 63;
     const LOG_BITS: u32 = 10;
     const INDEX_BITS: u32 = 41;
-    /// A leaf has fewer deliveries than this many bits count: one per hub.
+    /// Enough for one delivery per hub.
     const ROW_BITS: u32 = 12;
     let log = u64::from(log.0) % (1 << LOG_BITS);
     let index = index.0.min((1 << INDEX_BITS) - 1);

@@ -1,5 +1,4 @@
-//! Taking in what leaves of other hubs bind: envelope, opening, object, audience key and statement of many leaves in one
-//! synced batch, so that a crash leaves each of them dealt with or still in the inbox.
+//! Stores the results of processing other hubs' leaves in one synced batch. After a crash, each leaf is done or still in the inbox.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +18,7 @@ use crate::record::ObjectStatus;
 use crate::schema::{Cf, Key, LocalLog};
 use crate::store::Store;
 
-/// Everything that dealing with one leaf leaves behind.
+/// The result of processing one leaf of another hub.
 #[derive(Debug)]
 pub struct Reception {
     /// The log.
@@ -30,17 +29,17 @@ pub struct Reception {
     pub envelope: Option<ForeignEnvelope>,
     /// What the leaf commits to.
     pub opening: Option<Opening>,
-    /// An object that came out of it.
+    /// The object decrypted from the envelope.
     pub object: Option<NewObject>,
-    /// An audience key that came out of it.
+    /// The audience key decrypted from the envelope.
     pub audience_key: Option<NewAudienceKey>,
-    /// What the next slot leaf states about it, encoded.
+    /// The encoded statement about this leaf, for the next slot leaf.
     pub statement: Option<Vec<u8>>,
-    /// Why a person must look at it.
+    /// An encoded entry for the review queue.
     pub review: Option<Vec<u8>>,
-    /// What it still awaits; `None` takes it out of the inbox.
+    /// The leaf's new inbox state. `None` removes it from the inbox.
     pub awaits: Option<InboxEntry>,
-    /// An envelope that must not be here: destroyed like one that an ERASE names.
+    /// An envelope to erase, as if an ERASE leaf named it.
     pub destroyed: Option<HeaderDigest>,
 }
 
@@ -49,13 +48,13 @@ pub struct Reception {
 pub struct ForeignEnvelope {
     /// Digest of its header.
     pub digest: HeaderDigest,
-    /// Its bytes.
+    /// The encrypted envelope.
     pub bytes: Bulk,
-    /// When it is dropped.
+    /// When its retention ends.
     pub expires: UnixSeconds,
 }
 
-/// An audience key out of a grant.
+/// An audience key received in a grant.
 #[derive(Debug)]
 pub struct NewAudienceKey {
     /// The audience.
@@ -67,7 +66,7 @@ pub struct NewAudienceKey {
 }
 
 impl Reception {
-    /// A leaf that is done with and leaves nothing behind.
+    /// A result that stores nothing and removes the leaf from the inbox.
     pub const fn nothing(log: LogId, index: LeafIndex) -> Self {
         Self {
             log,
@@ -85,24 +84,23 @@ impl Reception {
 }
 
 impl Store {
-    /// Stores what dealing with leaves left behind: data keys first, then everything else in one synced batch.
-    /// An envelope that a WITHDRAW or ERASE named stays away.
+    /// Stores receptions: data keys first, then the rest in one synced batch. Skips envelopes erased by a WITHDRAW or ERASE.
     ///
     /// # Errors
-    /// [`crate::StoreError::DataKeys`] without data keys, [`crate::StoreError::UnknownLog`], the database's.
+    /// [`crate::StoreError::DataKeys`] if no data keys are attached, [`crate::StoreError::UnknownLog`].
     pub fn receive(&self, mut receptions: Vec<Reception>) -> Result<()> {
         let destroyed: BTreeSet<HeaderDigest> = receptions.iter().filter_map(|reception| reception.destroyed).collect();
         let envelopes = self.take_envelopes(&mut receptions, destroyed.clone())?;
         let objects: Vec<NewObject> = receptions.iter_mut().filter_map(|reception| reception.object.take()).collect();
         let objects = if objects.is_empty() { Vec::new() } else { self.objects.encrypt_objects(objects)? };
-        // Counters and standings are read and changed here.
+        // Counters and statuses are read and then updated.
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for object in &objects {
             self.objects.drop_replaced(&mut batch, &object.record.object)?;
         }
         self.envelopes.put_relayed(&mut batch, envelopes)?;
-        // After all deletions, which could take postings that a new version shares.
+        // Insert after all deletions, which could otherwise remove postings that a new version shares.
         let placed =
             objects.iter().map(|it| Ok((self.logs.number(&it.record.object.log)?, it.record.object.index, it)));
         put_objects(&mut batch, &placed.collect::<Result<Vec<_>>>()?)?;
@@ -136,7 +134,7 @@ impl Store {
 
     /// Takes the envelopes out of the receptions, each once, except those in `seen`.
     fn take_envelopes(&self, receptions: &mut [Reception], mut seen: BTreeSet<HeaderDigest>) -> Result<Vec<Relayed>> {
-        // Deriving an envelope takes the consortium, and the header and opening of its leaf.
+        // Recreating an envelope needs the consortium id, and its leaf's header and opening.
         let is_bound = self.identity()?.is_some();
         let mut envelopes = Vec::new();
         for reception in receptions {

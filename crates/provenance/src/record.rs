@@ -1,4 +1,4 @@
-//! Names and records of what is stored, shared by all parts of the store.
+//! Identifiers and records shared by all parts of the store.
 
 use cresset_protocol::ids::{
     ConsortiumId, HeaderDigest, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
@@ -11,7 +11,7 @@ use crate::schema::Key;
 /// Key of the [`Identity`] in the family `meta`.
 pub(crate) const IDENTITY_KEY: &[u8] = b"identity";
 
-/// Whom a data directory belongs to.
+/// The hub that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Identity {
@@ -21,12 +21,12 @@ pub struct Identity {
     /// The hub.
     #[n(1)]
     pub hub: HubId,
-    /// The log that it writes now.
+    /// The hub's current log.
     #[n(2)]
     pub log: LogId,
 }
 
-/// Where a view of an object comes from: it names the object in this store.
+/// Identifies a stored view of an object, including the leaf that published it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct ObjectRef {
@@ -60,22 +60,22 @@ pub enum ObjectStatus {
     /// Withdrawn by its owner; not served, destroyed under national rules.
     #[n(3)]
     Withdrawn,
-    /// A person looked at it and decided against it, or a later view of its version replaced it. It does not count.
+    /// Rejected by a reviewer, or replaced by a later view of the same version. Never the current version.
     #[n(4)]
     Dropped,
 }
 
-/// What the store says of an object without opening its payload.
+/// An object's metadata, which is available without decrypting its payload.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ObjectRecord {
-    /// Its name here.
+    /// The object's identifier in this store.
     #[n(0)]
     pub object: ObjectRef,
     /// The hub that published it.
     #[n(1)]
     pub origin: HubId,
-    /// Its status.
+    /// The object's status at this hub.
     #[n(2)]
     pub standing: ObjectStatus,
     /// When it was stored.
@@ -110,14 +110,14 @@ pub struct ObjectRecord {
     pub retain_until: Option<UnixSeconds>,
 }
 
-/// A queue of entries that wait for a time or for a person.
+/// A queue of entries that await a deadline or a person's decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Queue {
-    /// Somebody has to decide about it.
+    /// Items that await a reviewer's decision.
     Review,
-    /// It goes out when its time comes, unless somebody takes it back.
+    /// Publishes that are released at a set time unless cancelled.
     Hold,
-    /// Somebody behind this hub works on it, or has handed it in.
+    /// Drafts and submitted documents of this hub's accounts.
     Contribution,
 }
 
@@ -125,7 +125,7 @@ pub enum Queue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QueueNumber(pub u64);
 
-/// Something that is encrypted under a data key of its own.
+/// An object or document that has its own data key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
     Object(ObjectRef),

@@ -1,5 +1,4 @@
-//! The own log after its disk was restored from a backup: what was persisted and never signed goes back into the durable
-//! queue, and what peers hold of the log takes its place.
+//! Recovers this hub's log after a restore. Unsigned leaves return to the durable queue, and the leaves from peers replace them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,36 +18,35 @@ use crate::record::{ObjectRecord, QueueNumber};
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 
-/// What became of the durable queue after the log was pulled back.
+/// The result of reconciling the durable queue with the recovered log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Settled {
-    /// Appends that the recovered log holds already, or a part of them.
+    /// Appends that are already in the recovered log, wholly or partly.
     pub found: usize,
     /// Appends that are still to be written.
     pub waiting: usize,
 }
 
-/// A publish that a closed generation of the log did not keep: what is needed to make it again.
+/// A publish that was discarded when a log generation closed, with the data needed to repeat it.
 #[derive(Debug)]
 pub struct ClosedPublish {
-    /// The own copy of the object, as it was stored.
+    /// This hub's stored copy of the object.
     pub object: Zeroizing<Vec<u8>>,
-    /// Audit part of its RELEASE: to whom it was addressed.
+    /// The audit part of its RELEASE leaf, which lists the recipients.
     pub audit: AuditPart,
 }
 
-/// Cursor that is set while nothing on this disk tells how large the own log is: no writer starts before enough hubs were
-/// asked.
+/// A cursor that is set while the size of this hub's log is unknown. No writer starts until enough peers have been asked.
 pub const OWN_LOG_LOST: &str = "own-log/lost";
 
 impl Store {
-    /// Ends a generation of the own log at a size: what stands behind it and what waits in the durable queue belongs to a log
-    /// that nobody will continue. Publishes among it are kept as [`ClosedPublish`], their idempotency keys become free.
+    /// Ends a generation of this hub's log at `size`, discarding later leaves and the durable queue. Each discarded publish is kept
+    /// as a [`ClosedPublish`], and its idempotency key is freed.
     ///
-    /// No writer may run. Repeating it is harmless.
+    /// The writer must be stopped. Idempotent.
     ///
     /// # Errors
-    /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows, or the database's.
+    /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows.
     pub fn close_generation(&self, log: &LogId, size: TreeSize) -> Result<u64> {
         let number = self.logs.number(log)?;
         let end = self.logs.log_size(log)?;
@@ -93,18 +91,17 @@ impl Store {
         Ok(end.0 - first.0)
     }
 
-    /// Numbers of the publishes of closed generations that are to be made again, oldest first.
+    /// The queue numbers of the closed publishes that must be repeated, oldest first.
     pub fn closed_publishes(&self) -> Result<Vec<QueueNumber>> {
         let start = Key::number(CLOSED);
         let rows = self.db.scan(Cf::Intake, &[], Some(start.as_ref()));
         rows.map(|row| Ok(QueueNumber(last_number(&row?.0).unwrap_or_default()))).collect()
     }
 
-    /// One of them.
+    /// Loads a closed publish.
     ///
     /// # Errors
-    /// [`crate::StoreError::DataKeys`] if its object cannot be opened, [`crate::StoreError::Inconsistent`] if it is damaged or
-    /// not there, or the database's.
+    /// [`crate::StoreError::DataKeys`] if it cannot be decrypted, [`crate::StoreError::Inconsistent`] if it is damaged or missing.
     pub fn closed_publish(&self, number: QueueNumber) -> Result<ClosedPublish> {
         let row: Option<Intake> = self.db.get_row(Cf::Intake, Key::number(number.0))?;
         let leaf = row.and_then(|mut intake| intake.leaves.pop());
@@ -115,7 +112,7 @@ impl Store {
         Ok(ClosedPublish { object: payload, audit: audit.ok_or_else(inconsistent)? })
     }
 
-    /// Drops a closed publish that was made again.
+    /// Deletes a closed publish once it has been repeated.
     pub fn finish_closed_publish(&self, number: QueueNumber) -> Result<()> {
         let mut batch = self.db.batch();
         if let Some(row) = self.db.get_row::<Intake>(Cf::Intake, Key::number(number.0))? {
@@ -125,23 +122,23 @@ impl Store {
         batch.commit()
     }
 
-    /// Whether the newest verified note of the own log covers other leaves than are here and no head is pending: pulling the
-    /// log back was begun and is not complete, and no writer may start.
+    /// Whether recovery of this hub's log is unfinished, so that no writer may start: the newest signed size differs from the
+    /// stored size, and no head is pending.
     ///
     /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
+    /// [`crate::StoreError::UnknownLog`].
     pub fn is_incomplete(&self, log: &LogId) -> Result<bool> {
         let signed = self.logs.head(log)?.map_or(TreeSize(0), |head| head.head.size);
         Ok(self.logs.log_size(log)? != signed && self.pending_row(self.logs.number(log)?)?.is_none())
     }
 
-    /// Cuts what was persisted and never signed off the own log and queues it again, before all that came since, under its
-    /// idempotency keys, in one synced batch. The pending head is gone then and can never be signed. Returns how many leaves were cut.
+    /// Moves unsigned leaves from this hub's log to the front of the durable queue, with their idempotency keys, in one synced
+    /// batch. Deletes the pending head, so that it can never be signed. Returns the number of leaves removed.
     ///
-    /// No writer may run.
+    /// The writer must be stopped.
     ///
     /// # Errors
-    /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows, or the database's.
+    /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows.
     pub fn set_aside_unsigned(&self, log: &LogId) -> Result<u64> {
         let number = self.logs.number(log)?;
         let Some(pending) = self.pending_row(number)? else { return Ok(0) };
@@ -156,7 +153,7 @@ impl Store {
             pending.taken.into_iter().flatten().map(|taken| (taken.index, taken)).collect();
         let mut leaves = Vec::with_capacity(entries.len());
         for (index, entry) in (first.0..).map(LeafIndex).zip(entries) {
-            // The heartbeat makes new ones, over newer heads.
+            // HEADS leaves are not requeued, because the heartbeat makes newer ones.
             let wanted = entry.leaf.kind != LeafKind::Heads;
             let leaf = self.take_leaf(&mut batch, number, index, entry, taken.remove(&index))?;
             let deliveries = deliveries.remove(&index).unwrap_or_default();
@@ -181,11 +178,11 @@ impl Store {
         Ok(end.0 - first.0)
     }
 
-    /// Compares the durable queue with the recovered log: appends that are in it get their openings, objects and keys back
-    /// at their place, and so does nothing else. Leaves that would open an empty log are dropped.
+    /// Reconciles the durable queue with the recovered log. Queued leaves that the log already has are dequeued, and their
+    /// openings, objects and keys are stored at their index. Queued genesis leaves are dropped if the log is not empty.
     ///
     /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
+    /// [`crate::StoreError::UnknownLog`].
     pub fn settle_queue(&self, log: &LogId) -> Result<Settled> {
         let mut settled = Settled::default();
         let number = self.logs.number(log)?;
@@ -196,7 +193,7 @@ impl Store {
             let _commit = self.db.lock_commit();
             let mut batch = self.db.batch();
             let all = intake.leaves.len();
-            // What was set aside comes of several callers: another node may have written some of it and not the rest.
+            // A requeued row combines several appends, and another node may have written only some of them.
             let mut waiting = Vec::new();
             let mut stated = BTreeSet::new();
             for leaf in intake.leaves {
@@ -206,7 +203,7 @@ impl Store {
                         put_companions(&mut batch, number, index, &leaf)?;
                         stated.extend(leaf.statements);
                     }
-                    // The log has a beginning; whoever repeats this one hears so.
+                    // The log already has a genesis, so report a retry of this leaf as a duplicate.
                     None if opens_log && leaf.entry.leaf.kind.opening_is_public() => {
                         leaf.publish_key.iter().for_each(|key| {
                             batch.put_row(Cf::PublishKey, key.0, &PublishState::at(number, LeafIndex(0)));
@@ -232,11 +229,11 @@ impl Store {
         Ok(settled)
     }
 
-    /// Takes those publishes out of the durable queue whose decision does not stand where it would come in the log, and keeps each as
-    /// a [`ClosedPublish`]; their idempotency keys become free. `stands` sees every decision with its table, and every public leaf
-    /// before and behind it. Grants stay: other publishes may use their keys. Returns how many were taken.
+    /// Turns each queued publish whose policy decision is no longer valid into a [`ClosedPublish`], frees its idempotency keys, and
+    /// returns the count. `stands` is called in order with each public leaf, and with each decision and its audit part. Key grants
+    /// stay queued, because other publishes may use them.
     ///
-    /// No writer may run.
+    /// The writer must be stopped.
     pub fn take_back_publishes(&self, mut stands: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
         let queued = self.intakes()?;
         let _commit = self.db.lock_commit();
@@ -280,7 +277,7 @@ impl Store {
         Ok(taken)
     }
 
-    /// A stored leaf as it was prepared, out of every index. Its envelope stays: it is found by its header's digest.
+    /// Unindexes a stored leaf and returns it in prepared form. Its envelope stays, because that is keyed by header digest.
     fn take_leaf(
         &self,
         batch: &mut Batch<'_>,
@@ -309,7 +306,7 @@ impl Store {
         Ok(PreparedLeaf { entry, opening, audit, envelope, object, deliveries, publish_key, statements })
     }
 
-    /// What the leaves from `first` on took with them, found by looking through keys and objects.
+    /// Finds the idempotency keys and objects of the leaves from `first` on, by a full scan.
     pub(crate) fn taken_since(&self, number: LocalLog, first: LeafIndex) -> Result<BTreeMap<LeafIndex, Taken>> {
         let mut out: BTreeMap<LeafIndex, Taken> = BTreeMap::new();
         let empty = |index| Taken { index, publish_key: None, object: None };
@@ -332,7 +329,7 @@ impl Store {
         Ok(out)
     }
 
-    /// Deliveries of the leaves of an own log from `first` on, by leaf, out of the outbox.
+    /// Removes the deliveries of the leaves from `first` on from the outbox, and returns them by leaf.
     pub(crate) fn take_deliveries(
         &self,
         batch: &mut Batch<'_>,

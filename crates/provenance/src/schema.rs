@@ -28,51 +28,52 @@ column_families! {
     Meta = "meta";
     /// Log id -> local number, origin, manifest.
     Log = "log";
-    /// (l, what) -> newest head with its note, or the pending head.
+    /// (log, signed or pending) -> newest signed head, or the pending head.
     Head = "head";
-    /// (l, N) -> 256 entries without openings.
+    /// (log, bundle number) -> 256 entries without openings.
     Bundle = "bundle";
-    /// (l, index) -> entry of the bundle that is not full yet.
+    /// (log, index) -> entry of the bundle that is not full yet.
     Tail = "tail";
-    /// (l, level, N) -> 256 hashes.
+    /// (log, level, tile number) -> 256 hashes.
     Tile = "tile";
-    /// (l, level) -> hashes of the tile that is not full yet.
+    /// (log, level) -> hashes of the tile that is not full yet.
     Edge = "edge";
-    /// (l, size) -> note.
+    /// (log, size) -> signed checkpoint.
     Checkpoint = "checkpoint";
-    /// (l, first octets of the leaf hash, index) -> nothing. Keys are made by `crate::logs::leaf_index::by_hash`.
+    /// (log, leaf hash prefix, index) -> nothing. Keys are made by `crate::logs::leaf_index::by_hash`.
     LeafByHash = "leaf_index";
-    /// (first octets of the header digest, l, index) -> nothing. Keys are made by `crate::logs::leaf_index::by_header`.
+    /// (header digest prefix, log, index) -> nothing. Keys are made by `crate::logs::leaf_index::by_header`.
     LeafByHeader = "header_index";
-    /// (l, N) -> nothing: the bundle is damaged and to be fetched again.
+    /// (log, bundle number) -> nothing. Marks a damaged bundle that must be fetched again.
     Gap = "gap";
-    /// (l, index) -> opening.
+    /// (log, index) -> opening.
     Opening = "opening";
-    /// (l, index) -> audit part.
+    /// (log, index) -> audit part.
     Audit = "audit";
     /// Header digest -> envelope bytes.
     Envelope = "envelope";
     /// Header digest -> status of the envelope, and its source if it is derived from an object.
     EnvelopeMeta = "envelope_meta";
-    /// (expiry, header digest) -> length; 0xff, the same -> digests of the derived envelopes of one batch.
+    /// (expiry, header digest) -> length; (0xff, expiry, header digest) -> digests of the derived envelopes of one batch.
     EnvelopeExpiry = "envelope_expiry";
-    /// (uuid, version, l, index) -> object record.
+    /// (uuid, version, log, index) -> object record.
     Object = "object";
-    /// (uuid, version, l, index) -> payload encrypted at rest.
+    /// (uuid, version, log, index) -> payload encrypted at rest.
     Payload = "payload";
-    /// 0, header digest, or 1, (uuid, version, l, index) -> name and length of an envelope or payload that lies in pieces.
+    /// (0 for an envelope, 1 for a payload or 2 for a document, its key) -> id and length of a value stored in pieces.
     Large = "large";
-    /// Name -> nothing: pieces follow. (Name, number) -> piece of a large value.
+    /// Id -> empty marker; (id, number) -> piece of a large value.
     Piece = "piece";
-    /// (received, uuid, version, l, index) -> nothing.
+    /// (received, uuid, version, log, index) -> nothing.
     ObjectByTime = "object_by_time";
-    /// 0, (uuid, version, l, index) -> title and summary, encrypted at rest; 1, the same -> index terms.
+    /// (0, object key) -> title and summary, encrypted at rest; (1, object key) -> index terms.
     Summary = "summary";
     /// (term, uuid) -> nothing; (term, nil uuid, run) -> uuids.
     Index = "index";
-    /// Number of the last change of a run -> for each the kind, time, (uuid, version, l, index).
+    /// Number of the row's last change -> kind, time and object key of each change.
     Change = "change";
-    /// 0, event, reporter, time, sighting -> what was seen; 1, sighting -> the rest of that key; 2, event, sighting -> nothing: it is still to go out.
+    /// (0, event, reporter, time, uuid) -> sighting; (1, uuid) -> the sighting's key; (2, event, uuid) -> marker until it is
+    /// shared.
     Sighting = "sighting";
     /// Hub id -> its contacts, encrypted at rest.
     Contact = "contact";
@@ -80,27 +81,27 @@ column_families! {
     AudienceKey = "audience_key";
     /// Idempotency key -> state of the publish.
     PublishKey = "publish_key";
-    /// Sequence -> leaf accepted while the gate was closed or the token slow.
+    /// Sequence -> leaves queued during the start-up check or while the token is slow.
     Intake = "intake";
-    /// (l, index) -> leaf that awaits its envelope or opening; (l, 0xff, N) -> bitmap of the new such leaves of a bundle.
+    /// (log, index) -> leaf that awaits its envelope or opening; (log, 0xff, bundle number) -> bitmap of new leaves.
     Inbox = "inbox";
     /// (hub, sequence) -> delivery to retry.
     Outbox = "outbox";
     /// Name -> opaque progress mark.
     Cursor = "cursor";
-    /// (hub, l) -> head of the log as that hub last reported it.
+    /// (hub, log) -> head of the log as that hub last reported it.
     Observation = "observation";
-    /// (log id, size up to which the log counts) -> fork evidence.
+    /// (log id, size up to which the log is valid) -> fork evidence.
     Evidence = "evidence";
     /// (last sequence, 0) -> statements that wait for their slot leaf.
     Statement = "statement";
-    /// Sequence -> thing held for a person.
+    /// Sequence -> item held for review.
     Review = "review";
-    /// Sequence -> publish that goes out when its time comes.
+    /// Sequence -> publish that is released at a set time.
     Hold = "hold";
-    /// Sequence -> event that somebody behind this hub works on or has handed in.
+    /// Sequence -> draft or submitted document of a local account.
     Contribution = "contribution";
-    /// (queue, sequence) -> data key and ciphertext of the document that belongs to an entry of the three.
+    /// (queue, sequence) -> data key id and encrypted document of a review, hold or contribution entry.
     Document = "document";
     /// Plan digest -> who approved the plan.
     Approval = "approval";
@@ -116,7 +117,7 @@ impl Cf {
         matches!(self, Self::Envelope | Self::Payload | Self::Piece | Self::Audit | Self::Document)
     }
 
-    /// Whether a repair computes lost rows again, or finds out which are gone and names what brings each back.
+    /// Whether a repair can recompute lost rows of this family, or identify them and report a remedy.
     pub(crate) const fn is_computed(self) -> bool {
         matches!(
             self,

@@ -1,4 +1,4 @@
-//! Sightings of attributes, beside the events that hold them: whoever saw something adds to an event and changes nothing of it.
+//! Sightings of attributes. They are stored apart from their events, so adding one does not change the event.
 
 mod recent;
 
@@ -14,7 +14,7 @@ use crate::schema::{Cf, Key, SIGHTING_ROW};
 
 pub(crate) use recent::RecentChanges;
 
-/// Sightings of one event that are kept of each reporter: the newest.
+/// Maximum sightings per event and reporter. The newest are kept.
 pub const SIGHTINGS_PER_REPORTER_MAX: usize = 1_000;
 
 /// A sighting and the event that it is about.
@@ -26,32 +26,32 @@ pub struct SightingName {
     pub uuid: ObjectUuid,
 }
 
-/// A sighting on its way into the store.
+/// A sighting to be stored.
 #[derive(Clone, Debug)]
 pub struct NewSighting {
-    /// Its name.
+    /// The UUIDs of the sighting and its event.
     pub name: SightingName,
-    /// Organisation or hub that it counts for.
+    /// The organisation or hub that reported it.
     pub reporter: [u8; 16],
     /// When it was seen.
     pub seen: UnixSeconds,
-    /// What it says, encoded by the caller.
+    /// The content, encoded by the caller.
     pub sighting: Vec<u8>,
 }
 
-/// Rows of the family, by the first octet of their keys.
+/// The kind of row, stored as the first byte of the key.
 #[derive(Clone, Copy)]
 #[repr(u8)]
 enum Row {
-    /// (event, reporter, time, sighting) -> what it says.
+    /// (event, reporter, time, sighting) -> content.
     Sighting = SIGHTING_ROW,
-    /// sighting -> the rest of that key.
+    /// Sighting -> (event, reporter, time, sighting).
     Place = 1,
-    /// (event, sighting) -> nothing: other hubs are still to hear of it.
+    /// (event, sighting) -> nothing. Marks a sighting that is not yet shared with other hubs.
     Due = 2,
 }
 
-/// A key of [`Row::Sighting`] without its first octet.
+/// A key of [`Row::Sighting`] without its first byte.
 type Place = Vec<u8>;
 
 impl Row {
@@ -78,8 +78,7 @@ pub struct Sightings {
 }
 
 impl Sightings {
-    /// Adds sightings, and gives the names of those that are new. One that is known stays as it is. Each of them is due until
-    /// [`Sightings::settle_sightings`].
+    /// Adds the sightings that are new, and returns their names. They are due for sharing until [`Sightings::settle_sightings`].
     pub fn add_sightings(&self, new: &[NewSighting]) -> Result<BTreeSet<SightingName>> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -98,7 +97,7 @@ impl Sightings {
             places.insert(place.clone());
             if places.len() > SIGHTINGS_PER_REPORTER_MAX {
                 match places.pop_first() {
-                    // It would make room for others that come again, and they for it.
+                    // Skip a sighting older than all kept ones, or resent sightings would keep evicting each other.
                     Some(oldest) if oldest == place => continue,
                     oldest => oldest.iter().for_each(|oldest| forget(&mut batch, oldest)),
                 }
@@ -116,13 +115,13 @@ impl Sightings {
         Ok(added.into_values().collect())
     }
 
-    /// Places of a reporter's sightings of one event, the oldest first.
+    /// The keys of a reporter's sightings of one event, oldest first.
     fn places(&self, event: &ObjectUuid, reporter: &[u8; 16]) -> Result<BTreeSet<Place>> {
         let rows = self.db.scan(Cf::Sighting, Row::Sighting.key(event.as_bytes()).then(reporter).as_ref(), None);
         rows.map(|row| row.map(|(key, _)| key.get(1..).unwrap_or_default().to_vec())).collect()
     }
 
-    /// What was seen of an event.
+    /// The encoded sightings of an event.
     pub fn sightings(&self, event: &ObjectUuid) -> Result<Vec<Vec<u8>>> {
         let rows = self.db.scan(Cf::Sighting, Row::Sighting.key(event.as_bytes()).as_ref(), None);
         rows.map(|row| row.map(|(_, sighting)| sighting.into_vec())).collect()
@@ -136,26 +135,26 @@ impl Sightings {
         }
     }
 
-    /// Names of sightings in the order of their UUIDs, from one on, at most `limit`.
+    /// Up to `limit` sighting names in UUID order, starting at `from`.
     pub fn sightings_from(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<SightingName>> {
         let start = Row::Place.key(from.as_bytes());
         let rows = self.db.scan(Cf::Sighting, &[Row::Place as u8], Some(start.as_ref())).take(limit);
         rows.map(|row| name_of(&row?.1).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
     }
 
-    /// Sightings that other hubs are still to hear of, by event, at most `limit`.
+    /// Up to `limit` sightings that are not yet shared with other hubs, by event.
     pub fn sightings_due(&self, limit: usize) -> Result<Vec<SightingName>> {
         let rows = self.db.scan(Cf::Sighting, &[Row::Due as u8], None).take(limit);
         let name = |key: &[u8]| name_of(key.get(1..)?);
         rows.map(|row| name(&row?.0).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
     }
 
-    /// Notes that other hubs have heard of sightings, or never will.
+    /// Marks sightings as no longer due for sharing.
     pub fn settle_sightings(&self, names: &[SightingName]) -> Result<()> {
         self.db.write(|batch| names.iter().for_each(|name| batch.delete(Cf::Sighting, Row::due(name))))
     }
 
-    /// Forgets a sighting.
+    /// Deletes a sighting.
     pub fn remove_sighting(&self, name: &SightingName) -> Result<()> {
         let _commit = self.db.lock_commit();
         let place = self.db.get(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()))?;
@@ -173,7 +172,8 @@ impl Sightings {
         Ok(())
     }
 
-    /// Forgets the sightings of an event, and returns whether it had any. [`Keys::purge_deleted_rows`](crate::keys::Keys::purge_deleted_rows) takes them off the disk.
+    /// Deletes an event's sightings, and returns whether it had any. They remain on disk until
+    /// [`Keys::purge_deleted_rows`](crate::keys::Keys::purge_deleted_rows).
     pub fn remove_event_sightings(&self, event: &ObjectUuid) -> Result<bool> {
         let commit = self.db.lock_commit();
         let prefix = Row::Sighting.key(event.as_bytes());
@@ -192,7 +192,7 @@ impl Sightings {
         Ok(found)
     }
 
-    /// Forgets every sighting.
+    /// Deletes all sightings.
     pub fn remove_sightings(&self) -> Result<()> {
         self.db.write(|batch| batch.delete_from(Cf::Sighting, &[], &[]))?;
         self.recent_sightings().record_all();
@@ -262,7 +262,7 @@ mod tests {
         let third = new(2, 5);
         let added = store.sightings.add_sightings(&[one.clone(), other.clone(), third.clone(), one.clone()]).unwrap();
         assert_eq!(added.len(), 3);
-        // Its UUID is taken, whatever it is about now.
+        // A known UUID is ignored, even for another event.
         assert!(store.sightings.add_sightings(&[new(2, 7)]).unwrap().is_empty());
         assert_eq!(store.sightings.sightings(&one.name.event).unwrap(), [vec![1, 3], vec![1, 7]]);
         assert_eq!(store.sightings.sighting(&third.name).unwrap(), Some(vec![2, 5]));
@@ -285,7 +285,7 @@ mod tests {
         assert!(from(0).is_empty() && store.sightings.sightings(&one.name.event).unwrap().is_empty());
     }
 
-    /// However much one reporter sees, there is room for others.
+    /// One reporter cannot evict the sightings of others.
     #[test]
     fn a_reporter_s_oldest_sightings_make_room_for_its_new_ones() {
         let dir = tempfile::tempdir().unwrap();
@@ -300,7 +300,7 @@ mod tests {
         };
         let max = SIGHTINGS_PER_REPORTER_MAX as u128;
         assert_eq!((many(0..max + 1), many(max + 1..max + 3)), (SIGHTINGS_PER_REPORTER_MAX + 1, 2));
-        // Those that had to go do not come back in the place of newer ones.
+        // Evicted sightings do not displace newer ones when they are sent again.
         assert_eq!(many(0..3), 0);
         assert_eq!(store.sightings.sightings(&ObjectUuid([1; 16])).unwrap().len(), SIGHTINGS_PER_REPORTER_MAX + 1);
         assert_eq!(

@@ -32,9 +32,9 @@ pub use crate::record::Identity;
 ///
 /// Each field is one part. The methods of the store itself are those that span several parts.
 pub struct Store {
-    /// The own log and all mirrors.
+    /// This hub's log and all mirrors.
     pub logs: Arc<Logs>,
-    /// Envelopes as they travel.
+    /// Encrypted envelopes, as exchanged between hubs.
     pub envelopes: Arc<Envelopes>,
     /// Data keys and audience keys.
     pub keys: Arc<Keys>,
@@ -44,7 +44,7 @@ pub struct Store {
     pub catalog: Arc<Catalog>,
     /// Records and payloads.
     pub objects: Arc<Objects>,
-    /// Work that survives a restart.
+    /// Durable work queues.
     pub queues: Arc<Queues>,
     /// Sightings of attributes.
     pub sightings: Arc<Sightings>,
@@ -53,7 +53,7 @@ pub struct Store {
     pub(crate) db: Arc<Db>,
 }
 
-/// What a disk writes at a time.
+/// One disk block.
 const PROBE_BYTES: usize = 4_096;
 
 impl Store {
@@ -89,8 +89,7 @@ impl Store {
         })
     }
 
-    /// Binds the directory to a hub and its log. Fails if it belongs to others; another log of the same hub replaces
-    /// the former one (a new generation).
+    /// Binds the directory to a hub and its log. Fails if it belongs to another hub. A new log generation replaces the former one.
     ///
     /// # Errors
     /// [`StoreError::Foreign`].
@@ -101,7 +100,7 @@ impl Store {
                 return Err(StoreError::Foreign { what: "consortium" });
             }
             Some(bound) if bound.hub != identity.hub => return Err(StoreError::Foreign { what: "hub" }),
-            // A full disk takes no write, and a node has to start on it.
+            // Skip the write, so that a node can start on a full disk.
             Some(bound) if bound.log == identity.log => return Ok(()),
             _ => {}
         }
@@ -113,25 +112,18 @@ impl Store {
         self.db.get_row(Cf::Meta, Key::bytes(IDENTITY_KEY))
     }
 
-    /// What keeps the disk from working as it should, if anything does.
+    /// The current storage problem, if any.
     pub fn trouble(&self) -> Option<DiskTrouble> {
         self.db.trouble()
     }
 
-    /// Writes one small row, so that a disk that takes writes again is noticed.
-    ///
-    /// # Errors
-    /// The disk's.
+    /// Writes one small row, to detect that the disk is writable again.
     pub fn try_writing(&self) -> Result<()> {
         self.db.write(|batch| batch.put(Cf::Cursor, "disk/probe", []))
     }
 
-    /// Writes and syncs a small file beside the database. Where this works and the database still refuses, only opening it anew
-    /// helps: after a failed sync it never writes again, since what of its last write is on disk cannot be known. With PostgreSQL
-    /// there is nothing to try.
-    ///
-    /// # Errors
-    /// The disk's.
+    /// Writes and syncs a small file next to the database; does nothing on PostgreSQL. If this succeeds but database writes still
+    /// fail, reopen the store: RocksDB stops writing after a failed sync, because the state on disk is unknown.
     pub fn try_disk(&self) -> Result<()> {
         if self.is_postgres() {
             return Ok(());
@@ -141,19 +133,18 @@ impl Store {
             file.write_all(&[0; PROBE_BYTES])?;
             file.sync_all()
         });
-        // Removed also where it could not be written whole.
+        // Remove the file even if the write failed.
         written.and(std::fs::remove_file(&path)).map_err(StoreError::io(&path))
     }
 
-    /// Bytes on disk of all logs: leaves with headers, tiles, indexes and notes. Openings, payloads and what has not been
-    /// written into tables yet are not in it.
+    /// Disk usage of all logs' leaves, headers, tiles, indexes and checkpoints. Excludes openings, payloads and unflushed data.
     pub fn log_bytes(&self) -> u64 {
         let families =
             [Cf::Bundle, Cf::Tail, Cf::Tile, Cf::Edge, Cf::LeafByHash, Cf::LeafByHeader, Cf::Checkpoint, Cf::Head];
         families.into_iter().map(|cf| self.db.bytes(cf)).sum()
     }
 
-    /// What the database has done since it was opened.
+    /// Read and write counts since the database was opened.
     pub fn counts(&self) -> StoreCounts {
         self.db.counters.get()
     }
@@ -181,7 +172,7 @@ impl Store {
     /// [`DataKeys::open`] for either back end; with PostgreSQL, `dir` only appears in messages. A replica creates nothing.
     ///
     /// # Errors
-    /// As [`DataKeys::open`], and the database's.
+    /// As [`DataKeys::open`].
     pub fn open_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<DataKeys> {
         match self.db.databases() {
             Some(databases) => DataKeys::open_in(KeySlots::new(databases), dir, keys, name),
@@ -192,7 +183,7 @@ impl Store {
     /// [`DataKeys::rewrap`] for either back end.
     ///
     /// # Errors
-    /// As [`DataKeys::rewrap`], and the database's.
+    /// As [`DataKeys::rewrap`].
     pub fn rewrap_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<()> {
         match self.db.databases() {
             Some(databases) => DataKeys::rewrap_in(&KeySlots::new(databases), keys, name),
@@ -203,7 +194,7 @@ impl Store {
     /// [`DataKeys::after_restore`] for either back end.
     ///
     /// # Errors
-    /// Those of `handle`, I/O errors, and the database's.
+    /// An error from `handle`, or an I/O error.
     pub fn after_restore(&self, dir: &Path, handle: impl FnOnce() -> Result<()>) -> Result<()> {
         let Some(databases) = self.db.databases() else { return DataKeys::after_restore(dir, handle) };
         let slots = KeySlots::new(databases);

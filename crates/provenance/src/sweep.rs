@@ -1,4 +1,4 @@
-//! Pieces that belong to nothing, and values that lack some of theirs.
+//! Deletes orphaned pieces, and values with missing pieces.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,7 @@ use crate::schema::{Cf, prefix_end};
 use crate::store::Store;
 
 impl Store {
-    /// Deletes the pieces that no row names: a crash came before they were taken in, or took what named them. Nobody else may use the
-    /// store yet.
+    /// Deletes unreferenced pieces that a crash left behind. Must run before anything else uses the store.
     pub(crate) fn sweep_pieces(&self) -> Result<()> {
         let mut stored = self.pieces_from(&[])?;
         if stored.is_none() {
@@ -30,7 +29,7 @@ impl Store {
         batch.commit_unsynced()
     }
 
-    /// The first name from a key on. Its row without content comes first, so that no piece is read.
+    /// The first id at or after `from`. Its empty marker row sorts first, so no piece is read.
     fn pieces_from(&self, from: &[u8]) -> Result<Option<PiecesId>> {
         let row = self.db.scan(Cf::Piece, &[], Some(from)).next().transpose()?;
         Ok(row.and_then(|(key, _)| PiecesId::of_key(&key)))
@@ -48,8 +47,8 @@ impl Store {
         Ok(named)
     }
 
-    /// After damage: a value that lacks a piece is dropped as a whole, so that it is missed and comes back like any other. Says whether
-    /// leaves in the durable queue lack some: nothing brings these back.
+    /// Deletes values with a missing piece, so that they are recovered like any lost value. Returns whether leaves in the durable
+    /// queue have missing pieces, which cannot be recovered.
     pub(crate) fn drop_torn(&self) -> Result<bool> {
         let mut batch = self.db.batch();
         for row in self.db.scan(Cf::Large, &[], None) {
@@ -57,7 +56,7 @@ impl Store {
             match (owner(&key), decode_row::<Pieces>(Cf::Large, &value)) {
                 (Some(_), Ok(pieces)) if self.is_whole(&pieces) => {}
                 (Some((cf, key)), Ok(_)) => batch.let_go(cf, key)?,
-                // The next start deletes what it may have named.
+                // The next start deletes any pieces that this row referred to.
                 _ => batch.delete(Cf::Large, key),
             }
         }

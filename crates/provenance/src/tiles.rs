@@ -1,8 +1,7 @@
 //! A log as static files in the layout of C2SP tlog-tiles, for any web server or object store.
 //!
-//! What is full never changes, so that a second export adds only what is new, and an interrupted one goes on where it
-//! ended. The log's name is written first, so that no other one is mixed with it; the checkpoint last, when everything else is
-//! on the disk: whoever reads it finds every tile that it needs.
+//! Full tiles never change, so exports are incremental and resumable. The log's name is written first, to prevent mixing logs. The
+//! checkpoint is written last, so that a reader finds every tile that it covers.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -24,14 +23,14 @@ const CHECKPOINT: &str = "checkpoint";
 /// Origin and id of the log.
 const ORIGIN: &str = "origin";
 
-/// What an export of tiles came to.
+/// The result of a tile export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TileExport {
     /// Leaves under the exported checkpoint.
     pub size: TreeSize,
     /// Files written now.
     pub written: u64,
-    /// Files that were there.
+    /// Files that already existed.
     pub kept: u64,
 }
 
@@ -57,7 +56,7 @@ impl Store {
         }
         for (tile, width) in tiles_of(size) {
             files.add(&tile.path(width), width, || {
-                // A tree of its own for each tile: it keeps what it reads.
+                // Use a new tree per tile, because a tree caches every tile that it reads.
                 self.logs.tree(log)?.tile_bytes(tile.level, tile.index, width)
             })?;
         }
@@ -78,7 +77,7 @@ impl Store {
         heads.into_iter().rfind(|head| head.head.size <= stored).ok_or(absent)
     }
 
-    /// Names the log whose files a directory holds. An interrupted export has no checkpoint yet that would tell.
+    /// Records or checks which log the directory holds. An interrupted export has no checkpoint to identify it.
     fn claim(&self, log: &LogId, path: &Path) -> Result<()> {
         let name = format!("{}\n{log}\n", self.logs.log(log)?.origin);
         match std::fs::read_to_string(path) {
@@ -89,7 +88,7 @@ impl Store {
         }
     }
 
-    /// Files of another history must not be completed to a tree that never was.
+    /// Fails unless an earlier export is a prefix of this log, so that tiles of two histories are never mixed.
     fn check_earlier_export(&self, log: &LogId, checkpoint: &Path, head: &StoredHead) -> Result<()> {
         let Ok(note) = std::fs::read_to_string(checkpoint) else { return Ok(()) };
         let earlier = SignedCheckpoint::claims(&note).ok().map(|(checkpoint, _)| checkpoint);
@@ -109,7 +108,7 @@ struct Files<'a> {
     directory: &'a Path,
     written: u64,
     kept: u64,
-    /// Where something was written: new names are on the disk only when their folder is synced.
+    /// Directories with new files, which must be synced.
     folders: BTreeSet<PathBuf>,
 }
 
@@ -134,7 +133,7 @@ impl Files<'_> {
     }
 }
 
-/// Under another name first, and synced: a file that is there is complete, whatever happens to the power.
+/// Writes a synced temporary file and renames it, so that a power cut cannot leave a partial file.
 fn write(path: &Path, content: &[u8]) -> Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     std::fs::create_dir_all(folder).map_err(StoreError::io(folder))?;

@@ -43,7 +43,7 @@ pub enum Phase {
     Verifying,
 }
 
-/// How far a pass has come.
+/// The progress of a migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The pass.
@@ -83,7 +83,7 @@ pub enum MigrateError {
     /// The copy is not equal to the source.
     #[error("the copy of `{part}` differs from the source\nhint: the source is still usable; check the target's disk")]
     Differs {
-        /// Where.
+        /// The part that differs.
         part: &'static str,
     },
     /// Reading or writing failed.
@@ -121,7 +121,7 @@ pub fn to_embedded(
         return Err(MigrateError::NoSource);
     }
     let totals = run(&source, &Side::embedded(target)?, progress)?;
-    // No writer will run there again to do it.
+    // Scrub now, because no writer will run on this database again.
     if let Err(error) = lease.scrub() {
         tracing::warn!(%error, "deleted data keys are still in PostgreSQL's files; drop the schema");
     }
@@ -130,8 +130,8 @@ pub fn to_embedded(
 
 /// Prepares PostgreSQL for a backup that is restored into `directories` and then moved there by [`to_postgres`].
 ///
-/// Data keys that have survived in a key database are moved to the directories. The restore prefers them to those of the backup, because
-/// they know what was erased since.
+/// Data keys that survived in a key database are moved to the directories. The restore prefers them to the backup's keys, because
+/// they reflect later erasures.
 ///
 /// # Errors
 /// [`MigrateError::TargetInUse`] if PostgreSQL holds a store; nothing is changed then.
@@ -154,9 +154,6 @@ pub fn prepare_restore(target: &Lease, directories: &Embedded<'_>) -> Result<(),
 }
 
 /// Deletes the fences that a hub left on this disk when it moved to PostgreSQL. They are outdated, and would hide a restore.
-///
-/// # Errors
-/// I/O errors.
 pub fn delete_outdated_fences(directories: &Embedded<'_>) -> Result<(), StoreError> {
     side::delete_fences(directories.fences)
 }

@@ -1,6 +1,6 @@
 //! Objects and documents that the store lists but cannot decrypt, because their data key or their content is lost.
 //!
-//! They are counted so that no answer passes for complete. What was erased on purpose does not count.
+//! They are counted so that an incomplete result is not mistaken for a complete one. Erased items are not counted.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -26,17 +26,17 @@ pub struct Unreadable {
     pub documents: u64,
 }
 
-/// What an offline check has of the data keys.
+/// The access that an offline check has to the data keys.
 #[derive(Debug)]
 pub enum KeyAccess {
-    /// The keys: everything is decrypted.
+    /// The unlocked keys. The check decrypts everything.
     Open(Box<DataKeys>),
-    /// Only their directory, without the token: missing keys are found, wrong ones are not.
+    /// Only the key directory, without the token. The check finds missing keys, but not wrong ones.
     Locked(PathBuf),
 }
 
 impl Store {
-    /// Gives a store that is being checked what there is of its data keys.
+    /// Attaches the data keys, or their directory, for an offline check.
     pub fn attach_key_access(&self, access: KeyAccess) {
         match access {
             KeyAccess::Open(keys) => self.attach_data_keys(*keys),
@@ -51,16 +51,16 @@ impl Store {
         Unreadable { objects, documents: items.len() as u64 - objects }
     }
 
-    /// Checks the data key of every object and document; `go_on` can end that early. Payloads are only decrypted until a check under
-    /// the same key-encryption key has passed: a slot that was used again after a loss holds a valid key, but not theirs.
+    /// Checks the data key of every object and document, until `go_on` returns `false`. Also decrypts payloads until one check has
+    /// passed under this key-encryption key, because a slot that was reused after a loss holds a valid but wrong key.
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] without data keys, the database's, I/O errors.
+    /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn find_unreadable(&self, go_on: impl Fn() -> bool) -> Result<Unreadable> {
         self.find_unreadable_in_passes(go_on, || {})
     }
 
-    /// [`Store::find_unreadable`], which calls `keys_checked` before it looks for the payloads. That takes most of the time.
+    /// Like [`Store::find_unreadable`], but calls `keys_checked` before the much slower check of the payloads.
     ///
     /// # Errors
     /// As [`Store::find_unreadable`].
@@ -72,7 +72,7 @@ impl Store {
         let keys = self.keys.data_keys()?;
         let marker = self.cursors.cursor(VERIFIED)?;
         let was_verified = marker.is_some_and(|marker| keys.unwrap(VERIFIED.as_bytes(), &marker).is_ok());
-        // Objects come in the order of their UUIDs, so each would open another segment.
+        // Cache by segment, because objects in UUID order hit the segments at random.
         let mut intact = HashMap::new();
         let mut is_intact = |DataKeyId(id)| {
             let segment = id / SLOTS_PER_SEGMENT;
@@ -97,7 +97,7 @@ impl Store {
         let is_verified = found == Unreadable::default();
         if is_verified != was_verified {
             let marker = if is_verified { keys.wrap(VERIFIED.as_bytes(), &[])? } else { Vec::new() };
-            // A full disk takes no write; the next start then decrypts everything again.
+            // If this fails, as on a full disk, the next start decrypts everything again.
             if let Err(error) = self.cursors.set_cursor(VERIFIED, &marker) {
                 tracing::warn!(%error, "cannot record the result of the data key check");
             }
@@ -106,19 +106,16 @@ impl Store {
     }
 
     /// Tries everything unreadable again: it may have been received again or deleted.
-    ///
-    /// # Errors
-    /// The database's, I/O errors.
     pub fn recheck_unreadable(&self) -> Result<Unreadable> {
         let items = self.keys.unreadable_items().clone();
         items.into_iter().try_for_each(|item| self.check_item(item))?;
         Ok(self.unreadable())
     }
 
-    /// Gives up what is known to be unreadable: objects are emptied as if withdrawn, documents are deleted. Returns how many.
+    /// Discards unreadable items and returns their counts. Objects are emptied as if withdrawn, and documents are deleted.
     ///
     /// # Errors
-    /// The database's; the call can be repeated.
+    /// A database error; the call can be repeated.
     pub fn discard_unreadable(&self) -> Result<Unreadable> {
         let found = self.unreadable();
         let items = self.keys.unreadable_items().clone();
@@ -130,7 +127,7 @@ impl Store {
                 Item::Document(queue, number) => queue.delete(&mut batch, *number)?,
             }
         }
-        // Entries without a document go, too, if the key that they were encrypted under is lost.
+        // Also delete queue entries that were encrypted under a lost key.
         for queue in Queue::ALL.into_iter().filter(|_| self.keys.data_keys().is_ok()) {
             for row in self.db.scan(queue.family(), &[], None) {
                 let (key, value) = row?;
@@ -145,7 +142,7 @@ impl Store {
         Ok(found)
     }
 
-    /// Checks all documents with whatever the store has of the data keys.
+    /// Decrypts all documents or, without the token, checks that their keys exist.
     pub(crate) fn check_documents(&self) -> Result<()> {
         for keyed in self.keyed_documents() {
             let (item, id) = keyed?;
@@ -158,7 +155,7 @@ impl Store {
         Ok(())
     }
 
-    /// Reading records the outcome.
+    /// Reads an item, which records whether it is readable.
     fn check_item(&self, item: Item) -> Result<()> {
         let read = match item {
             Item::Object(object) => self.objects.read_payload(&object),
@@ -170,7 +167,7 @@ impl Store {
         }
     }
 
-    /// Documents need no such check: a key's number and the content are one row.
+    /// Checks that each object's payload exists. Documents need no such check, because key id and content share a row.
     fn check_payloads(&self, go_on: impl Fn() -> bool) -> Result<()> {
         let mut keyed = self.keyed_objects().peekable();
         while keyed.peek().is_some() && go_on() {

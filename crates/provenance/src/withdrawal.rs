@@ -1,4 +1,4 @@
-//! The writes of a withdrawal. Each is one synced batch, so that what a hub has done and what it states never disagree.
+//! The writes of a withdrawal. Each is one synced batch, so that a hub's receipts always match its actions.
 
 use crate::db::Batch;
 use crate::error::Result;
@@ -14,7 +14,7 @@ const COMPACTED_AT_ONCE_MAX: usize = 16;
 /// Changes that become durable together.
 #[derive(Debug, Default)]
 pub struct Update {
-    /// New standings of objects.
+    /// New statuses of objects.
     pub standings: Vec<(ObjectRef, ObjectStatus)>,
     /// Objects to destroy, as [`Objects::erase_object`](crate::objects::Objects::erase_object) does.
     pub erased: Vec<ObjectRef>,
@@ -28,7 +28,7 @@ impl Store {
     /// Destroys the data keys of the erased objects, then writes everything else in one batch.
     ///
     /// # Errors
-    /// I/O errors and the database's; the call can be repeated.
+    /// An I/O or database error; the call can be repeated.
     pub fn update(&self, update: Update) -> Result<()> {
         let commit = self.db.lock_commit();
         let mut batch = self.db.batch();

@@ -1,4 +1,4 @@
-//! What a value of 250 MB costs in memory while it is stored and read. Alone in its program: nothing else may take any.
+//! Measures peak memory while a 250 MB value is stored and read. A separate program, so that other tests do not affect it.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 

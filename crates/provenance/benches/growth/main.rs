@@ -1,8 +1,7 @@
-//! How the store grows: writing, room on disk, start and proofs at 10^4, 10^5 and 10^6 leaves (10^7 with
-//! `CRESSET_BENCH_LARGE`). Signing is not on the path.
+//! Measures write rate, disk usage, start-up and proofs at 10^4 to 10^6 leaves (10^7 with `CRESSET_BENCH_LARGE`), without signing.
 //!
-//! Each figure stands beside a limit measured in the same run: the same bytes appended to a plain file with as many syncs,
-//! the bytes themselves, and the start of an empty database. `CRESSET_GROWTH_SVG` names a file for the plot.
+//! The baselines are measured in the same run: appending the same bytes to a plain file with as many syncs, the raw data size, and
+//! opening an empty database. `CRESSET_GROWTH_SVG` names a file for the plot.
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -34,7 +33,7 @@ use support::{LOG, keys, store, writer};
 /// Leaves of one flush.
 const BATCH: u64 = 2_048;
 const HEADER_BYTES: usize = 156;
-/// What a leaf comes to before anything is built upon it: itself, its header, its hash.
+/// Raw size of a leaf with its header and hash.
 const CONTENT_BYTES: usize = LEAF_BYTES + HEADER_BYTES + 32;
 const PROOFS: u64 = 1_000;
 
@@ -99,7 +98,7 @@ fn grow(leaves: u64) -> Row {
     row
 }
 
-/// Writes the own log as a mirror is written: a synced batch for each flush. Returns seconds, making of leaves excluded.
+/// Writes the log with one synced batch per flush. Returns the seconds taken, excluding leaf generation.
 fn write(dir: &Path, leaves: u64) -> f64 {
     let store = store(dir);
     let mut seconds = 0.0;
@@ -125,7 +124,7 @@ fn write_plainly(file: &Path, leaves: u64) -> f64 {
     begun.elapsed().as_secs_f64()
 }
 
-/// Until the log could be written: database, data keys, fence, frontier, writer.
+/// Opens everything needed to append: database, data keys, fence, frontier and writer.
 fn start(dir: &Path) -> std::sync::Arc<Store> {
     let store = store(dir);
     drop(writer(dir, &store, 1));
@@ -144,7 +143,7 @@ fn start_of_an_empty_database() -> f64 {
 fn prove(store: &Store, leaves: u64) -> f64 {
     let begun = Instant::now();
     for n in 0..PROOFS {
-        // A tree of its own for each proof: nothing is remembered from the one before.
+        // Use a new tree for each proof, so that nothing is cached.
         let tree = store.logs.tree(&LOG).unwrap();
         let index = LeafIndex(n.wrapping_mul(0x9e37_79b9_7f4a_7c15) % leaves);
         black_box(prove_inclusion(&tree, index, TreeSize(leaves)).unwrap());

@@ -1,4 +1,4 @@
-//! A plain plot: one panel for each figure, sizes on a logarithmic axis, the limit as a dashed line.
+//! An SVG plot with one panel per metric, a logarithmic size axis, and the baseline as a dashed line.
 
 const WIDTH: f64 = 640.0;
 const PANEL: f64 = 150.0;

@@ -1,7 +1,7 @@
 //! The copy of the data keys that the backups of one directory share.
 //!
-//! Each backup updates that copy, so a key destroyed on the hub is gone from all older backups, too. A copy is only updated with keys
-//! that supersede it. After `erase/` was lost or damaged it holds keys that exist nowhere else: it then stays, and a new copy is started.
+//! Each backup updates the copy, so a key destroyed on the hub also disappears from older backups. If `erase/` was lost or damaged,
+//! the copy holds keys that exist nowhere else. It is then left unchanged, and a new copy is started.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +14,7 @@ use crate::files::{
     write_synced,
 };
 
-/// Folder of the copies. Each is named after the backup that started it.
+/// Directory of the copies. Each is named after the backup that started it.
 const COPIES: &str = "data-keys";
 /// File in a backup's `erase/` with the name of its copy and, one per line, the numbers of the segments that it needs.
 pub(super) const REFERENCE: &str = "shared-copy";
@@ -52,9 +52,6 @@ pub(super) fn update(directory: &Path, backup: &str, keys: &Path) -> Result<(Str
 }
 
 /// Copies of data keys in a backup directory that the named backup does not use. Erasures no longer reach them.
-///
-/// # Errors
-/// I/O errors.
 pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> {
     let reference = read_reference(&directory.join(backup).join("erase"))?.unwrap_or_default();
     let mut copies = copies(directory)?;
@@ -69,11 +66,11 @@ pub(super) fn stage(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
     let Some(reference) = read_reference(staged)? else { return Ok(Vec::new()) };
     fs::remove_file(staged.join(REFERENCE)).map_err(StoreError::io(staged))?;
     let mut lines = reference.lines();
-    // Looked up, not joined: the name must not lead out of the backup directory.
+    // Look the name up instead of joining it, to prevent path traversal.
     let Some(copy) = copies(directory)?.remove(lines.next().unwrap_or_default()) else {
         return Ok(vec![directory.join(COPIES)]);
     };
-    // Later segments, too, so that their slots are not used again.
+    // Include segments created after the backup, so that their slots are not reused.
     let mut wanted = segments::list(&copy)?;
     wanted.extend(lines.filter_map(|line| line.parse().ok()).map(|number| (number, segments::path(&copy, number))));
     let mut faulty = Vec::new();

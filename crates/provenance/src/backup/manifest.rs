@@ -14,7 +14,7 @@ use crate::store::Identity;
 
 const FILE: &str = "manifest.cbor";
 
-/// What a backup holds.
+/// The description and file list of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct BackupManifest {
@@ -24,16 +24,16 @@ pub struct BackupManifest {
     /// Schema version of the database.
     #[n(1)]
     pub schema: u32,
-    /// Whose it is.
+    /// The hub that was backed up.
     #[n(2)]
     pub identity: Identity,
-    /// The own log's signed head when the backup began.
+    /// The signed head of this hub's log when the backup began.
     #[n(3)]
     pub head: Option<Head>,
-    /// When it was made.
+    /// Creation time.
     #[n(4)]
     pub created: UnixSeconds,
-    /// Its files.
+    /// The files in the backup.
     #[n(5)]
     pub files: Vec<BackedUpFile>,
 }
@@ -42,16 +42,16 @@ pub struct BackupManifest {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct BackedUpFile {
-    /// Folder and name, for example `db/000012.sst`.
+    /// Directory and name, for example `db/000012.sst`.
     #[n(0)]
     pub name: String,
-    /// Length.
+    /// File size.
     #[n(1)]
     pub bytes: u64,
     /// SHA-256.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub digest: [u8; DIGEST_BYTES],
-    /// Where it is kept.
+    /// Where the file is stored.
     #[n(3)]
     pub place: Place,
 }
@@ -63,13 +63,12 @@ pub enum Place {
     /// With the files that all backups share, under its digest.
     #[n(0)]
     Pool,
-    /// In the backup's own folder, under its name.
+    /// In the backup's own directory, under its name.
     #[n(1)]
     Folder,
 }
 
 impl BackedUpFile {
-    /// Where the file is.
     pub(super) fn path(&self, directory: &Path, folder: &Path) -> PathBuf {
         match self.place {
             Place::Pool => directory.join(POOL).join(data_encoding::HEXLOWER.encode(&self.digest)),
@@ -79,12 +78,12 @@ impl BackedUpFile {
 }
 
 impl BackupManifest {
-    /// Writes the manifest, and with it makes the folder a backup.
+    /// Writes the manifest, which marks the backup as complete.
     pub(super) fn write(&self, folder: &Path) -> Result<()> {
         write_checksummed(&folder.join(FILE), &codec::encode(self))
     }
 
-    /// Reads a manifest; none if it is absent or not what was written.
+    /// Returns `None` if the manifest is missing or damaged.
     pub(super) fn read(folder: &Path) -> Option<Self> {
         let file = read_checksummed(&folder.join(FILE)).ok()?.filter(|file| file.is_intact)?;
         codec::decode(&file.content, CHECKSUMMED_BYTES_MAX).ok()

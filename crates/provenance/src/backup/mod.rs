@@ -1,14 +1,13 @@
-//! Backups of the database: consistent while the node runs, incremental, each checked file by file when it is restored.
+//! Consistent, incremental backups of a running node's database. A restore verifies every file.
 //!
-//! A directory holds any number of backups. What never changes once it is written (tables and blobs) is in `files/` under
-//! its digest, shared by all of them; each backup has a folder with the rest and a manifest, which is written last.
+//! A directory holds any number of backups. They share immutable files (tables and blobs), stored by digest in `files/`. Each
+//! backup has a subdirectory with its other files and a manifest, which is written last.
 //!
-//! A store in PostgreSQL is backed up as files of rows, which a restore turns into an embedded database. Any backup can so be restored
-//! to either back end.
+//! A PostgreSQL store is backed up as files of rows, which are restored into RocksDB. Any backup thus suits either back end.
 //!
-//! The data keys are in `data-keys/`, once for all backups, so that an erasure reaches older backups with the next one.
+//! All backups share the data keys in `data-keys/`, so the next backup applies an erasure to the older ones too.
 //!
-//! Deliberately absent: the fence, which must never go back.
+//! The fence is deliberately excluded, because it must never be rolled back.
 
 mod data_keys;
 mod manifest;
@@ -33,33 +32,33 @@ pub use data_keys::other_key_copies;
 pub use manifest::{BackedUpFile, BackupManifest, Place};
 pub use restore::{RestoreError, Restored, Staged, latest, restore};
 
-/// Folder of what all backups share.
+/// Directory of the files that all backups share.
 const POOL: &str = "files";
 /// Layout 1 had no data keys.
 const LAYOUT: u16 = 2;
 /// Layout 2 with `rows/` in the place of `db/`.
 const LAYOUT_OF_ROWS: u16 = 3;
-/// The folders whose files a hub on PostgreSQL keeps there.
+/// The directories whose files are stored in PostgreSQL when the hub uses that back end.
 const SHARED_FOLDERS: [&str; 3] = ["roster", "keys", "national"];
-/// One backup at a time: all use the same snapshot folder.
+/// One backup at a time: all use the same snapshot directory.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// What a backup came to.
+/// The result of a backup.
 #[derive(Clone, Debug)]
 pub struct Backup {
-    /// Its manifest.
+    /// The manifest that was written.
     pub manifest: BackupManifest,
     /// Bytes that earlier backups did not have.
     pub new_bytes: u64,
 }
 
 impl Store {
-    /// Writes a backup named `name` into `directory`. Each of `beside` is a folder of small files, with the name under
-    /// which it is kept; one that does not exist is left out. The data keys are those attached, or else those in `erase/` beside the
-    /// database. On PostgreSQL, the data keys and the folders `roster`, `keys` and `national` come from there.
+    /// Writes a backup named `name` into `directory`. `beside` lists extra directories of small files with their names in the
+    /// backup; missing ones are skipped. Uses the attached data keys, or else `erase/` next to the database. On PostgreSQL, the
+    /// data keys and the directories `roster`, `keys` and `national` are read from the server.
     ///
     /// # Errors
-    /// I/O errors; an interrupted backup has no manifest and is no backup.
+    /// I/O errors. An interrupted backup has no manifest and cannot be restored.
     pub fn back_up(
         &self,
         directory: &Path,
@@ -90,7 +89,7 @@ impl Store {
         Ok(Backup { manifest, new_bytes: writer.new_bytes })
     }
 
-    /// Database and data keys of one moment: a draft that is replaced in between would otherwise be in neither.
+    /// Snapshots the database and data keys together. A draft replaced between two separate snapshots would be lost.
     fn snapshot_with_keys(&self) -> Result<PathBuf> {
         let snapshot = self.snapshot_path();
         let take =
@@ -102,7 +101,7 @@ impl Store {
         Ok(snapshot)
     }
 
-    /// Adds the rows and files of one moment in PostgreSQL, and leaves the data keys of that moment in the snapshot folder.
+    /// Adds the rows and files of a PostgreSQL snapshot, and writes its data keys to the snapshot directory.
     fn export(&self, databases: &Databases, writer: &mut Writer<'_>) -> Result<()> {
         let snapshot = match self.keys.data_keys.get() {
             Some(keys) => keys.frozen(|_| Snapshot::begin(databases))?,
@@ -134,7 +133,7 @@ impl Store {
         remove(&self.snapshot_path())
     }
 
-    /// Beside the database, so that its files can be linked.
+    /// Next to the database, so that files can be hard-linked.
     fn snapshot_path(&self) -> PathBuf {
         self.path().with_extension("snapshot")
     }
@@ -157,7 +156,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Takes a file of rows into the pool, unless it is there.
+    /// Adds a file of rows to the pool, unless it is already there.
     fn add_rows(&mut self, name: String, content: &[u8]) -> Result<()> {
         let hash = aws_lc_rs::digest::digest(&SHA256, content);
         let hash = hash.as_ref().try_into().map_err(|_| StoreError::Inconsistent { what: "digest" })?;
@@ -188,7 +187,7 @@ impl Writer<'_> {
     }
 
     fn add_folder(&mut self, from: &Path, name: &str) -> Result<()> {
-        // RocksDB writes its options anew at every start, and they would be the largest part of a small backup.
+        // RocksDB writes its options again at every start, and they would be the largest part of a small backup.
         for (file, path) in files_in(from)?.into_iter().filter(|(file, _)| !file.starts_with("OPTIONS-")) {
             let file = format!("{name}/{file}");
             let is_final = path.extension().is_some_and(|extension| extension == "sst" || extension == "blob");
@@ -199,7 +198,7 @@ impl Writer<'_> {
         if folder.exists() { sync_folder(&folder) } else { Ok(()) }
     }
 
-    /// Takes a file that will never change into the pool, unless it is there.
+    /// Adds an immutable file to the pool, unless it is already there.
     fn share(&mut self, path: &Path, name: String) -> Result<BackedUpFile> {
         let bytes = fs::metadata(path).map_err(StoreError::io(path))?.len();
         let file = BackedUpFile { name, bytes, digest: digest(path)?, place: Place::Pool };
@@ -213,7 +212,7 @@ impl Writer<'_> {
         if new.exists() {
             fs::remove_file(&new).map_err(StoreError::io(&new))?;
         }
-        // Another file system takes a copy.
+        // Hard links fail across file systems.
         if fs::hard_link(path, &new).is_err() {
             copy_synced(path, &new)?;
         }

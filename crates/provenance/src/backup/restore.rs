@@ -1,4 +1,4 @@
-//! Bringing a backup back: every file is compared with the manifest before the database takes its place.
+//! Restoring a backup. Every file is verified against the manifest before the database is moved into place.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -13,7 +13,7 @@ use crate::error::StoreError;
 use crate::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
 use crate::schema::SCHEMA_VERSION;
 
-/// Folders that a backup may hold. A foreign one could otherwise bring a fence of its own.
+/// Directories allowed in a backup. Without this list, a crafted backup could overwrite the fence.
 const FOLDERS: [&str; 8] =
     ["db", rows::FOLDER, "erase", "roster", "keys", "national", "software-keys", "former-software-keys"];
 
@@ -21,39 +21,39 @@ const FOLDERS: [&str; 8] =
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    /// No folder with a whole manifest.
+    /// No backup with a valid manifest was found.
     #[error("there is no complete backup in `{}`", directory.display())]
     Absent {
-        /// Where it was looked for.
+        /// The directory that was searched.
         directory: PathBuf,
     },
-    /// Something is in the place.
-    #[error("`{}` is there already and is not overwritten\nhint: move it away first; keep it until the node runs again", path.display())]
+    /// The destination already exists.
+    #[error("`{}` already exists and is not overwritten\nhint: move it away first; keep it until the node runs again", path.display())]
     Occupied {
-        /// What would be overwritten.
+        /// The existing path.
         path: PathBuf,
     },
-    /// It belongs to a hub of another consortium.
+    /// The backup belongs to another consortium.
     #[error("the backup belongs to consortium `{found}`, this hub does not")]
     OtherConsortium {
-        /// Whose it is.
+        /// The backup's consortium.
         found: ConsortiumId,
     },
-    /// The directory holds a fence, so that it is a copy of a data directory and no backup.
-    #[error("`{}` holds a fence, which must never go back: with it the node would not notice that it was restored\nhint: delete the fence there, and use `cresset backup` the next time", directory.display())]
+    /// The directory contains a fence, so it is a copy of a data directory, not a backup.
+    #[error("`{}` contains a fence file, which would keep the node from noticing that it was restored\nhint: delete the fence there, and use `cresset backup` the next time", directory.display())]
     Fence {
         /// The directory.
         directory: PathBuf,
     },
-    /// A file is not the one that was backed up.
+    /// A file is missing or does not match the manifest.
     #[error(
         "`{file}` of the backup is missing or damaged\nhint: use another backup; an earlier one may share this file"
     )]
     Damaged {
-        /// Its name.
+        /// The file name.
         file: String,
     },
-    /// The disk, or a newer schema.
+    /// A storage error, or the backup has a newer schema.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -76,7 +76,7 @@ pub fn latest(directory: &Path) -> Result<(String, BackupManifest), RestoreError
 /// Restores a backup of this consortium below `data_dir`: [`Staged::new`], then [`Staged::commit`]. Returns the manifest.
 ///
 /// # Errors
-/// A [`RestoreError`]; then the database has not taken its place.
+/// A [`RestoreError`]. The database is then not installed.
 pub fn restore(
     directory: &Path,
     name: Option<&str>,
@@ -86,7 +86,7 @@ pub fn restore(
     Ok(Staged::new(directory, name, data_dir, consortium)?.commit()?.manifest)
 }
 
-/// A verified copy of a backup that is not in its place yet. Dropping it deletes the copy.
+/// A verified copy of a backup that is not installed yet. Dropping it deletes the copy.
 #[derive(Debug)]
 pub struct Staged {
     manifest: BackupManifest,
@@ -95,17 +95,17 @@ pub struct Staged {
     faulty_key_files: Vec<PathBuf>,
 }
 
-/// What a restore did.
+/// The result of a restore.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Restored {
     /// Manifest of the backup.
     pub manifest: BackupManifest,
-    /// Folders and files of the data directory that differ from the backup and stayed as they were.
+    /// Directories and files of the data directory that differ from the backup and stayed as they were.
     pub kept: Vec<String>,
     /// Whether the data keys came from the backup.
     pub data_keys: bool,
-    /// Where an `erase/` was moved that lacked keys of the backup.
+    /// Where the existing `erase/` was moved, if it lacked keys that the backup has.
     pub replaced_keys: Option<PathBuf>,
     /// Missing or damaged files of the backup's data keys. Some objects may be unreadable.
     pub faulty_key_files: Vec<PathBuf>,
@@ -170,12 +170,12 @@ impl Staged {
         &self.manifest
     }
 
-    /// The verified copy of a folder, for those whose place is outside the data directory. It may not exist.
+    /// The path of a staged directory, which may not exist. For directories that belong outside the data directory.
     pub fn folder(&self, name: &str) -> PathBuf {
         self.staging.join(name)
     }
 
-    /// Moves the backup into its place. What the data directory has that is newer stays.
+    /// Installs the backup. Newer files in the data directory are kept.
     ///
     /// # Errors
     /// I/O errors; the database comes last, so that the restore can be repeated.
@@ -188,7 +188,7 @@ impl Staged {
             faulty_key_files: Vec::new(),
         };
         for name in ["roster", "keys"] {
-            // In use since the backup: a file that it lacks was removed on purpose.
+            // If the directory has changed since the backup, a missing file was removed on purpose.
             if self.differing(name)?.is_empty() {
                 self.add_missing(name)?;
             } else {
@@ -203,7 +203,7 @@ impl Staged {
         Ok(restored)
     }
 
-    /// Keys that survived on the disk are preferred: they know what was erased since the backup.
+    /// Prefers keys that survived on disk, because they reflect erasures since the backup.
     fn place_data_keys(&self, restored: &mut Restored) -> Result<(), StoreError> {
         let staged = self.folder("erase");
         let live = self.data_dir.join("erase");
@@ -227,7 +227,7 @@ impl Staged {
         self.move_in("erase")
     }
 
-    /// Files in a folder of the data directory that the backup lacks or has otherwise.
+    /// Files in a subdirectory of the data directory that are missing from the backup or differ from it.
     fn differing(&self, name: &str) -> Result<Vec<String>, StoreError> {
         let mut files = files_in(&self.data_dir.join(name))?;
         files.retain(|(file, path)| digest(path).ok() != digest(&self.folder(name).join(file)).ok());

@@ -1,6 +1,6 @@
-//! The rows of a store in PostgreSQL as the files of a backup, and back.
+//! Converts between the rows of a PostgreSQL store and backup files.
 //!
-//! A file ends after a row that its key selects. An unchanged range of rows so gives the same file in every backup, and is kept once.
+//! File boundaries depend on row keys, so an unchanged range yields the same file in every backup and is stored once.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::files::{create_private, remove};
 use crate::postgres::Snapshot;
 use crate::schema::Cf;
 
-/// The folder of these files in a manifest.
+/// The directory of these files in a manifest.
 pub(super) const FOLDER: &str = "rows";
 const FILE_BYTES_MEAN: usize = 2 << 20;
 /// A file ends with the row that exceeds this.

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::record::{ObjectRecord, ObjectStatus};
 use crate::schema::{Cf, range_end};
 
-/// Records of one object that [`Catalog::currents`] reads from the oldest on.
+/// Number of records per object that [`Catalog::currents`] reads in its batch, oldest first.
 const VERSIONS_AT_ONCE: usize = 8;
 
 /// The state of an object, decided by its newest version. Versions that are held for review or were dropped do not count.
@@ -18,7 +18,7 @@ pub enum Current {
     Live(ObjectRecord),
     /// The newest version was withdrawn or erased. No older version takes its place.
     Withdrawn(ObjectRecord),
-    /// No version counts.
+    /// There is no version, apart from held or dropped ones.
     Absent,
 }
 
@@ -103,7 +103,7 @@ impl Catalog {
         Ok(records)
     }
 
-    /// One record for each version that counts, oldest first. The last one decides [`Catalog::current`].
+    /// One record per version that is not held or dropped, oldest first. The last one determines [`Catalog::current`].
     pub fn version_history(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let mut records = self.object_records(uuid)?;
         records.retain(counts);
@@ -119,7 +119,7 @@ impl Catalog {
         rows.map(|row| self.as_it_counts(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
-    /// The records of the objects from a uuid on, whatever their status: `limit` of them, and the rest of the last object.
+    /// Returns `limit` records of any status starting at `from`, plus the remaining records of the last object.
     pub fn records_from(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectRecord>> {
         let mut records: Vec<ObjectRecord> = Vec::new();
         for row in self.db.scan(Cf::Object, &[], Some(from.as_bytes())) {
@@ -138,7 +138,7 @@ impl Catalog {
         Ok(records.iter().any(|other| counts(other) && other.origin != record.origin))
     }
 
-    /// An admitted object whose leaf turned out to stand behind a fork is held, without a word written about each.
+    /// Reports an admitted record as held if its leaf is past a fork. The stored record is not rewritten.
     pub(crate) fn as_it_counts(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if record.standing == ObjectStatus::Admitted
             && self.logs.is_behind_fork(&record.object.log, record.object.index)?
@@ -153,8 +153,7 @@ fn counts(record: &ObjectRecord) -> bool {
     !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped)
 }
 
-/// Among the records of one version a withdrawal wins, then the fullest view: after a restore, an own object may be here as the
-/// views that other hubs had of it.
+/// Within a version, a withdrawal ranks highest, then the fullest view. A restored hub may hold several views of its own object.
 fn rank(record: &ObjectRecord) -> impl Ord + use<> {
     (record.object.version, record.standing == ObjectStatus::Withdrawn, record.units, record.object.index)
 }

@@ -15,11 +15,11 @@ use crate::error::{Result, StoreError};
 use crate::record::{ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key};
 
-/// Terms of one object: 200,000 indicators with five terms each. An object with more matches every query.
+/// Maximum terms per object: 200,000 indicators with five terms each. An object with more matches every query.
 const TERMS_MAX: usize = 1 << 20;
 /// The terms of larger objects are read one row at a time.
 const BATCHED_UNITS_MAX: u64 = 1_024;
-/// Counts the changes to what objects are found by. Revision 1 adds words, topics and sectors.
+/// Incremented when the set of indexed terms changes. Revision 1 adds words, topics and sectors.
 const REVISION: u8 = 1;
 const TERM_BYTES: usize = 8;
 const UUID_BYTES: usize = 16;
@@ -28,11 +28,11 @@ const UUID_BYTES: usize = 16;
 const DETAILS_ROW: u8 = 0;
 const TERMS_ROW: u8 = 1;
 
-/// What the caller knows about an object's content. Stored with [`crate::NewPayload::with_entry`].
+/// The summary and index terms of an object. Stored with [`crate::NewPayload::with_entry`].
 #[derive(Debug)]
 pub struct CatalogEntry {
     terms: Vec<u64>,
-    /// Those of them that may go into runs.
+    /// The terms that may share an index row with other objects (see `runs`).
     common: Vec<u64>,
     has_overflowed: bool,
     modified: u64,
@@ -40,7 +40,7 @@ pub struct CatalogEntry {
 }
 
 impl CatalogEntry {
-    /// An entry without terms. `modified` is the object's last change in seconds; it counts as no less than the object's version.
+    /// Creates an entry without terms. `modified` is the last change in seconds, and is raised to the object's version if lower.
     pub fn new(summary: Vec<u8>, modified: u64) -> Self {
         Self {
             terms: Vec::new(),
@@ -102,7 +102,7 @@ impl CatalogEntry {
     }
 }
 
-/// What is stored about a version, encrypted under its data key.
+/// The title and summary of a version, stored encrypted under its data key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Details {
@@ -130,20 +130,19 @@ impl Details {
     }
 }
 
-/// An entry as it is stored.
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct StoredEntry {
-    /// Ascending, big-endian. The id of its runs follows, if it is in any.
+    /// Ascending, big-endian. Followed by a run id if the entry is part of any run.
     #[cbor(n(0), with = "minicbor::bytes")]
     terms: Vec<u8>,
     /// Encrypted [`Details`]; empty if there are none.
     #[cbor(n(1), with = "minicbor::bytes")]
     details: Vec<u8>,
-    /// The terms that may go into runs, until it is stored.
+    /// The terms that may share an index row. Only set until the entry is stored.
     #[n(2)]
     common: Option<ByteVec>,
-    /// The [`REVISION`] that made it, until it is stored.
+    /// The [`REVISION`] that created the entry. Only set until the entry is stored.
     #[n(3)]
     revision: Option<u8>,
 }
@@ -165,12 +164,11 @@ impl StoredEntry {
         decode_terms(&self.terms).next() == Some(UNINDEXED)
     }
 
-    /// Whether damage took the details of an indexed version.
     pub(crate) fn has_lost_details(&self) -> bool {
         self.details.is_empty() && !self.is_unindexed()
     }
 
-    /// Writes it with single postings. Runs that it is in stay as they are.
+    /// Writes the entry with one posting per term. Existing runs are unchanged.
     pub(crate) fn put(&self, batch: &mut Batch<'_>, key: &Key) {
         self.put_rows(batch, key, &self.terms);
         decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting(term, key.as_ref()), []));
@@ -197,7 +195,7 @@ pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) {
         for (key, entry) in entries {
             let is_in_run = |term: u64| runs.has(term) && has_term(entry.common(), Term { first: term, last: term });
             let id: &[u8] = if decode_terms(entry.common()).any(is_in_run) { &runs.id } else { &[] };
-            // An entry that waited in the durable queue across an upgrade lacks the terms that stored ones are given then.
+            // An entry that was queued across an upgrade lacks the terms that the upgrade added to stored entries.
             let is_outdated = entry.revision != Some(REVISION) && !entry.is_unindexed();
             let marker = encode_terms(is_outdated.then_some(UNINDEXED).as_slice());
             entry.put_rows(batch, key, &[marker.as_slice(), split_terms(&entry.terms).0.as_flattened(), id].concat());
@@ -205,7 +203,7 @@ pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) {
             singles.extend(terms.filter(|term| !is_in_run(*term)).map(|term| (term, *key)));
         }
     }
-    // Neighbouring keys are inserted on a path that is in the processor's cache.
+    // Inserting in key order makes better use of the CPU cache.
     singles.sort_unstable_by_key(|(term, _)| *term);
     singles.into_iter().for_each(|(term, key)| batch.put(Cf::Index, posting(term, key.as_ref()), []));
 }
@@ -223,7 +221,7 @@ pub(crate) fn delete(batch: &mut Batch<'_>, key: &Key) -> Result<()> {
     Ok(())
 }
 
-/// Takes a version out of its runs, and deletes its single postings except those in `kept`. These name only the uuid, so those of other versions stay, too.
+/// Removes a version from its runs and deletes its single postings, except those in `kept` or shared with other versions.
 fn delete_postings(batch: &mut Batch<'_>, key: &Key, kept: &[u8]) -> Result<()> {
     let db = batch.db();
     let own = row_key(TERMS_ROW, key);
@@ -257,9 +255,6 @@ fn remove_terms(terms: &mut Vec<u64>, row: &[u8]) {
 
 impl Catalog {
     /// The title and summary of a version. `None` if it was erased or its data key is lost.
-    ///
-    /// # Errors
-    /// The database's, I/O errors.
     pub fn details(&self, record: &ObjectRecord) -> Result<Option<Details>> {
         let Some(id) = record.data_key else { return Ok(None) };
         let Some(sealed) = self.db.get(Cf::Summary, details_key(&self.logs.object_key(&record.object)?))? else {
@@ -274,7 +269,7 @@ impl Catalog {
         }
     }
 
-    /// The details and the data key of each version, in two reads. `None` where [`Catalog::details`] has to say what is wrong.
+    /// The details and data key of each version, in two reads. On `None`, call [`Catalog::details`] to learn the cause.
     pub(crate) fn unlock_each(&self, records: &[&ObjectRecord]) -> Result<Vec<Option<(Details, DataKey)>>> {
         let data_keys = self.keys.data_keys()?;
         let rows = records.iter().map(|record| Ok(details_key(&self.logs.object_key(&record.object)?)));
@@ -301,7 +296,7 @@ impl Catalog {
     /// Gives a stored version its title and entry, or replaces them. Does nothing if the version was erased. Not synced.
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] if its data key is lost, the database's.
+    /// [`StoreError::DataKeys`] if the data key is lost.
     pub fn set_catalog_entry(&self, object: &ObjectRef, title: String, entry: CatalogEntry) -> Result<()> {
         let (entry, summary) = entry.into_parts(object);
         let _commit = self.db.lock_commit();
@@ -321,11 +316,7 @@ impl Catalog {
         batch.commit_unsynced()
     }
 
-    /// Adds the terms of entries to those that stored versions have, and leaves the rest as it is. Skips a version that was erased or
-    /// replaced since its record was read. Not synced.
-    ///
-    /// # Errors
-    /// The database's.
+    /// Adds terms to stored versions. Skips a version that was erased or replaced since its record was read. Not synced.
     pub fn add_terms(&self, additions: &[(ObjectRecord, CatalogEntry)]) -> Result<()> {
         let keys = additions.iter().map(|(record, _)| self.logs.object_key(&record.object));
         let keys = keys.collect::<Result<Vec<_>>>()?;
@@ -354,10 +345,7 @@ impl Catalog {
         batch.commit_unsynced()
     }
 
-    /// Whether a version matches every query because it waits for its terms.
-    ///
-    /// # Errors
-    /// The database's.
+    /// Whether a version is not indexed yet, and so matches every query.
     pub fn is_unindexed(&self, object: &ObjectRef) -> Result<bool> {
         Ok(StoredEntry::read(&self.db, &self.logs.object_key(object)?)?.is_some_and(|entry| entry.is_unindexed()))
     }
@@ -385,7 +373,7 @@ impl Catalog {
         keys.seal_attached(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
     }
 
-    /// Those of the versions that have a term of each group, or whose terms are lost.
+    /// Keeps the records that have a term from each group, or whose terms are lost.
     pub(super) fn with_terms(&self, records: Vec<ObjectRecord>, groups: &[&[Term]]) -> Result<Vec<ObjectRecord>> {
         if groups.is_empty() {
             return Ok(records);
@@ -442,7 +430,7 @@ fn has_term(row: &[u8], term: Term) -> bool {
     first.is_some_and(|held| term.contains(u64::from_be_bytes(*held)))
 }
 
-/// Without the leaf's index, which an own object does not have yet when it is encrypted.
+/// Omits the leaf index, which is not yet known when this hub's own object is encrypted.
 fn details_context(object: &ObjectRef) -> Context {
     Context::new(&[b"details", object.uuid.as_bytes(), &object.version.0.to_be_bytes(), object.log.as_bytes()])
 }

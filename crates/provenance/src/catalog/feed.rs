@@ -1,6 +1,6 @@
 //! The change feed: one entry for each version that is stored, withdrawn or erased, in commit order. Entries never change.
 //!
-//! A row holds a run of entries, under the number of the last.
+//! Each row holds consecutive entries, keyed by the number of the last one.
 
 use aws_lc_rs::{constant_time, hmac};
 use cresset_protocol::ids::UnixSeconds;
@@ -15,7 +15,6 @@ use crate::schema::{Cf, Key, last_number};
 /// Text of [`Cursor::START`].
 const START: &str = "start";
 const TAG_BYTES: usize = 16;
-/// Records that one read fetches.
 const RECORDS_AT_ONCE: usize = 256;
 /// Kind, time and object key.
 const ENTRY_BYTES: usize = 1 + 8 + 36;
@@ -34,11 +33,11 @@ impl Cursor {
 /// What happened to a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// It was published here or admitted.
+    /// The version was published or admitted by this hub.
     Stored = 0,
-    /// It is no longer served.
+    /// The version is no longer served.
     Withdrawn = 1,
-    /// Its content was destroyed.
+    /// The version's content was destroyed.
     Erased = 2,
 }
 
@@ -57,7 +56,7 @@ impl ChangeKind {
 /// One entry of the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The position just after it.
+    /// The position just after this change.
     pub cursor: Cursor,
     /// What happened.
     pub kind: ChangeKind,
@@ -83,7 +82,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// Those of a row, in order.
+    /// Decodes the entries of a row, in order.
     fn all_of(row: Result<Row>) -> Vec<Result<Self>> {
         let entries = row.and_then(|(key, value)| {
             let (entries, rest) = value.as_chunks::<ENTRY_BYTES>();
@@ -132,7 +131,6 @@ fn head(db: &Db) -> Result<Position> {
     Ok(last.map(|entry| Position { number: entry.number, time: entry.time() }).unwrap_or_default())
 }
 
-/// The entries from a number on.
 fn entries_from(db: &Db, number: u64) -> impl Iterator<Item = Result<Entry>> {
     let entries = db.scan(Cf::Change, &[], Some(Key::number(number).as_ref())).flat_map(Entry::all_of);
     entries.skip_while(move |entry| entry.as_ref().is_ok_and(|entry| entry.number < number))
@@ -223,7 +221,7 @@ impl Catalog {
     /// A cursor for clients: encrypted with a synthetic IV, so the same position gives the same text and reveals nothing else.
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] without data keys, the database's.
+    /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn encode_cursor(&self, cursor: Cursor) -> Result<String> {
         if cursor == Cursor::START {
             return Ok(START.to_owned());
@@ -233,10 +231,10 @@ impl Catalog {
         Ok(HEXLOWER.encode(&[tag.as_slice(), &masked.to_be_bytes()].concat()))
     }
 
-    /// Reads what [`Catalog::encode_cursor`] made. `None` for any other text, and for a position that a restore or repair replaced.
+    /// Reverses [`Catalog::encode_cursor`]. `None` for invalid text, or a position that a restore or repair replaced.
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] without data keys, the database's.
+    /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn decode_cursor(&self, text: &str) -> Result<Option<Cursor>> {
         if text == START {
             return Ok(Some(Cursor::START));
@@ -248,7 +246,7 @@ impl Catalog {
         Ok(constant_time::verify_slices_are_equal(tag, &self.cursor_tag(cursor)?).is_ok().then_some(cursor))
     }
 
-    /// Covers the entry: after a restore the same number names another change, and a client would skip some without noticing.
+    /// The tag covers the entry. After a restore its number may refer to another change, and a client would silently skip some.
     fn cursor_tag(&self, cursor: Cursor) -> Result<[u8; TAG_BYTES]> {
         let entry = entries_from(&self.db, cursor.0).next().transpose()?.filter(|entry| entry.number == cursor.0);
         let bytes = entry.as_ref().map(|entry| entry.bytes.as_slice()).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Reading the index: for each term the uuids of the objects that have it.
 //!
-//! The single postings of a term are in uuid order and are read as far as a scan gets. Runs, and the postings of a range of terms or
-//! times, are not, and help only once all of them are read.
+//! A term's single postings are in uuid order, so a scan reads them lazily. Runs, and postings for a range of terms or times, are
+//! unordered and must be read completely before they can be used.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -15,14 +15,13 @@ use crate::db::KeyRange;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, range_end};
 
-/// Rows of a term that are read at first, for all terms of a query together, and at a time after that.
+/// Rows per term in the first read, which covers all terms of a query, and in each later read.
 const FIRST_ROWS: usize = 16;
 const ROWS: usize = 128;
-/// Terms whose first rows are read at a time.
 const TERMS_AT_ONCE: usize = 1_024;
 /// Postings that a group of terms holds in memory.
 const COLLECTED_MAX: usize = 1 << 20;
-/// Rows that are read for each object that a scan rejects, and the postings of a run that count as a row. Each costs about the same.
+/// Cost model: rejecting an object costs about as much as reading 64 rows, and a row as much as 16 postings of a run.
 const ROWS_PER_REJECTION: usize = 64;
 const POSTINGS_PER_ROW: usize = 16;
 /// Rows of ranges of terms, such as a network, that are read before a scan begins.
@@ -36,14 +35,13 @@ const AFTER_RUNS: ObjectUuid = ObjectUuid(1_u128.to_be_bytes());
 struct Postings {
     uuids: Vec<ObjectUuid>,
     rows: usize,
-    /// What is left of the range.
     rest: Option<KeyRange>,
 }
 
 /// The uuids of one term that are not consumed yet, ascending.
 struct List {
     buffer: VecDeque<ObjectUuid>,
-    /// Set while the index may have more of them.
+    /// Set while the index may have more uuids for the term.
     term: Option<Term>,
 }
 
@@ -61,18 +59,18 @@ impl List {
 
 /// The objects that have any of several terms, or a time within a range.
 ///
-/// While some of its unordered postings are unread, the group is *open*: the scan tests each object, and reads on whenever one fails. So
-/// a rare term is soon complete, and a common one fills a page without being read.
+/// A group is *open* while it has unread unordered postings. The scan then tests each object, and reads more postings after each
+/// mismatch. A rare term is thus soon read completely, while a common term fills a page without reading its postings.
 pub(super) struct Group {
     cf: Cf,
     /// Empty for a range of times, which the scan checks by itself.
     pub(super) terms: Vec<Term>,
     collected: Vec<ObjectUuid>,
     unread: Vec<KeyRange>,
-    /// Rows that were read beyond what rejections have paid for.
+    /// Rows read in excess of the budget, which grows with each rejected object.
     debt: usize,
     lists: Vec<List>,
-    /// No more than the first uuid of each list that has one.
+    /// A lower bound on the first uuid of each non-empty list.
     heads: BinaryHeap<Reverse<(ObjectUuid, usize)>>,
 }
 
@@ -100,7 +98,7 @@ impl Group {
         Ok(group)
     }
 
-    /// For a scan in another order than that of uuids, which no posting helps until all are read: see [`Self::into_uuids`].
+    /// A group for a scan that is not in uuid order, and so needs all postings before using any. See [`Self::into_uuids`].
     pub(super) fn unordered(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
         let terms = with_markers(terms);
         let mut group = Self::new(Cf::Index);
@@ -140,7 +138,7 @@ impl Group {
         !self.unread.is_empty()
     }
 
-    /// Reads as much as it cost to reject so many objects.
+    /// Reads more postings, at about the cost of testing `rejected` objects.
     pub(super) fn read_on(&mut self, catalog: &Catalog, rejected: usize) -> Result<()> {
         self.read(catalog, rejected * ROWS_PER_REJECTION)
     }
@@ -237,7 +235,7 @@ impl Catalog {
         Ok(found)
     }
 
-    /// As [`Catalog::candidates`] for single terms, but `None` for each that more than `limit` objects have. It reads no more than that.
+    /// Like [`Catalog::candidates`] for single terms, but stops with `None` for a term that matches more than `limit` objects.
     pub fn few_candidates(&self, terms: &[Term], limit: usize) -> Result<Vec<Option<Vec<ObjectUuid>>>> {
         let wildcards = self.read(Cf::Index, keys_of(Term::WILDCARDS), limit + 1)?.uuids;
         let mut found = Vec::with_capacity(terms.len());

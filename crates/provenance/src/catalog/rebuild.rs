@@ -13,12 +13,12 @@ const FEED_PROGRESS: &str = "catalog/feed";
 /// Size at which a batch is written.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Whether damage took a live version's entry.
+/// Whether a live version's catalog entry is missing or incomplete.
 pub(crate) fn lacks_entry(db: &Db, key: &Key) -> Result<bool> {
     Ok(StoredEntry::read(db, key)?.is_none_or(|entry| entry.has_lost_details()))
 }
 
-/// Writes the time index and the postings anew. A version without an entry becomes unindexed.
+/// Writes the time index and the postings again. A version without an entry becomes unindexed.
 pub(crate) fn indexes(db: &Db) -> Result<()> {
     // The old rows stay: a surplus posting only costs time, while an interrupted repair must not lose any.
     let mut batch = db.batch();

@@ -1,7 +1,7 @@
 //! Runs: one row of the index for all objects of a batch that share a term, such as their origin or a tag.
 //!
-//! Its key is the term, the nil uuid and the id of the batch, and its value has the uuids. Each of these objects has the id after its
-//! terms, which is how an erasure finds the rows. Values never get into runs.
+//! The key is the term, the nil uuid and the batch id; the value lists the uuids. Each object stores the batch id after its terms,
+//! so that an erasure can find the rows. Indicator values are never stored in runs.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::schema::{Cf, Key};
 pub(super) const OBJECTS_MAX: usize = 120;
 /// Objects with more terms stay out of runs: erasing one looks up a row for each of its terms.
 pub(super) const TERMS_MAX: usize = 512;
-/// Fewer postings stay single, because those are read in uuid order.
+/// Smaller sets are stored as single postings, which can be read in uuid order.
 const POSTINGS_MIN: usize = 4;
 
 /// Not a multiple of a term's length, so a row of terms shows whether it ends with one.
@@ -29,7 +29,8 @@ pub(super) struct Runs {
 }
 
 impl Runs {
-    /// From the key and the common terms of each object. The id is a digest of the keys, so a repeated batch writes the same rows.
+    /// Builds runs from each object's key and common terms. The id is a digest of the keys, so a repeated batch writes the same
+    /// rows.
     pub(super) fn new<'k>(objects: impl Iterator<Item = (&'k Key, impl Iterator<Item = u64>)>) -> Self {
         let mut hash = Context::new(&SHA256);
         let mut uuids = BTreeMap::<u64, Vec<u8>>::new();
@@ -41,7 +42,6 @@ impl Runs {
         Self { id: hash.finish().as_ref().first_chunk().copied().unwrap_or_default(), uuids }
     }
 
-    /// Whether there is a run for a term.
     pub(super) fn has(&self, term: u64) -> bool {
         self.uuids.contains_key(&term)
     }

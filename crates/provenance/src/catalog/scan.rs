@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::record::ObjectRecord;
 use crate::schema::Cf;
 
-/// Objects that a scan looks up at first, and at most. Each batch is twice the one before.
+/// Initial and maximum number of objects per batch. The size doubles with each batch.
 const FIRST_BATCH: usize = 4;
 const BATCH_MAX: usize = 256;
 /// A record that waited longer for a slow caller is looked up again: it may have been replaced or withdrawn.
@@ -26,18 +26,18 @@ const ANY_TIME: RangeInclusive<u64> = 0..=u64::MAX;
 pub struct Query<T = Term> {
     /// Media type.
     pub format: Option<String>,
-    /// Hubs of which one published it; empty for any.
+    /// Publishing hubs; empty for any.
     pub origins: Vec<HubId>,
-    /// When it was stored here, in seconds.
+    /// When the object was stored at this hub, in seconds.
     pub stored: RangeInclusive<u64>,
-    /// Its version.
+    /// Range of versions.
     pub versions: RangeInclusive<u64>,
     /// Earliest time of its last modification, in seconds.
     pub modified_since: u64,
-    /// Its uuid.
+    /// Range of uuids.
     pub uuids: RangeInclusive<ObjectUuid>,
-    /// It has a term of each group. Only this condition is approximate: hashes collide, older versions may count, and unindexed objects
-    /// match. No object that has the terms is missed.
+    /// The object must have a term from each group. Only this condition has false positives (hash collisions, older versions,
+    /// unindexed objects). It has no false negatives.
     pub terms: Vec<Vec<T>>,
 }
 
@@ -85,7 +85,7 @@ pub struct Scan<'a> {
 impl Catalog {
     /// Runs a query. The cost of a page depends on the page and on the rarest condition, not on the size of the store.
     pub fn scan(&self, query: Query) -> Result<Scan<'_>> {
-        // Times come first, so that a poll that finds nothing ends before it reads on in a common term.
+        // Check times first, so that an empty poll ends before it reads more postings of a common term.
         let mut groups = Vec::new();
         if query.stored != ANY_TIME {
             groups.push(Group::of_times(self, Cf::ObjectByTime, *query.stored.start(), *query.stored.end())?);

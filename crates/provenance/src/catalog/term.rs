@@ -72,7 +72,7 @@ impl Catalog {
     /// The hasher for this store's index.
     ///
     /// # Errors
-    /// [`crate::StoreError::DataKeys`] without data keys.
+    /// [`crate::StoreError::DataKeys`] if no data keys are attached.
     pub fn term_hasher(&self) -> Result<TermHasher<'_>> {
         Ok(TermHasher(&self.keys.data_keys()?.derived.index))
     }

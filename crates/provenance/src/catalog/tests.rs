@@ -319,7 +319,7 @@ fn a_later_check_finds_a_lost_payload_among_many_and_reads_no_other() {
     let key = |n| store.logs.object_key(&record(n, 1).object).unwrap();
     let mut batch = store.db.batch();
     batch.delete(Cf::Payload, key(555));
-    // Only decrypting would notice this.
+    // This damage is only detectable by decrypting.
     batch.put(Cf::Payload, key(300), [0; 40]);
     batch.commit().unwrap();
     assert_eq!(store.find_unreadable(|| true).unwrap().objects, 1);

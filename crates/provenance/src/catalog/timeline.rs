@@ -1,9 +1,8 @@
-//! Queries in the order of storing.
+//! Queries ordered by storage time.
 //!
-//! Postings are in uuid order, so there are two plans, which yield the same. While the candidates are many, a scan walks the time
-//! index and tests each object. Every object that fails pays for reading more postings, and once those of a term are all read, they
-//! rule objects out by their uuid alone. When walking has cost as much as reading the records of all candidates would, it does that
-//! and sorts them.
+//! Postings are in uuid order, so there are two equivalent plans. With many candidates, the scan walks the time index and tests
+//! each object, reading more postings after each mismatch. A fully read term then rules objects out by uuid alone. Once the walk
+//! has cost as much as loading all candidates would, the scan loads and sorts them instead.
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
@@ -18,12 +17,12 @@ use crate::schema::{Cf, Key};
 
 /// Keys of the time index that cost about as much as one record.
 const KEYS_PER_RECORD: usize = 8;
-/// So few candidates are sorted without any walking.
+/// Up to this many candidates are sorted without walking the time index.
 const FEW: usize = 256;
 /// Keys that are walked for one batch, and records that are read at a time for sorting.
 const KEYS_AT_ONCE: usize = 2_048;
 const RECORDS_AT_ONCE: usize = 1_024;
-/// Above the version, log and index that follow a position in a key of the time index.
+/// An upper bound for the version, log and index at the end of a time index key.
 const LAST_VERSION: [u8; 21] = [u8::MAX; 21];
 
 /// The order of a [`TimeScan`].
@@ -36,12 +35,12 @@ pub enum Direction {
     OldestFirst,
 }
 
-/// The place of an object in time. It says nothing about other objects.
+/// An object's position in time order. It reveals nothing about other objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// When its current version was stored here.
     pub stored: UnixSeconds,
-    /// Orders the objects of one second.
+    /// Breaks ties within a second.
     pub uuid: ObjectUuid,
 }
 
@@ -55,7 +54,7 @@ pub struct TimeScan<'a> {
     /// The objects that all other groups have, ascending. `None` while there is no such group.
     candidates: Option<Vec<ObjectUuid>>,
     plan: Plan<'a>,
-    /// Where the walk stands, and the keys that it has read.
+    /// The last position visited.
     last: Option<Position>,
     walked: usize,
 }
@@ -87,7 +86,7 @@ impl Position {
 }
 
 impl Catalog {
-    /// Runs a query in the order of storing, from the start or after a position.
+    /// Runs a query ordered by storage time, from the start or after a position.
     pub fn scan_by_time(&self, query: Query, direction: Direction, after: Option<Position>) -> Result<TimeScan<'_>> {
         let open = query.terms.iter().map(|terms| Group::unordered(self, terms)).collect::<Result<Vec<_>>>()?;
         let candidates = query.terms.iter().any(Vec::is_empty).then(Vec::new);
@@ -108,7 +107,7 @@ impl Catalog {
 }
 
 impl TimeScan<'_> {
-    /// Up to `limit` further objects; `None` at the end. A batch can be empty, so that a caller can give up between two.
+    /// Up to `limit` more objects; `None` at the end. A batch may be empty, which lets the caller cancel a long scan.
     pub fn next_batch(&mut self, limit: usize) -> Result<Option<Vec<ObjectRecord>>> {
         self.choose_plan()?;
         let Some(positions) = self.next_positions(limit.max(1))? else { return Ok(None) };

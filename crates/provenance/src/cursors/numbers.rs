@@ -16,8 +16,7 @@ const BATCH_MAX: usize = 1_024;
 const ATTEMPTS_MAX: u32 = 64;
 
 impl Cursors {
-    /// Gives each UUID the first of its candidate ids that no other UUID has, and returns those that did not get their first
-    /// candidate. Repeating the call returns the same and writes nothing.
+    /// Assigns each UUID its first free candidate id, and returns those that did not get their first candidate. Idempotent.
     pub fn claim_numbers(
         &self,
         uuids: &[ObjectUuid],

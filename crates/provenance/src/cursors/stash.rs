@@ -8,9 +8,6 @@ use crate::error::Result;
 
 impl Cursors {
     /// Stores content durably under the name of a cursor. Discard earlier content of that name first.
-    ///
-    /// # Errors
-    /// I/O errors and the database's.
     pub fn stash(&self, name: &str, content: &[u8]) -> Result<()> {
         let encrypted = self.keys.data_keys()?.encrypt(&[(name.as_bytes(), content)])?;
         let row = |(key, ciphertext): (DataKeyId, Vec<u8>)| [key.0.to_be_bytes().to_vec(), ciphertext].concat();
@@ -18,9 +15,6 @@ impl Cursors {
     }
 
     /// Stashed content; `None` if there is none, or if its key is gone.
-    ///
-    /// # Errors
-    /// I/O errors and the database's.
     pub fn stashed(&self, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>> {
         let Some(row) = self.cursor(name)? else { return Ok(None) };
         let Some((key, ciphertext)) = split(&row) else { return Ok(None) };
@@ -30,7 +24,7 @@ impl Cursors {
     /// Destroys stashed content.
     ///
     /// # Errors
-    /// I/O errors and the database's; the call can be repeated.
+    /// An I/O or database error; the call can be repeated.
     pub fn discard_stashed(&self, name: &str) -> Result<()> {
         let Some(row) = self.cursor(name)? else { return Ok(()) };
         // After a loss of `erase/`, the number may be that of another object's key.

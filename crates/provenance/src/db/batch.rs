@@ -13,19 +13,18 @@ use crate::error::Result;
 use crate::postgres::{Durability, Tables, Writes};
 use crate::schema::{Cf, range_end};
 
-/// One atomic change.
 pub(crate) struct Batch<'a> {
     db: &'a Db,
     writes: Pending<'a>,
     rows: usize,
-    /// Pieces that get a row with it.
+    /// Pieces that a row of this batch refers to.
     named: Vec<Arc<Loose>>,
     deletes_pieces: bool,
-    /// The last row that it adds to the change feed.
+    /// The last change feed entry that this batch adds.
     pub(crate) last_change: Option<Position>,
-    /// Keys of the catalog entries that it deletes: a batch cannot read its own writes.
+    /// Keys of deleted catalog entries, tracked because a batch cannot read its own writes.
     pub(crate) deleted_entries: BTreeSet<Vec<u8>>,
-    /// The runs of postings that it shortens, as it leaves them.
+    /// The new contents of the posting runs that this batch shortens.
     pub(crate) rewritten_runs: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Keys of the family `large` that are known to have no row.
     pub(crate) without_pieces: BTreeSet<Vec<u8>>,
@@ -77,7 +76,6 @@ impl Db {
 }
 
 impl<'a> Batch<'a> {
-    /// Size of what it writes.
     pub(crate) fn bytes(&self) -> usize {
         match &self.writes {
             Pending::Embedded(_, writes) => writes.size_in_bytes(),
@@ -105,12 +103,12 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// What it is written to, without its own changes.
+    /// The target database. Reads do not see this batch's changes.
     pub(crate) const fn db(&self) -> &'a Db {
         self.db
     }
 
-    /// Says that a row of it names these pieces: they are no longer deleted with their handle.
+    /// Records that a row of this batch refers to `pieces`, so that dropping their handle no longer deletes them.
     pub(crate) fn names(&mut self, pieces: &Pieces) {
         self.named.extend(pieces.loose.clone());
     }
@@ -135,14 +133,12 @@ impl<'a> Batch<'a> {
         self.write(Commit::Synced)
     }
 
-    /// Writes everything; a crash may lose it, but never a part of it. For what can be fetched or computed again, and for
-    /// making room: it needs half the free room only.
+    /// Commits atomically without syncing, for data that can be recreated. Needs only half the disk reserve, so it can free space.
     pub(crate) fn commit_unsynced(self) -> Result<()> {
         self.write(Commit::Unsynced)
     }
 
-    /// Writes past RocksDB's write-ahead log: a crash loses it unless its family was flushed since. For large values, which would be
-    /// written twice.
+    /// Bypasses RocksDB's write-ahead log, to avoid writing large values twice. A crash before the next flush loses the batch.
     pub(crate) fn commit_unlogged(self) -> Result<()> {
         self.write(Commit::Unlogged)
     }
@@ -170,7 +166,7 @@ impl<'a> Batch<'a> {
             db.notify_change();
         }
         if deletes_pieces {
-            // They are large: their room is given back at once. The tables, which are all that is read for it, are small.
+            // Pieces are large, so reclaim their space at once. Compaction only reads the small table files.
             db.compact(Cf::Piece, &[]);
         }
         Ok(())

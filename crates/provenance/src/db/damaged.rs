@@ -1,4 +1,4 @@
-//! A database with damaged files: single wrong bytes are put right, and what stays unreadable is left out of a copy.
+//! Repairs damaged database files by correcting single-byte errors and copying the rows that are still readable.
 
 use std::path::{Path, PathBuf};
 
@@ -11,15 +11,15 @@ use crate::error::{Result, StoreError};
 use crate::rot::{self, CorrectedByte};
 use crate::schema::Cf;
 
-/// A stretch of keys that could not be read.
+/// A range of keys that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hole {
     pub(crate) family: Cf,
-    /// Last key before it; none at the beginning of the family.
+    /// Last key before the range; `None` at the start of the column family.
     pub(crate) after: Option<Vec<u8>>,
-    /// First key after it; none at the end of the family.
+    /// First key after the range; `None` at the end of the column family.
     pub(crate) before: Option<Vec<u8>>,
-    /// RocksDB's words.
+    /// RocksDB's error message.
     pub(crate) detail: String,
 }
 
@@ -30,23 +30,22 @@ impl Hole {
     }
 }
 
-/// What was done to damaged files.
+/// The result of repairing damaged files.
 #[derive(Debug, Default)]
 pub(crate) struct Mended {
     pub(crate) corrected: Vec<CorrectedByte>,
     pub(crate) holes: Vec<Hole>,
-    /// Rows are gone without a hole that tells where: the database opened only after damaged records were skipped.
+    /// The database only opened after skipping damaged records, so unknown rows may be missing.
     pub(crate) skipped: bool,
     /// Where the damaged database is, if a copy took its place.
     pub(crate) set_aside: Option<PathBuf>,
 }
 
-/// Damage can hide behind damage: this many times is looked again.
+/// One correction can reveal more damage, so the repair runs up to this many rounds.
 const ROUNDS_MAX: usize = 64;
-/// Rows copied in one batch.
 const COPY_BYTES: usize = 4 << 20;
 
-/// Makes a database readable again. What was lost is in the answer. The caller holds its lock.
+/// Makes a database readable again, and reports what was lost. The caller holds the store lock.
 ///
 /// A sound database is read once and not changed.
 pub(crate) fn mend(path: &Path, options: &StoreOptions) -> Result<Mended> {
@@ -78,7 +77,7 @@ pub(crate) fn mend(path: &Path, options: &StoreOptions) -> Result<Mended> {
     }
     let refused = match Db::open(path, options) {
         Ok(_) => false,
-        // No damage: a copy would be as full, or taken from under somebody.
+        // Copying does not help if the disk is full or another process has the database open.
         Err(fault @ (StoreError::Locked { .. } | StoreError::DiskFull { .. })) => return Err(fault),
         Err(_) => true,
     };
@@ -89,7 +88,7 @@ pub(crate) fn mend(path: &Path, options: &StoreOptions) -> Result<Mended> {
     Ok(mended)
 }
 
-/// Copies what is readable and lets the copy take the database's place; returns where the damaged one is.
+/// Replaces the database with a copy of its readable rows. Returns the new path of the damaged database.
 fn replace_by_copy(path: &Path, options: &StoreOptions) -> Result<PathBuf> {
     let copy = path.with_extension("copy");
     if copy.exists() {
@@ -97,14 +96,14 @@ fn replace_by_copy(path: &Path, options: &StoreOptions) -> Result<PathBuf> {
     }
     Readable::open(path, options)?.copy_to(&Db::open(&copy, options)?)?;
     let io = |error: rustix::io::Errno| StoreError::io(path)(error.into());
-    // In one step: at no moment is there no database, which a start would take for a new hub.
+    // Swap atomically: a node that starts without a database would assume that it is a new hub.
     renameat_with(CWD, &copy, CWD, path, RenameFlags::EXCHANGE).map_err(io)?;
     let aside = rot::set_aside(path);
     std::fs::rename(&copy, &aside).map_err(StoreError::io(&aside))?;
     Ok(aside)
 }
 
-/// Opened for reading only, whatever state it is in.
+/// A possibly damaged database, opened read-only.
 struct Readable {
     inner: DB,
 }
@@ -146,7 +145,7 @@ impl Readable {
         target.flush()
     }
 
-    /// Shows every readable row of a family and returns the stretches between them that are not.
+    /// Calls `row` for each readable row of a column family, and returns the unreadable ranges.
     fn read(&self, cf: Cf, mut row: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<Vec<Hole>> {
         let Some(family) = self.inner.cf_handle(cf.name()) else { return Ok(Vec::new()) };
         let mut read = ReadOptions::default();
@@ -175,9 +174,9 @@ impl Readable {
     }
 }
 
-/// Moves to the first row after the damage that begins behind `last`, or to the end.
+/// Seeks to the first readable row after the damage that follows `last`, or to the end.
 ///
-/// Keys are numbers here: the smallest power of two that leads out of the damage is found first, then its edge bit by bit.
+/// Treats keys as numbers, and finds the end of the damage by exponential and then binary search.
 fn leave_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
     let mut is_readable = |position: &Position| {
         rows.seek(position.0);
@@ -196,7 +195,7 @@ fn leave_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
     }
 }
 
-/// A place among the keys of a family, by its first bytes.
+/// A position in the key space, given by a key's first bytes.
 #[derive(Clone, Copy)]
 struct Position([u8; Position::BYTES]);
 

@@ -19,7 +19,7 @@ const FILTERED_KEY_BYTES_MAX: usize = 64;
 pub(super) struct Rocks {
     inner: DB,
     path: PathBuf,
-    /// Free room without which writes are refused.
+    /// Writes are rejected if less disk space is free.
     reserve_bytes: u64,
 }
 
@@ -77,8 +77,7 @@ impl Rocks {
         self.inner.raw_iterator_cf_opt(self.family(cf), read)
     }
 
-    /// RocksDB has to find room for what it holds in memory: without it a write would neither succeed nor fail, but wait.
-    /// So writes are refused while there still is some.
+    /// Rejects writes before the disk is full, because they would hang once RocksDB cannot flush its memtables.
     pub(super) fn ensure_room(&self, commit: Commit) -> Result<()> {
         let needed = if commit == Commit::Unsynced { self.reserve_bytes / 2 } else { self.reserve_bytes };
         match statvfs(&self.path).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
@@ -154,7 +153,7 @@ pub(super) fn classify(error: &rocksdb::Error, path: &Path) -> StoreError {
     let path = path.to_owned();
     match error.kind() {
         rocksdb::ErrorKind::Corruption => StoreError::Damaged { detail },
-        // RocksDB gives the operating system's words only.
+        // RocksDB reports a full disk only in the message text.
         _ if detail.contains("No space left") => StoreError::DiskFull { path },
         rocksdb::ErrorKind::IOError if detail.contains("lock") && detail.contains("LOCK") => {
             StoreError::Locked { path }

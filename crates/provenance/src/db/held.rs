@@ -1,6 +1,6 @@
-//! Where the bytes of an envelope or payload are: in a row of their own family, or in pieces that a row of the family `large` names.
+//! An envelope or payload is stored either as one row of its own column family, or as pieces referenced from the family `large`.
 //!
-//! The two never share a family, so that no value, whoever made it, can pass for a name of pieces.
+//! Values and references never share a column family, so a crafted value cannot be mistaken for a reference.
 
 use minicbor::data::Type;
 use minicbor::decode::{Decode, Decoder, Error as DecodeError};
@@ -10,7 +10,7 @@ use crate::db::{Batch, Db, Pieces};
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key};
 
-/// Bytes of an envelope or payload: themselves, or what names their pieces.
+/// The bytes of an envelope or payload, either inline or as a reference to stored pieces.
 #[derive(Clone, Debug)]
 pub(crate) enum Held {
     Whole(Vec<u8>),
@@ -18,7 +18,7 @@ pub(crate) enum Held {
 }
 
 impl Held {
-    /// Octets, without what encryption at rest adds to pieces.
+    /// Length in bytes, excluding the encryption overhead of pieces.
     pub(crate) const fn len(&self) -> u64 {
         match self {
             Self::Whole(bytes) => bytes.len() as u64,
@@ -47,7 +47,7 @@ impl<'b, C> Decode<'b, C> for Held {
 }
 
 impl Db {
-    /// What belongs to a key of `envelope` or `payload`.
+    /// Reads the value, or the reference to its pieces, at a key of `envelope` or `payload`.
     pub(crate) fn held(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Held>> {
         match self.get(cf, &key)? {
             Some(bytes) => Ok(Some(Held::Whole(bytes))),
@@ -55,7 +55,6 @@ impl Db {
         }
     }
 
-    /// Whether anything belongs to it.
     pub(crate) fn holds(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
         Ok(self.contains(cf, &key)? || self.contains(Cf::Large, large_key(cf, key)?)?)
     }
@@ -76,7 +75,7 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// Puts bytes at a key of `envelope` or `payload`, in the place of what was there.
+    /// Stores a value at a key of `envelope` or `payload`, replacing any previous one.
     pub(crate) fn hold(&mut self, cf: Cf, key: impl AsRef<[u8]>, held: &Held) -> Result<()> {
         let large = large_key(cf, &key)?;
         let former: Option<Pieces> =
@@ -94,7 +93,7 @@ impl Batch<'_> {
                 self.names(pieces);
             }
         }
-        // A flush that is repeated brings the same pieces again.
+        // A retried flush stores the same pieces again.
         let is_same = |former: &Pieces| matches!(held, Held::Pieces(pieces) if pieces.id == former.id);
         if let Some(former) = former.filter(|former| !is_same(former)) {
             self.delete_pieces(&former.id);
@@ -102,7 +101,7 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// Deletes what belongs to a key of `envelope` or `payload`.
+    /// Deletes the value at a key of `envelope` or `payload`, including its pieces.
     pub(crate) fn let_go(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<()> {
         if let Some(pieces) = self.db().named_pieces(cf, &key)? {
             self.delete(Cf::Large, large_key(cf, &key)?);
@@ -112,7 +111,7 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// Takes bytes out of their place, for a row that gets them in the same batch.
+    /// Removes and returns a value but keeps its pieces, so that the same batch can store it under another key.
     pub(crate) fn move_out(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Held>> {
         let held = self.db().held(cf, &key)?;
         self.delete(Cf::Large, large_key(cf, &key)?);
@@ -121,7 +120,6 @@ impl Batch<'_> {
     }
 }
 
-/// The family, then the key there.
 fn large_key(cf: Cf, key: impl AsRef<[u8]>) -> Result<Key> {
     let family = match cf {
         Cf::Envelope => 0,
@@ -132,7 +130,7 @@ fn large_key(cf: Cf, key: impl AsRef<[u8]>) -> Result<Key> {
     Ok(Key::bytes(&[family]).then(key.as_ref()))
 }
 
-/// What such a key says.
+/// Splits a key made by `large_key` into the value's column family and key.
 pub(crate) fn owner(large_key: &[u8]) -> Option<(Cf, &[u8])> {
     match large_key.split_first()? {
         (0, key) => Some((Cf::Envelope, key)),

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::error::{Result, StoreError};
 
-/// Whoever holds it may open, change or replace a database. RocksDB's own lock is in the folder that a repair replaces.
+/// Required to open, change or replace a database. RocksDB's own lock is inside the directory that a repair replaces.
 pub(crate) struct StoreLock(#[expect(dead_code, reason = "held, not read")] File);
 
 impl StoreLock {

@@ -1,4 +1,4 @@
-//! The mark that keeps both copies of a migrated store from being used.
+//! A marker that lets only one of the two copies of a migrated store be used.
 
 use cresset_protocol::diagnostic::Problem;
 
@@ -6,10 +6,10 @@ use super::Db;
 use crate::error::{Result, StoreError};
 use crate::schema::Cf;
 
-/// Its row in `meta`.
+/// The marker's key in `meta`.
 pub(crate) const MOVE_KEY: &[u8] = b"migration";
 
-/// The part of a store in the migration with this random id.
+/// A store's role in a migration, with the migration's random id.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Move {
     /// An unfinished copy.
@@ -41,9 +41,9 @@ impl Db {
     pub(crate) fn refuse_if_moved(&self) -> Result<()> {
         let (message, hint) = match self.move_state()? {
             None => return Ok(()),
-            Some(Move::Arriving(_)) => ("it is an unfinished copy", "run `cresset migrate` again"),
+            Some(Move::Arriving(_)) => ("the store is an unfinished copy", "run `cresset migrate` again"),
             Some(Move::Left(_)) => (
-                "it was migrated to another back end, and this copy would fork the log",
+                "the store was migrated to another back end, and this copy would fork the log",
                 "set [storage] to that back end",
             ),
         };

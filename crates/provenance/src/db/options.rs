@@ -16,7 +16,7 @@ pub struct StoreOptions {
     pub memtable_bytes: usize,
     /// Open files.
     pub open_files: i32,
-    /// Free room on the disk below which writes are refused, so that what is in memory always finds a place.
+    /// Writes are rejected below this much free disk space, so that memtables can always be flushed.
     pub reserve_bytes: u64,
 }
 
@@ -29,10 +29,10 @@ impl Default for StoreOptions {
 /// Smaller values stay in the tree. An ordinary object of 1 kB is a blob, which compaction seldom rewrites.
 const BLOB_BYTES_MIN: u64 = 512;
 const BLOB_FILE_BYTES: u64 = 64 << 20;
-/// The oldest share of the blob files, out of which compaction moves what is still needed. Keys are random, so every compaction touches
-/// all these files; RocksDB's default of a quarter writes each blob several times. Most blobs expire in the order of their files anyway.
+/// The oldest fraction of blob files that compaction garbage-collects. Keys are random, so every compaction touches all of them,
+/// and RocksDB's default of 0.25 rewrites each blob several times. Most blobs expire in file order anyway.
 const BLOB_GC_AGE_CUTOFF: f64 = 0.05;
-/// Tables of pieces that may wait for being merged.
+/// Maximum number of level-0 tables of pieces before writes stall.
 const PIECE_TABLES_MAX: i32 = 10_000;
 /// A block larger than its shard never stays in the cache, and the filter of a full table has about 2 MB.
 const CACHE_SHARD_BITS: i32 = 1;
@@ -43,18 +43,18 @@ const MEMTABLE_FILTER_RATIO: f64 = 0.01;
 /// The newest format whose block checksums are those of the blocks alone, which `crate::rot` relies on.
 const TABLE_FORMAT: i32 = 5;
 
-/// For daily use: what is not whole is refused.
+/// Options for normal operation, which fail on corruption.
 pub(super) fn strict(options: &StoreOptions) -> Options {
     let mut db = common(options);
     db.create_if_missing(true);
     db.create_missing_column_families(true);
-    // A write that was never synced may be torn by a power cut; damage in front of the tail is refused.
+    // A power cut may tear the last unsynced write. Corruption earlier in the log is an error.
     db.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     db.set_paranoid_checks(true);
     db
 }
 
-/// For looking at a damaged database: whatever can be read is shown.
+/// Options for reading a damaged database, which skip corrupt records.
 pub(super) fn tolerant(options: &StoreOptions) -> Options {
     let mut db = common(options);
     db.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
@@ -109,7 +109,7 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     // Most keys are random, so each compaction of level 0 rewrites the whole next level: that must not be much larger than level 0.
     family.set_max_bytes_for_level_base(options.memtable_bytes as u64);
     if cf == Cf::Piece {
-        // Whoever writes large values flushes them, and its tables are few and small: nothing here is a reason to slow others down.
+        // Writers of large values flush by themselves and the tables are small, so this family should never stall other writes.
         family.set_write_buffer_size(options.memtable_bytes);
         family.set_level_zero_slowdown_writes_trigger(PIECE_TABLES_MAX);
         family.set_level_zero_stop_writes_trigger(PIECE_TABLES_MAX);
@@ -119,7 +119,7 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
         family.set_enable_blob_files(true);
         family.set_min_blob_size(BLOB_BYTES_MIN);
         family.set_blob_file_size(BLOB_FILE_BYTES);
-        // Pieces of a value are written and deleted together, and so are the files that hold them: nothing in them has to be saved.
+        // A value's pieces have their own blob files and are deleted together, so no garbage collection is needed.
         family.set_enable_blob_gc(cf != Cf::Piece);
         family.set_blob_gc_age_cutoff(BLOB_GC_AGE_CUTOFF);
         family.set_blob_compression_type(if cf == Cf::Audit {

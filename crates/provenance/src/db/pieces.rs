@@ -1,4 +1,4 @@
-//! The pieces of one value: rows under a random name, written one after the other and gone together.
+//! Stores a large value as numbered rows (pieces) under a random id.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,13 +10,13 @@ use crate::db::Db;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key};
 
-/// Octets of a piece before encryption at rest; only the last one is shorter.
+/// Size of a piece before encryption at rest. Only the last piece is shorter.
 pub(crate) const PIECE_BYTES: usize = 256 << 10;
 
-/// After so much a writer waits until it is on disk. Left to itself, RocksDB would make the writers of all families wait instead.
+/// A writer flushes after this many bytes. Otherwise RocksDB would stall the writers of all column families.
 const FLUSH_BYTES: usize = 4 << 20;
 
-/// Names the pieces of one value. Random, so that no two values share a name, whatever was lost or restored.
+/// Identifies the pieces of one value. Random, so that it stays unique after data loss or a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(transparent)]
 pub(crate) struct PiecesId(#[cbor(with = "minicbor::bytes")] [u8; Self::LEN]);
@@ -24,7 +24,6 @@ pub(crate) struct PiecesId(#[cbor(with = "minicbor::bytes")] [u8; Self::LEN]);
 impl PiecesId {
     const LEN: usize = 16;
 
-    /// The name that a key of the family begins with.
     pub(crate) fn of_key(key: &[u8]) -> Option<Self> {
         key.first_chunk().copied().map(Self)
     }
@@ -44,16 +43,16 @@ impl AsRef<[u8]> for PiecesId {
     }
 }
 
-/// What a row says of a value in pieces.
+/// A reference to a value that is stored in pieces.
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Pieces {
     #[n(0)]
     pub(crate) id: PiecesId,
-    /// Octets of the value, without what encryption at rest adds.
+    /// Length of the value in bytes, excluding encryption overhead.
     #[n(1)]
     pub(crate) len: u64,
-    /// Held while no row names them.
+    /// Deletes the pieces on drop, unless a row refers to them by then.
     #[cbor(skip)]
     pub(crate) loose: Option<Arc<Loose>>,
 }
@@ -75,7 +74,7 @@ impl Pieces {
     }
 }
 
-/// Pieces that no row names: deleted with the last handle of them.
+/// A guard that deletes pieces on drop if no row refers to them.
 pub(crate) struct Loose {
     db: Arc<Db>,
     id: PiecesId,
@@ -83,7 +82,7 @@ pub(crate) struct Loose {
 }
 
 impl Loose {
-    /// A row is about to name them. Should writing it fail, it may be on disk all the same: from here on only the next start can tell.
+    /// Disarms the guard before a referring row is written. A failed write may still reach disk, so the next start must clean up.
     pub(crate) fn is_being_named(&self) {
         self.is_deleted_on_drop.store(false, Ordering::Relaxed);
     }
@@ -97,7 +96,7 @@ impl Drop for Loose {
         let mut batch = self.db.batch();
         batch.delete_pieces(&self.id);
         if let Err(error) = batch.commit_unsynced() {
-            tracing::debug!(%error, "pieces that nobody needs stay until the next start");
+            tracing::debug!(%error, "cannot delete unused pieces; they are removed at the next start");
         }
     }
 }
@@ -108,7 +107,7 @@ impl std::fmt::Debug for Loose {
     }
 }
 
-/// Writes a value piece by piece. Dropped before its end, it leaves nothing behind.
+/// Writes a value piece by piece. Dropping an unfinished writer deletes the pieces.
 pub(crate) struct PieceWriter {
     loose: Arc<Loose>,
     count: u32,
@@ -118,7 +117,6 @@ pub(crate) struct PieceWriter {
 }
 
 impl PieceWriter {
-    /// Nothing is written yet.
     pub(crate) fn new(db: &Arc<Db>) -> Result<Self> {
         let loose = Loose { db: Arc::clone(db), id: PiecesId::random()?, is_deleted_on_drop: AtomicBool::new(false) };
         Ok(Self { loose: Arc::new(loose), count: 0, len: 0, waiting: Vec::new() })
@@ -129,10 +127,10 @@ impl PieceWriter {
         self.count
     }
 
-    /// Writes a piece of `len` octets in the form in which it is stored.
+    /// Writes a piece. `stored` is its form on disk, and `len` its length before encryption at rest.
     pub(crate) fn put(&mut self, len: usize, stored: &[u8]) -> Result<()> {
         let next = self.count.checked_add(1).ok_or(StoreError::Inconsistent { what: "number of pieces" })?;
-        // Before the piece: where this fails, it was not written, and is offered again.
+        // Flush first, so that on failure the piece is not written and the caller can retry.
         if self.waiting.len() >= FLUSH_BYTES / PIECE_BYTES {
             self.flush()?;
         }
@@ -140,7 +138,7 @@ impl PieceWriter {
             let Loose { db, id, is_deleted_on_drop } = &*self.loose;
             let mut batch = db.batch();
             is_deleted_on_drop.store(true, Ordering::Relaxed);
-            // A start finds the names by these rows, without reading a piece.
+            // This empty row lets start-up list the ids without reading any piece.
             batch.put(Cf::Piece, id, []);
             batch.commit_unlogged()?;
         }

@@ -12,7 +12,7 @@ use crate::schema::Cf;
 pub struct Prefetch(pub(crate) Vec<Arc<Set>>);
 
 impl Prefetch {
-    /// Holds the rows of both.
+    /// Combines two sets of prefetched rows.
     pub fn and(mut self, other: Self) -> Self {
         self.0.extend(other.0);
         self

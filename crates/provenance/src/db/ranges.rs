@@ -9,10 +9,9 @@ use crate::error::Result;
 use crate::postgres::Pages;
 use crate::schema::{Cf, range_end};
 
-/// The keys from the first up to, and without, the second.
+/// Start key (inclusive) and end key (exclusive).
 pub(crate) type KeyRange = (Vec<u8>, Vec<u8>);
 
-/// The rows of a range.
 pub(crate) enum Rows<'a> {
     Embedded(&'a Db, DBIterator<'a>),
     Postgres(Pages<'a>),

@@ -1,30 +1,30 @@
-//! What the database last complained about, so that status, metrics and the doctor can say it.
+//! Tracks the latest storage problem, for status, metrics and `cresset doctor`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use crate::error::{Result, StoreError};
 
-/// What keeps the database from working as it should.
+/// A storage problem that affects the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DiskTrouble {
-    /// The file system is full: reads work, writes are refused, and are taken again once there is room.
+    /// The file system is full. Reads work, and writes fail until space is freed.
     Full,
-    /// A file is damaged: what was in the damaged place is refused, everything else is served.
+    /// A file is damaged. Reading the damaged part fails; everything else is still served.
     Damaged {
-        /// RocksDB's words.
+        /// RocksDB's error message.
         detail: String,
     },
-    /// The disk refuses writes for another reason.
+    /// Writes fail for another reason.
     Refused {
-        /// RocksDB's words.
+        /// The error message.
         detail: String,
     },
 }
 
 #[derive(Default)]
 pub(super) struct Troubles {
-    /// Spares the lock while everything is well.
+    /// Avoids taking the lock while there is no problem.
     any: AtomicBool,
     state: Mutex<State>,
 }
@@ -32,12 +32,12 @@ pub(super) struct Troubles {
 #[derive(Default)]
 struct State {
     writing: Option<DiskTrouble>,
-    /// Stays until the database is opened again: a damaged place does not heal by being left alone.
+    /// Kept until the database is reopened, because damage needs a repair.
     damage: Option<DiskTrouble>,
 }
 
 impl Troubles {
-    /// A full disk comes first: it is what people can mend at once.
+    /// Reports write failures first, because an operator can fix a full disk at once.
     pub(super) fn current(&self) -> Option<DiskTrouble> {
         if !self.any.load(Ordering::Relaxed) {
             return None;

@@ -1,7 +1,7 @@
 //! Envelopes of other hubs, kept for relaying until their retention ends.
 //!
-//! An envelope whose object is stored here takes no room of its own: it is encrypted again from the payload when a peer asks
-//! for it. Its key is under the object's data key, so it can be relayed only for as long as the object can be read.
+//! If an envelope's object is stored, the envelope is not: it is re-encrypted from the payload when a peer requests it. Its key is
+//! encrypted under the object's data key, so it can only be relayed while the object is readable.
 
 use cresset_crypto::envelope::reencrypt;
 use cresset_protocol::envelope::EnvelopeHeader;
@@ -19,7 +19,7 @@ use crate::schema::{Cf, Key, LocalLog, last_number};
 /// First byte of the keys of [`Cf::EnvelopeExpiry`] that list the derived envelopes of one batch. Other keys start with a time.
 const RUN: u8 = 0xff;
 
-/// What an envelope is derived from: the object of this leaf.
+/// The leaf whose stored object an envelope is re-encrypted from.
 #[derive(Debug, Encode, Decode)]
 #[cbor(array)]
 pub(crate) struct Source {
@@ -31,12 +31,12 @@ pub(crate) struct Source {
     pub(crate) key: EnvelopeKey,
 }
 
-/// An envelope on its way into the store.
+/// Another hub's envelope, ready to be stored.
 pub(crate) struct Relayed {
     pub(crate) digest: HeaderDigest,
     pub(crate) expires: UnixSeconds,
     pub(crate) bytes: Held,
-    /// Stored in the place of the bytes.
+    /// If set, this is stored instead of the bytes.
     pub(crate) source: Option<Source>,
 }
 
@@ -78,7 +78,7 @@ impl Envelopes {
         Ok(())
     }
 
-    /// The bytes of an envelope that has a source. `None` once its object is erased, replaced or lost.
+    /// Re-encrypts an envelope from its stored object. `None` once that object is erased, replaced or lost.
     pub(super) fn derive(&self, digest: &HeaderDigest) -> Result<Option<Vec<u8>>> {
         let row = self.db.get_row::<StatusRow>(Cf::EnvelopeMeta, digest)?;
         let Some(source) = row.and_then(|row| row.source) else { return Ok(None) };
@@ -108,10 +108,10 @@ impl Envelopes {
         Ok(payload.and_then(|payload| reencrypt(&header, &key, &opening, payload)))
     }
 
-    /// Drops foreign envelopes whose retention has ended, and the oldest of the others until they take no more than
-    /// `bytes_max`. Stops at `limit`, or at the end of a batch of derived ones. Returns how many. They may come back.
+    /// Deletes other hubs' expired envelopes, then their oldest ones until at most `bytes_max` remain, and returns the count. Stops
+    /// at `limit`, but finishes a batch of derived envelopes. Deleted envelopes may be received again.
     pub fn expire_envelopes(&self, now: UnixSeconds, bytes_max: u64, limit: usize) -> Result<usize> {
-        // Own ones take room in the family too: only when all together take more is it worth counting.
+        // `bytes()` also counts this hub's envelopes, so it is a cheap upper bound.
         let mut surplus = if self.bytes() > bytes_max { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -136,7 +136,7 @@ impl Envelopes {
             let (digests, _) = digests.as_chunks::<{ HeaderDigest::LEN }>();
             for (digest, row) in digests.iter().zip(self.db.get_many(Cf::EnvelopeMeta, digests)?) {
                 let row = row.map(|row| decode_row::<StatusRow>(Cf::EnvelopeMeta, &row)).transpose()?;
-                // It may have been erased since, which must stay known, or received again.
+                // Keep the row if the envelope has since been erased or received again.
                 if row.is_some_and(|row| row.source.is_some() && row.expires <= Some(now)) {
                     batch.delete(Cf::EnvelopeMeta, digest);
                     dropped += 1;
@@ -148,12 +148,11 @@ impl Envelopes {
         Ok(dropped)
     }
 
-    /// Bytes of all foreign envelopes that take room.
     fn relayed_bytes(&self) -> Result<u64> {
         self.expiry_rows().map(|row| row.map(|(_, len)| last_number(&len).unwrap_or(0))).sum()
     }
 
-    /// One row for each of them, oldest first.
+    /// One row per relayed envelope whose bytes are stored, oldest first.
     fn expiry_rows(&self) -> impl Iterator<Item = Result<Row>> {
         let rows = self.db.scan(Cf::EnvelopeExpiry, &[], None);
         rows.take_while(|row| !matches!(row, Ok((key, _)) if key.first() == Some(&RUN)))

@@ -8,7 +8,7 @@ use super::{Context, DataKey, DataKeyId, DataKeys, damaged, segments, slot_conte
 use crate::error::Result;
 use crate::schema::{SLOTS_PER_SEGMENT, last_number};
 
-/// They need no file, so backups and a change of token cover them with the key-encryption key.
+/// Keys derived from the key-encryption key. They are not stored, so backups and token changes need not handle them.
 pub(crate) struct DerivedKeys {
     /// Hashes index terms.
     pub(crate) index: hmac::Key,
@@ -26,12 +26,11 @@ impl DerivedKeys {
 }
 
 impl DataKeys {
-    /// A key that was kept.
     pub(crate) fn stored(&self, id: DataKeyId) -> Result<DataKey> {
         self.unwrap_slot(id, &self.read_slot(id)?)
     }
 
-    /// Several keys that were kept, in one round trip to PostgreSQL. `None` for one that is erased or damaged.
+    /// Loads several keys in one round trip to PostgreSQL. `None` for an erased or damaged key.
     pub(crate) fn stored_many(&self, ids: &[DataKeyId]) -> Result<Vec<Option<DataKey>>> {
         let Some(rows) = self.rows.as_ref().filter(|_| !ids.is_empty()) else {
             return Ok(ids.iter().map(|id| self.stored(*id).ok()).collect());

@@ -1,8 +1,8 @@
-//! What a secret belongs to.
+//! Associated data for encryption at rest.
 
 use cresset_protocol::domain::AT_REST;
 
-/// Authenticated with a secret, so that it opens nowhere else.
+/// Associated data that binds a ciphertext to its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Context(Vec<u8>);
 
@@ -11,12 +11,12 @@ impl Context {
         Self(parts.concat())
     }
 
-    /// Of a secret in one row.
+    /// The associated data for an uncompressed secret stored in one row.
     pub(crate) fn whole(&self) -> Vec<u8> {
         self.associated_data(Layout::Whole, Encoding::Plain)
     }
 
-    /// No piece can pass for the whole, and no compressed plaintext for an uncompressed one.
+    /// Covers layout and encoding, so that a piece cannot be mistaken for a whole value, or compressed data for plain data.
     pub(super) fn associated_data(&self, layout: Layout, encoding: Encoding) -> Vec<u8> {
         let layout: &[u8] = if layout == Layout::Pieces { b"pieces" } else { b"" };
         let encoding: &[u8] = if encoding == Encoding::Lz4 { b"lz4" } else { b"" };
@@ -24,14 +24,12 @@ impl Context {
     }
 }
 
-/// Whether a ciphertext is all of a secret.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
     Whole,
     Pieces,
 }
 
-/// What was done to a plaintext before it was encrypted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Encoding {
     Plain,

@@ -1,7 +1,7 @@
 //! The LZ4 dictionary for data at rest: fields and values of MISP and STIX as views encode them. A small object names most
 //! of its fields only once, so it has little to refer back to without one.
 
-/// Part of the format on disk. Stored payloads cannot be read with any other, and new bytes may only go in front.
+/// Part of the disk format: stored payloads need these exact bytes. New bytes may only be prepended.
 pub(super) const DICTIONARY: &[u8] = b"\
     \x82\x81dtypeh\"bundle\"\x82\x81dtypek\"indicator\"\x82\x81lspec_versione\"2.1\"\x82\x81gcreatedx\x1a\"202\x82\
     \x81hmodifiedx\x1a\"202\x82\x81ncreated_by_ref\x82\x81kdescription\x82\x81lpattern_typef\"stix\"\x82\x81opattern\

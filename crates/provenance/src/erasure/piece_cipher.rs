@@ -1,4 +1,4 @@
-//! AES-256-GCM over one secret, whole or in pieces. Pieces are numbered as in STREAM: none can be left out, moved or taken for the last.
+//! AES-256-GCM over one secret, whole or in pieces. STREAM numbering detects missing or reordered pieces and truncation.
 
 use std::path::PathBuf;
 
@@ -17,7 +17,7 @@ const WHOLE_NONCE: [u8; NONCE_LEN] = [0; NONCE_LEN];
 /// For the key of the envelope that the secret came in. The nonces of pieces start with zeroes.
 const ENVELOPE_KEY_NONCE: [u8; NONCE_LEN] = [0xff; NONCE_LEN];
 
-/// Encrypts or opens one secret. Its key serves no other.
+/// Encrypts or decrypts one secret, with a key that is used for no other.
 pub(crate) struct PieceCipher {
     key: LessSafeKey,
     context: Context,
@@ -44,7 +44,7 @@ impl PieceCipher {
         plain.ok_or_else(|| damaged(&self.keys))
     }
 
-    /// Undoes [`PieceCipher::seal_whole`]. No row says whether it is compressed: only one of the two tries authenticates.
+    /// Reverses [`PieceCipher::seal_whole`]. The encoding is not stored, so both are tried; only one authenticates.
     pub(crate) fn open_whole(&self, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
         let open = |encoding, sealed| self.open_as(Layout::Whole, encoding, WHOLE_NONCE, sealed);
         let plain = open(Encoding::Lz4, sealed.clone()).or_else(|| open(Encoding::Plain, sealed));
@@ -89,12 +89,12 @@ impl PieceCipher {
 }
 
 impl DataKeys {
-    /// For writing, under a key that is kept later.
+    /// A cipher for writing, under a key that is not persisted yet.
     pub(crate) fn piece_cipher(&self, key: &DataKey, context: &Context) -> Result<PieceCipher> {
         Ok(PieceCipher { key: self.cipher_of(key)?, context: context.clone(), keys: self.dir.clone() })
     }
 
-    /// For reading.
+    /// A cipher for reading, under a stored key.
     ///
     /// # Errors
     /// As [`DataKeys::decrypt`].

@@ -1,4 +1,4 @@
-//! The segment files of `erase/`, as far as they can be handled without the token.
+//! Operations on the segment files of `erase/` that need no token.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,7 +22,6 @@ pub(crate) fn list(dir: &Path) -> Result<BTreeMap<u64, PathBuf>> {
     Ok(segments)
 }
 
-/// Path of a segment.
 pub(crate) fn path(dir: &Path, segment: u64) -> PathBuf {
     dir.join(format!("{segment:0SEGMENT_DIGITS$}"))
 }
@@ -43,7 +42,6 @@ pub(crate) fn read_slot(dir: &Path, id: DataKeyId) -> Result<[u8; SLOT_BYTES]> {
     }
 }
 
-/// Refuses a slot that is erased or was never used.
 pub(super) fn holding_a_key(dir: &Path, slot: [u8; SLOT_BYTES]) -> Result<[u8; SLOT_BYTES]> {
     match slot {
         _ if is_filled_with(&slot, ERASED) => Err(StoreError::Erased),

@@ -1,11 +1,11 @@
-//! What can go wrong with PostgreSQL.
+//! PostgreSQL errors.
 
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use thiserror::Error;
 
 use crate::error::StoreError;
 
-/// Faults of the PostgreSQL back end. Through a [`Store`](crate::Store) they arrive as [`StoreError::Postgres`].
+/// An error of the PostgreSQL back end. A [`Store`](crate::Store) returns it as [`StoreError::Postgres`].
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 #[error("{}", self.problem())]
@@ -13,9 +13,9 @@ pub enum PostgresError {
     /// A setting is invalid.
     #[error("invalid PostgreSQL setting `{setting}`: {reason}")]
     Settings {
-        /// Its name.
+        /// The name of the setting.
         setting: &'static str,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         reason: String,
     },
     /// The server rejects the user, the password or the database name.
@@ -39,7 +39,7 @@ pub enum PostgresError {
     Unsafe {
         /// The primary.
         host: String,
-        /// The setting at fault.
+        /// The unsafe setting.
         reason: String,
         /// What to change.
         remedy: &'static str,
@@ -51,7 +51,7 @@ pub enum PostgresError {
     },
     /// The lease is lost. The last write may or may not have happened.
     Lost {
-        /// Why.
+        /// Why the lease was lost.
         reason: String,
     },
     /// A write through a [`Replica`](crate::postgres::Replica).
@@ -63,7 +63,7 @@ pub enum PostgresError {
     },
     /// The tables were made by a newer version.
     NewerLayout {
-        /// In the database.
+        /// The layout version in the database.
         found: i32,
     },
     /// The store had data keys, and the database for them has none.
@@ -71,9 +71,9 @@ pub enum PostgresError {
         /// Schema of the store.
         schema: String,
     },
-    /// Something that works on RocksDB's files.
+    /// The operation is only available with RocksDB.
     EmbeddedOnly {
-        /// What was asked for.
+        /// The requested operation.
         what: &'static str,
     },
     /// A table was rewritten, and erased rows stayed in it.
@@ -83,7 +83,7 @@ pub enum PostgresError {
     },
     /// A file or its name exceeds the limit.
     FileTooLarge {
-        /// Its name.
+        /// The file name.
         name: String,
     },
 }
@@ -97,7 +97,7 @@ impl Diagnostic for PostgresError {
             ),
             Self::Unavailable { detail } => Problem::hinted(
                 format!("PostgreSQL is unavailable: {detail}"),
-                "check the servers; during a failover this passes by itself",
+                "check the servers; during a failover this is temporary",
             ),
             Self::Misconfigured { detail, remedy } => {
                 Problem::hinted(format!("PostgreSQL cannot be used as configured: {detail}"), remedy)

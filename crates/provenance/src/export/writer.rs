@@ -19,7 +19,7 @@ pub enum Destination<'p> {
     Archive(&'p Path),
 }
 
-/// A bundle that has all its listed files and no manifest yet. Dropping it leaves nothing that passes for a bundle.
+/// A bundle that lacks only its manifest. Dropping it leaves no valid bundle behind.
 pub struct UnfinishedBundle {
     writer: BundleWriter,
     manifest: BundleManifest,
@@ -38,17 +38,11 @@ impl UnfinishedBundle {
     }
 
     /// Adds a file that the manifest does not list, such as the signature.
-    ///
-    /// # Errors
-    /// I/O errors.
     pub fn add_unlisted(&mut self, path: &str, content: &[u8]) -> Result<()> {
         self.writer.add_unlisted(path, content)
     }
 
-    /// Writes the manifest, and gives an archive its name.
-    ///
-    /// # Errors
-    /// I/O errors.
+    /// Writes the manifest, and renames an archive to its final name.
     pub fn finish(mut self) -> Result<BundleManifest> {
         self.writer.add_unlisted(MANIFEST_PATH, &self.encoded)?;
         if let Sink::Archive(archive) = &mut self.writer.sink {
@@ -93,7 +87,7 @@ impl BundleWriter {
     }
 
     pub(super) fn add_unlisted(&mut self, path: &str, content: &[u8]) -> Result<()> {
-        // Paths are of our own making; a component that leads elsewhere would be a bug worth stopping at.
+        // Paths are generated internally, so one that escapes the bundle is a bug.
         if !Path::new(path).components().all(|part| matches!(part, Component::Normal(_))) {
             return Err(StoreError::Inconsistent { what: "bundle path" });
         }
@@ -138,7 +132,7 @@ impl Archive {
         path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         let top = path.file_stem().filter(|stem| !stem.as_encoded_bytes().starts_with(b"."));
         let top = top.map_or_else(|| "bundle".into(), PathBuf::from);
-        // The time keeps what a killed hub left behind from blocking the next export.
+        // The timestamp keeps a file left by a crash from blocking the next export.
         let partial = path.with_added_extension(format!("{created}.partial"));
         let builder = tar::Builder::new(BufWriter::new(File::create_new(&partial)?));
         Ok(Self { builder, path: path.to_owned(), partial, top, created })

@@ -1,4 +1,4 @@
-//! What stands beside the logs: indexes, envelopes, objects, and the rows of every other family.
+//! Checks everything except the logs: indexes, envelopes, objects and the remaining column families.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -20,14 +20,14 @@ use crate::record::{Item, ObjectRecord};
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 
-/// What the leaves say must be there.
+/// The index rows and log sizes implied by the leaves.
 #[derive(Default)]
 pub(super) struct Expected {
     pub(super) indexes: IndexRows,
     pub(super) extents: BTreeMap<LocalLog, u64>,
 }
 
-/// Number and sum of index rows: the same for the same rows in any order, without keeping them.
+/// An order-independent checksum of a set of index rows.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct IndexRows {
     count: u64,
@@ -55,7 +55,6 @@ impl IndexRows {
     }
 }
 
-/// Looks at everything beside the logs.
 pub(super) fn check(store: &Store, plan: &Fsck<'_>, expected: &Expected, report: &mut FsckReport) -> Result<()> {
     if indexes(store, expected).is_none_or(|found| found != expected.indexes) {
         report.add(wrong_index());
@@ -78,7 +77,7 @@ fn wrong_index() -> Finding {
     Finding { log: None, part: Part::Indexes, range: None, fault: Fault::Wrong, remedy: Remedy::Compute }
 }
 
-/// Families whose rows are compared with something.
+/// Column families that have a dedicated check.
 const LOOKED_AT: [Cf; 13] = [
     Cf::Log,
     Cf::Head,
@@ -95,7 +94,7 @@ const LOOKED_AT: [Cf; 13] = [
     Cf::Object,
 ];
 
-/// The index rows that are there, but for those of leaves that came since; `None` if some cannot be read.
+/// The checksum of the stored index rows, excluding leaves appended during the check. `None` if a row is unreadable.
 fn indexes(store: &Store, expected: &Expected) -> Option<IndexRows> {
     let mut found = IndexRows::default();
     for cf in [Cf::LeafByHash, Cf::LeafByHeader] {
@@ -144,7 +143,7 @@ fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
     }
 }
 
-/// An envelope whose header stands in no leaf came by direct delivery: RocksDB's checksum has to do for it.
+/// A directly delivered envelope has no header in the log, so only RocksDB's checksum covers it.
 fn is_body_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest, mut body: BulkReader<'_>) -> Result<bool> {
     let header = header_of(store, plan, digest);
     let mut digester = header.as_ref().map(|header| header.terms().layout().digester());
@@ -152,7 +151,7 @@ fn is_body_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest, mut body: B
     Ok(header.zip(digester).is_none_or(|(header, digester)| header.check_digested(digester).is_ok()))
 }
 
-/// None for a header of a version to come, which replicates all the same.
+/// Also `None` for a header of an unknown future version, which is still replicated.
 fn header_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest) -> Option<EnvelopeHeader> {
     let (log, index) = store.logs.locate_header(digest).ok()??;
     EnvelopeHeader::from_wire(&store.logs.entry(&log, index).ok()?.header?, &plan.consortium, &log).ok()
@@ -183,7 +182,7 @@ fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
             is_catalog_sound = false;
             report.add(wrong_index());
         }
-        // With the data keys at hand the payload is decrypted, else it is only looked for.
+        // Decrypt the payload if data keys are attached. Otherwise only check that it exists.
         let checked = if store.keys.data_keys().is_ok() {
             store.objects.read_payload(&object).and_then(|payload| payload.map_or(Ok(()), PayloadReader::check))
         } else {
@@ -203,8 +202,8 @@ fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
     }
 }
 
-/// What was announced can be opened again: its envelope is here, or at other hubs. A view that came by direct delivery is not,
-/// and an own object comes back as the views that others got of it.
+/// The remedy for a lost object. An announced view can be decrypted again from its envelope, but a directly delivered one cannot.
+/// This hub's own objects are recovered from the views that other hubs received.
 fn opened_again(store: &Store, plan: &Fsck<'_>, log: &LogId, index: LeafIndex) -> Remedy {
     let is_possible = match store.logs.entry(log, index) {
         _ if *log == plan.own => was_shared(store, log, index),
@@ -214,14 +213,14 @@ fn opened_again(store: &Store, plan: &Fsck<'_>, log: &LogId, index: LeafIndex) -
     if is_possible { Remedy::Receive } else { Remedy::Backup }
 }
 
-/// Whether there is an announced view of the own object that is kept with this leaf. That is its RELEASE, which grants and
-/// views follow; or a view itself, for an object that came back before.
+/// Whether a view was announced for this hub's object at `index`. That leaf is either its RELEASE, followed by key grants and
+/// views, or a view itself if the object was recovered before.
 fn was_shared(store: &Store, own: &LogId, index: LeafIndex) -> bool {
     let kind = |index: u64| store.logs.entry(own, LeafIndex(index)).map(|entry| entry.leaf.kind);
     matches!(kind(index.0), Ok(LeafKind::Publish))
         || (index.0 + 1..)
             .map(kind)
             .find(|kind| !matches!(kind, Ok(LeafKind::KeyGrant)))
-            // A gap is filled by those who have the envelopes, too.
+            // Peers that can fill a gap also have the envelopes.
             .is_some_and(|kind| matches!(kind, Ok(LeafKind::Publish) | Err(StoreError::Gap { .. })))
 }

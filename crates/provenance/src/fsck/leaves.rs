@@ -1,4 +1,4 @@
-//! One log: its leaves are hashed into a tree of their own, which tiles, edges, indexes and signed heads must agree with.
+//! Checks one log by rebuilding its tree from the leaves, and comparing it with tiles, edges, indexes and signed heads.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,10 +20,9 @@ use crate::logs::{LogRecord, StoredHead};
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 
-/// Edges, note and pending head of the own log are read one after the other: a writer at work can move one in between.
+/// Attempts to read a consistent state of this hub's log. The reads are not atomic, so they can race with the writer.
 const STATE_READS: u8 = 8;
 
-/// Looks through one log.
 pub(super) fn check(
     store: &Store,
     plan: &Fsck<'_>,
@@ -47,7 +46,7 @@ pub(super) fn check(
         beside,
     };
     check.read_heads();
-    // The writer moves both in one step; what it appends after this is not looked at.
+    // The writer updates both atomically. Leaves appended later are not checked.
     let (extent, edges) = {
         let _commit = store.db.lock_commit();
         (extent(store, number), Edges::load(&store.db, number))
@@ -63,7 +62,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// How many leaves there seem to be: whichever of leaves, tail and edges reaches furthest.
+/// The apparent size of a log: the largest one implied by its bundles, tail or edges.
 pub(super) fn extent(store: &Store, number: LocalLog) -> u64 {
     let last = |cf| store.db.last_key(cf, Key::log(number).as_ref()).ok().flatten().and_then(|key| last_number(&key));
     let bundles = last(Cf::Bundle).map_or(0, |bundle| (bundle + 1) * BUNDLE_LEAVES);
@@ -81,7 +80,7 @@ struct Check<'a> {
     heads: BTreeMap<u64, StoredHead>,
     frontier: Frontier,
     edges: Edges,
-    /// The largest signed head that the leaves agree with and back to which the log can be cut.
+    /// The largest signed size that matches the leaves, and to which the log can be truncated.
     agreed: TreeSize,
     report: &'a mut FsckReport,
     beside: &'a mut Expected,
@@ -107,7 +106,7 @@ impl Check<'_> {
         }
     }
 
-    /// Looks at up to 256 leaves; false if nothing can be said of the leaves after them.
+    /// Checks up to 256 leaves. Returns `false` if later leaves cannot be checked.
     fn bundle(&mut self, range: Range<u64>) -> bool {
         let mut is_readable = true;
         let hashes = match self.store.logs.stored_rows(self.number, range.clone()) {
@@ -119,7 +118,7 @@ impl Check<'_> {
             Err(fault) => {
                 let fault = Fault::of(&fault);
                 let is_full = range.end - range.start == BUNDLE_LEAVES;
-                // What this hub never signed no peer has.
+                // Peers only have the leaves that this hub has signed.
                 let newest = self.store.logs.head(&self.record.id).ok().flatten().map_or(0, |head| head.head.size.0);
                 let signed = self.heads.last_key_value().map_or(0, |(size, _)| *size).max(newest);
                 let is_elsewhere = is_full && (!self.is_own || range.end <= signed);
@@ -143,7 +142,7 @@ impl Check<'_> {
         self.tree(hashes, is_readable)
     }
 
-    /// Leaves against headers, openings and audit parts.
+    /// Checks leaves against their headers, openings and audit parts.
     fn entries(&mut self, range: &Range<u64>, rows: Vec<StoredRow>) {
         let openings = match self.openings(range) {
             Ok(openings) => openings,
@@ -173,7 +172,7 @@ impl Check<'_> {
                 self.find(part, Some(index..index + 1), fault, Remedy::Fetch);
             }
         }
-        // Only logs that this hub writes or wrote have any.
+        // Only this hub's current and former logs have audit parts.
         self.audit_parts(range, &openings);
     }
 
@@ -215,8 +214,7 @@ impl Check<'_> {
         }
     }
 
-    /// Appends hashes to the tree and compares it with stored tiles and signed heads; false at the first root that is not
-    /// the signed one.
+    /// Appends hashes and compares the tree with stored tiles and heads. Returns `false` if a signed root does not match.
     fn tree(&mut self, hashes: Vec<NodeHash>, is_readable: bool) -> bool {
         let mut wrong_tiles = false;
         for hash in hashes {
@@ -248,7 +246,7 @@ impl Check<'_> {
         true
     }
 
-    /// A mirror can end anywhere. The own log can only end where it was signed: it then looks restored, and is.
+    /// A mirror can be truncated anywhere, but this hub's log only at a signed size. It is then treated as restored from a backup.
     fn cut_back(&self, at: u64) -> Remedy {
         Remedy::CutBack(if self.is_own { self.agreed } else { TreeSize(at) })
     }
@@ -262,7 +260,7 @@ impl Check<'_> {
         let size = self.frontier.size();
         let newest_size = |head: &Option<StoredHead>| head.as_ref().map(|head| head.head.size);
         match &newest {
-            // A larger one came while the leaves were being looked at.
+            // A larger head may have been stored during the check.
             Ok(head) if newest_size(head) > newest_size(&largest) || *head == largest => {}
             Ok(_) => self.find(Part::Heads, None, Fault::Wrong, Remedy::Compute),
             Err(fault) => self.find(Part::Heads, None, Fault::of(fault), Remedy::Compute),
@@ -282,7 +280,7 @@ impl Check<'_> {
     }
 }
 
-/// Whether note and row agree. Signatures are for the caller to check.
+/// Whether the signed note matches the row's size, root and timestamp. Does not verify signatures.
 pub(super) fn says_what_it_is(head: &StoredHead) -> bool {
     let claims = SignedCheckpoint::claims(&head.note);
     claims.is_ok_and(|(checkpoint, time)| {

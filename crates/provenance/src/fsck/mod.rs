@@ -1,4 +1,4 @@
-//! Looking through everything that is stored, and saying exactly what is damaged.
+//! Checks the whole store and reports exactly what is damaged.
 //!
 //! Leaves are hashed into the tree again and compared with tiles, indexes and signed heads; openings with their leaves,
 //! envelopes with their headers, payloads with their records. Nothing is changed here: `repair` does that.
@@ -18,7 +18,7 @@ use crate::store::Store;
 pub use repair::Repair;
 pub use report::{Fault, Finding, FsckReport, Part, Remedy};
 
-/// What a look through the store has to be told.
+/// Parameters of a store check.
 pub struct Fsck<'a> {
     /// The consortium.
     pub consortium: ConsortiumId,
@@ -26,28 +26,28 @@ pub struct Fsck<'a> {
     pub own: LogId,
     /// Whether a note is signed by the keys that the roster gives its log.
     pub is_signed: &'a (dyn Fn(&LogId, &StoredHead) -> bool + Sync),
-    /// Hears how far it is.
+    /// Called with progress updates.
     pub progress: &'a (dyn Fn(Progress<'_>) + Sync),
 }
 
-/// How far a look through the store is.
+/// The progress of a store check.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress<'a> {
-    /// What is looked at: an origin, `envelopes`, `objects` or `indexes`.
+    /// The part being checked: a log's origin, `envelopes`, `objects` or `indexes`.
     pub part: &'a str,
     /// Leaves, envelopes or objects seen.
     pub done: u64,
-    /// How many there are, where that is known beforehand.
+    /// The total, if known in advance.
     pub total: Option<u64>,
 }
 
 impl Store {
-    /// Looks through the whole store. Damage is not an error but a finding.
+    /// Checks the whole store. Damage is reported as a finding, not as an error.
     ///
-    /// Safe beside a running writer: what is appended meanwhile is left for the next time.
+    /// Safe while the writer is running. Leaves appended during the check are skipped.
     ///
     /// # Errors
-    /// Only what keeps it from looking at all.
+    /// Fails only if the check cannot run at all.
     pub fn fsck(&self, plan: &Fsck<'_>) -> Result<FsckReport> {
         let mut report = FsckReport::default();
         let mut beside = companions::Expected::default();

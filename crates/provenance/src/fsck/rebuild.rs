@@ -1,4 +1,4 @@
-//! What is computed again: trees, heads and indexes; and how a log is cut back or left with a gap.
+//! Repair steps: recomputing trees, heads and indexes, truncating a log, and marking gaps.
 
 use std::ops::Range;
 
@@ -23,9 +23,8 @@ use crate::restored::OWN_LOG_LOST;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 
-/// After this many bundles a batch is written.
 const BUNDLES_PER_BATCH: u64 = 64;
-/// Every counter goes on from here when its row was lost: far above anything that was ever counted.
+/// A lost counter restarts at this value, far above any number used before.
 const NUMBERS_SKIPPED: u64 = 1 << 40;
 
 impl Store {
@@ -64,7 +63,7 @@ impl Store {
     pub(super) fn leaves_there(&self, log: LocalLog) -> Result<u64> {
         let last =
             |cf| Ok::<_, StoreError>(self.db.last_key(cf, Key::log(log).as_ref())?.and_then(|key| last_number(&key)));
-        // The tail follows all full bundles; where there is one, a gap in it is one of openings only.
+        // The tail follows all full bundles. A gap in the tail only concerns openings, so it does not affect the count.
         Ok(match last(Cf::Tail)? {
             Some(index) => index + 1,
             None => last(Cf::Bundle)?.max(last(Cf::Gap)?).map_or(0, |bundle| (bundle + 1) * BUNDLE_LEAVES),
@@ -100,8 +99,7 @@ impl Store {
         }
     }
 
-    /// Keeps the notes that are whole, and makes the largest signed one the head, whether its leaves are here or not: what was
-    /// signed once binds. Returns its size.
+    /// Deletes damaged checkpoints and makes the largest signed one the head, even if its leaves are missing. Returns its size.
     pub(super) fn compute_notes(&self, log: LocalLog, plan: &Fsck<'_>) -> Result<TreeSize> {
         let prefix = Key::log(log);
         let Some(id) = self.logs.id_of(log) else { return Ok(TreeSize(0)) };
@@ -115,7 +113,7 @@ impl Store {
                 _ => batch.delete(Cf::Checkpoint, key),
             }
         }
-        // Its own row may have been lost.
+        // The newest head's row in `Cf::Checkpoint` may have been lost.
         let is_larger = |head: &StoredHead| heads.last().is_none_or(|last| last.head.size < head.head.size);
         if let Some(newest) = newest.filter(|head| says_what_it_is(head) && is_larger(head)) {
             heads.push(newest);
@@ -131,7 +129,7 @@ impl Store {
         Ok(heads.last().map_or(TreeSize(0), |head| head.head.size))
     }
 
-    /// The own log's pending head, with what its leaves took: the one that is there, if it fits the tree.
+    /// Recomputes the pending head of this hub's log, unless the stored one matches the tree.
     pub(super) fn compute_pending(&self, log: LocalLog, signed: TreeSize) -> Result<()> {
         let edges = self.logs.edges(log)?;
         let size = edges.size();
@@ -150,9 +148,8 @@ impl Store {
         batch.commit()
     }
 
-    /// Prepares the own log for being cut back: no writer starts before enough hubs were asked how large it was. What was
-    /// never signed is queued again, or, where it cannot be read, its idempotency keys become free. Returns the leaves that
-    /// were lost so.
+    /// Prepares this hub's log for truncation, and blocks the writer until enough peers have reported the log's size. Unsigned
+    /// leaves are queued again. If they are unreadable, frees their idempotency keys and returns their range.
     pub(super) fn close_own(&self, log: LocalLog, plan: &Fsck<'_>) -> Result<Range<u64>> {
         self.db.write(|batch| batch.put(Cf::Cursor, OWN_LOG_LOST, [1]))?;
         let signed = self.compute_notes(log, plan)?;
@@ -167,7 +164,7 @@ impl Store {
             batch.delete(Cf::PublishKey, key.0);
         }
         self.take_deliveries(&mut batch, log, first)?;
-        // Other leaves will have these places.
+        // New leaves will reuse these indexes.
         for cf in [Cf::Opening, Cf::Audit] {
             batch.delete_from(cf, prefix.as_ref(), Key::leaf(log, first).as_ref());
         }
@@ -209,8 +206,7 @@ impl Store {
         Ok(())
     }
 
-    /// Finds out from their first leaves which logs there are, where the rows that said so were lost. Leaves that cannot
-    /// be attributed are dropped, or another log would get their number.
+    /// Recreates lost log records from each log's first leaf. Deletes unidentifiable logs, whose number a new log would reuse.
     pub(super) fn adopt_lost_logs(&mut self, consortium: &ConsortiumId) -> Result<()> {
         let mut number = Some(LocalLog(0));
         while let Some(log) = number {
@@ -262,7 +258,7 @@ impl Store {
         self.logs.reload_numbers()
     }
 
-    /// Lost counters must not count the same numbers again.
+    /// Restarts lost counters at a high value, so that no number is reused.
     pub(super) fn skip_numbers(&self) -> Result<()> {
         let mut batch = self.db.batch();
         for counter in ["intake", "outbox", "statement", "review", "access"] {

@@ -1,7 +1,6 @@
-//! Repairing a database that no process has open: first its files, then what the leaves say must be there.
+//! Offline repair of a database: first its files, then the data derived from the leaves.
 //!
-//! What peers have to give back is left as gaps and inbox rows, which the node works on as soon as it runs. Until then
-//! the damaged range is refused, never served.
+//! Data needed from peers is recorded as gaps and inbox rows for the node to fetch. Until then, reading a damaged range fails.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -22,27 +21,27 @@ use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 use crate::unreadable::KeyAccess;
 
-/// What a repair did.
+/// The result of a repair.
 #[derive(Clone, Debug)]
 pub struct Repair {
-    /// Bytes that their checksums put right; with them nothing was lost.
+    /// Bytes that were corrected from checksums, without data loss.
     pub corrected: Vec<CorrectedByte>,
-    /// Families in which stretches of rows stayed unreadable and were dropped, one name for each stretch.
+    /// The column family of each unreadable range that was dropped.
     pub dropped: Vec<&'static str>,
     /// Where the damaged database is, if a copy took its place. It can be deleted.
     pub set_aside: Option<PathBuf>,
-    /// What was wrong after that.
+    /// The findings after the files were repaired.
     pub found: FsckReport,
-    /// What still is: it comes back from peers or from a backup.
+    /// The remaining findings, which need peers or a backup.
     pub left: FsckReport,
 }
 
-/// Only with sound indexes is it known which leaf an envelope belongs to: some damage shows when other damage is mended.
+/// One repair can reveal more damage. For example, finding an envelope's leaf needs intact indexes.
 const ROUNDS_MAX: usize = 4;
 
 impl Repair {
-    /// Whether anything was gone beyond the bytes that were put right. Rows can vanish without a trace of their own: the node
-    /// then compares the whole own log with the envelopes, openings and objects that belong to it.
+    /// Whether there was damage beyond the corrected bytes. Rows can vanish undetected, so the node then compares its whole log
+    /// with the stored envelopes, openings and objects.
     pub fn lost_something(&self) -> bool {
         !(self.found.findings.is_empty() && self.left.findings.is_empty())
     }
@@ -52,13 +51,12 @@ impl Store {
     /// Repairs a database and opens it.
     ///
     /// # Errors
-    /// [`crate::StoreError::Locked`] while a node runs; [`crate::StoreError::Damaged`] if nothing at all can be read;
-    /// the disk's.
+    /// [`crate::StoreError::Locked`] while a node runs, [`crate::StoreError::Damaged`] if nothing is readable, or an I/O error.
     pub fn repair(path: &Path, options: &StoreOptions, plan: &Fsck<'_>) -> Result<(Self, Repair)> {
         Self::repair_with(path, options, plan, None)
     }
 
-    /// The same with the data keys: objects whose key is lost are found, too, and received again where that is possible.
+    /// Like [`Store::repair`], but also finds objects whose data key is lost, and receives them again where possible.
     ///
     /// # Errors
     /// As [`Store::repair`].
@@ -91,7 +89,7 @@ impl Store {
         let found = store.fsck(plan)?;
         if skipped {
             lost.push(Finding::lost("newest writes"));
-            // A leaf can be here without what was received with it: a later write made a bundle of it and its neighbours.
+            // A leaf can survive without its opening if a later write copied it into a bundle.
             holes.push(Hole::anywhere_in(Cf::Opening));
             holes.push(Hole::anywhere_in(Cf::Change));
         }
@@ -99,7 +97,7 @@ impl Store {
         let mut left = store.fsck(plan)?;
         let mut before = found.findings.clone();
         for _ in 0..ROUNDS_MAX {
-            // What comes from peers stays a finding until the node runs.
+            // Findings that need peers remain until the node runs.
             if left.findings == before || left.findings.is_empty() {
                 break;
             }
@@ -110,12 +108,12 @@ impl Store {
         Ok((store, Repair { corrected, dropped, set_aside, found, left }))
     }
 
-    /// Returns what is lost for good by it.
+    /// Applies the remedies, and returns findings for data that is permanently lost.
     fn apply(&self, plan: &Fsck<'_>, findings: &[Finding], holes: &[Hole]) -> Result<Vec<Finding>> {
         let mut changed = BTreeSet::new();
         let mut lost = Vec::new();
         let mut again = self.lost_receipts(plan, holes)?;
-        // Logs are cut first: what stood behind the cut needs no remedy of its own.
+        // Truncate first, because truncated leaves need no other remedy.
         let cuts_first = |finding: &&Finding| !matches!(finding.remedy, Remedy::CutBack(_));
         let mut ordered: Vec<&Finding> = findings.iter().collect();
         ordered.sort_by_key(cuts_first);
@@ -133,7 +131,7 @@ impl Store {
                     }
                     self.cut_back(log, size)?;
                 }
-                // The node looks for its own envelopes, see `Repair::lost_something`, and opens those without an opening.
+                // The node recovers its own envelopes (see `Repair::lost_something`), and decrypts those that lack an opening.
                 Remedy::Receive if finding.log == Some(plan.own) => {
                     if finding.part == Part::Openings {
                         self.forget_openings(log, range)?;
@@ -173,7 +171,7 @@ impl Store {
         self.db.write(|batch| leaves.for_each(|index| batch.delete(Cf::Opening, Key::leaf(log, LeafIndex(index)))))
     }
 
-    /// Leaves of other hubs whose openings, objects, keys or places in the inbox were in a dropped stretch.
+    /// Leaves of other hubs whose openings, objects, keys or inbox entries were in a dropped range.
     fn lost_receipts(&self, plan: &Fsck<'_>, holes: &[Hole]) -> Result<BTreeSet<(LocalLog, LeafIndex)>> {
         let mut again = BTreeSet::new();
         let keys_lost = holes.iter().any(|hole| hole.family == Cf::AudienceKey);
@@ -196,7 +194,7 @@ impl Store {
                         hole.covers(key.as_ref()) || hole.family == Cf::Inbox && hole.covers(bitmap.as_ref())
                     };
                     let receipt_lost = by_leaf.iter().any(is_in) && !self.db.contains(Cf::Opening, &key)?;
-                    // A refused one has an opening and no object, too: it is refused again.
+                    // A rejected object also has an opening but no record. It will be rejected again.
                     let object_lost = row.leaf.kind == LeafKind::Publish
                         && objects.as_ref().is_some_and(|there| !there.contains(&(log, LeafIndex(index))))
                         && self.db.contains(Cf::Opening, &key)?;
@@ -214,7 +212,7 @@ impl Store {
         rows.filter_map(|row| row.map(|(key, _)| leaf_of_object(&key)).transpose()).collect()
     }
 
-    /// Puts leaves back into the inbox: whatever is there of them, they are opened again.
+    /// Puts leaves back into the inbox, so that their envelopes are processed again.
     fn receive_again(&self, leaves: &BTreeSet<(LocalLog, LeafIndex)>) -> Result<()> {
         let mut batch = self.db.batch();
         for (log, index) in leaves {

@@ -1,4 +1,4 @@
-//! What a look through the store found.
+//! The results of a store check.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use cresset_protocol::ids::{LogId, TreeSize};
 
 use crate::error::StoreError;
 
-/// Everything that was looked at and everything that is wrong.
+/// The problems found by a store check, and the number of items checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FsckReport {
     /// What is wrong, by log and range.
@@ -20,22 +20,22 @@ pub struct FsckReport {
     pub openings: u64,
     /// Envelopes compared with their headers.
     pub envelopes: u64,
-    /// Objects looked at.
+    /// Objects checked.
     pub objects: u64,
 }
 
-/// One thing that is not as it should be.
+/// One problem found in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The log, if it belongs to one.
+    /// The affected log, if any.
     pub log: Option<LogId>,
-    /// What it is.
+    /// The affected part of the store.
     pub part: Part,
-    /// The leaves that it concerns.
+    /// The affected leaves.
     pub range: Option<Range<u64>>,
-    /// What is wrong with it.
+    /// The kind of damage.
     pub fault: Fault,
-    /// What brings it back.
+    /// How the data can be recovered.
     pub remedy: Remedy,
 }
 
@@ -62,29 +62,29 @@ pub enum Part {
     Rows(&'static str),
 }
 
-/// What is wrong.
+/// The kind of damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// The disk gives something else than was written.
+    /// The data cannot be read back as it was written.
     Unreadable,
-    /// It is not there.
+    /// The data is missing.
     Missing,
-    /// It does not fit what it belongs to.
+    /// The data is inconsistent with related data.
     Wrong,
 }
 
-/// What brings a damaged part back.
+/// How damaged data can be recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Remedy {
-    /// It is computed from what is there.
+    /// Recompute it from other stored data.
     Compute,
-    /// Peers have it; it is compared with the tree that is held.
+    /// Fetch it from peers and verify it against the stored tree.
     Fetch,
-    /// The log is cut back to this size; peers have the rest.
+    /// Truncate the log to this size, and fetch the rest from peers.
     CutBack(TreeSize),
-    /// Its envelope is fetched and opened again.
+    /// Fetch and decrypt its envelope again.
     Receive,
-    /// Only a backup has it.
+    /// Restore it from a backup.
     Backup,
 }
 
@@ -110,7 +110,7 @@ impl Finding {
         Self { log: None, part: Part::Rows(family), range: None, fault: Fault::Unreadable, remedy: Remedy::Backup }
     }
 
-    /// Leaves of the own log that were acknowledged, never signed, and cannot be read: no hub has them.
+    /// Leaves of this hub's log that were acknowledged, never signed, and cannot be read: no hub has them.
     pub(super) const fn unsigned(own: LogId, range: Range<u64>) -> Self {
         Self { log: Some(own), part: Part::Leaves, range: Some(range), fault: Fault::Missing, remedy: Remedy::Backup }
     }

@@ -4,8 +4,7 @@ use crate::error::Result;
 use crate::keys::Keys;
 use crate::schema::Cf;
 
-/// Families, each with the prefix of the keys that are private: review cases, contributions, and cursors that ask for it by
-/// their name.
+/// The column families and key prefixes of encrypted rows.
 pub(crate) const PRIVATE_ROWS: [(Cf, &[u8]); 3] =
     [(Cf::Review, b""), (Cf::Contribution, b""), (Cf::Cursor, b"private/")];
 

@@ -1,4 +1,4 @@
-//! Ciphertext on its way into the store, of any length.
+//! Buffers ciphertext of any length before it is committed.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -7,18 +7,17 @@ use super::cut::Cutter;
 use crate::db::{Db, Held, PieceWriter};
 use crate::error::Result;
 
-/// Bytes of an envelope that are to be stored: in memory while they are few, else on the disk already. Dropped before the store has taken
-/// them in, they are gone.
+/// Uncommitted envelope bytes, in memory if small and on disk otherwise. Dropping them before the commit deletes them.
 #[derive(Debug)]
 pub struct Bulk(pub(crate) Held);
 
 impl Bulk {
-    /// Octets.
+    /// Length in bytes.
     pub const fn len(&self) -> u64 {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Whether the length is zero.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -32,7 +31,7 @@ impl From<Vec<u8>> for Bulk {
 
 /// Takes ciphertext of any length and keeps at most [`MEMORY_BYTES_MAX`](super::MEMORY_BYTES_MAX) of it in memory.
 ///
-/// An error of [`io::Write`] is one for [`StoreError::of_stream`](crate::StoreError::of_stream); what was not taken can be written again.
+/// Convert [`io::Write`] errors with [`StoreError::of_stream`](crate::StoreError::of_stream). A failed write can be retried.
 pub struct SpoolWriter {
     cutter: Cutter,
     pieces: PieceWriter,
@@ -46,7 +45,7 @@ impl SpoolWriter {
     /// Waits until everything is on disk, if it was too long for memory.
     ///
     /// # Errors
-    /// The disk's; nothing is left behind then.
+    /// A disk error. The pieces are then deleted.
     pub fn finish(self) -> Result<Bulk> {
         let Self { cutter, mut pieces } = self;
         let mut rest = cutter.rest(|piece| pieces.put(piece.len(), piece))?;

@@ -1,4 +1,4 @@
-//! Cuts what is written into pieces, of which the last one is known to be the last.
+//! Splits a stream into pieces, holding back the last one so that it can be marked as final.
 
 use zeroize::Zeroizing;
 
@@ -6,7 +6,7 @@ use super::MEMORY_BYTES_MAX;
 use crate::db::PIECE_BYTES;
 use crate::error::Result;
 
-/// What was written and is in no piece yet. It may be a secret.
+/// Buffers bytes, which may be secret, until they form a piece.
 #[derive(Default)]
 pub(crate) struct Cutter {
     buffer: Zeroizing<Vec<u8>>,
@@ -14,7 +14,8 @@ pub(crate) struct Cutter {
 }
 
 impl Cutter {
-    /// Takes some of `bytes`. `piece` gets each piece that others follow; where it fails, nothing was taken, and the call can be repeated.
+    /// Consumes a prefix of `bytes`, calling `piece` for each non-final piece. On error nothing is consumed, so the call can be
+    /// retried.
     pub(crate) fn write(&mut self, bytes: &[u8], mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<usize> {
         if bytes.is_empty() {
             return Ok(0);
@@ -27,9 +28,9 @@ impl Cutter {
         Ok(taken.len())
     }
 
-    /// The last piece, or all of what never was cut.
+    /// Returns the last piece, or the whole value if it was never split.
     pub(crate) fn rest(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
-        // More than the last one is here only if a piece was refused and not offered again.
+        // More than one piece remains only if a write failed and was not retried.
         while self.is_cut && self.buffer.len() > PIECE_BYTES {
             self.cut(&mut piece)?;
         }
@@ -48,7 +49,7 @@ impl Cutter {
     }
 }
 
-/// A vector that grows by itself leaves copies of its content in freed memory.
+/// Grows the buffer manually, because reallocation would leave secrets in freed memory.
 fn append(buffer: &mut Zeroizing<Vec<u8>>, bytes: &[u8]) {
     let needed = buffer.len() + bytes.len();
     if needed > buffer.capacity() {
@@ -108,7 +109,7 @@ mod tests {
             if room > 0 { Ok(()) } else { Err(crate::StoreError::Closed) }
         };
         assert!(cutter.write(&[2], &mut piece).is_err());
-        // Whoever goes on in spite of it gets whole pieces, too.
+        // A caller that continues after the error still gets full pieces.
         let rest = cutter.rest(&mut piece).unwrap();
         assert!(*rest == [1; PIECE_BYTES]);
         assert_eq!(pieces, 3);

@@ -1,4 +1,4 @@
-//! Reading ciphertext from any place on, with one piece in memory.
+//! Seekable reading of ciphertext, one piece at a time.
 
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read, Seek, SeekFrom};
@@ -7,9 +7,9 @@ use std::sync::Arc;
 use crate::db::{Db, PIECE_BYTES, Pieces};
 use crate::error::{Result, StoreError};
 
-/// Reads an envelope's bytes from any place on. At most one piece of them is in memory, unless they are one row.
+/// A seekable reader for an envelope. It holds one piece in memory, or the whole envelope if that is a single row.
 ///
-/// An error of [`io::Read`] is one for [`StoreError::of_stream`]: damage, or that the bytes were dropped meanwhile.
+/// An [`io::Read`] error means that the bytes are damaged or were deleted. Convert it with [`StoreError::of_stream`].
 pub struct BulkReader<'a> {
     source: Source<'a>,
     len: u64,
@@ -21,7 +21,7 @@ enum Source<'a> {
     Pieces {
         db: Arc<Db>,
         pieces: Pieces,
-        /// The one read last, with its number.
+        /// The most recently read piece, with its number.
         piece: Option<(u32, Vec<u8>)>,
     },
 }
@@ -35,17 +35,16 @@ impl<'a> BulkReader<'a> {
         Self { len: pieces.len, source: Source::Pieces { db, pieces, piece: None }, position: 0 }
     }
 
-    /// Octets in all, wherever the reader stands.
+    /// Total length in bytes.
     pub const fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether there is none.
+    /// Whether the length is zero.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Up to `length` octets from `offset` on.
     pub(crate) fn range(&mut self, offset: u64, length: u64) -> Result<Vec<u8>> {
         self.position = offset;
         let length = length.min(self.len.saturating_sub(offset));
@@ -62,7 +61,6 @@ impl<'a> BulkReader<'a> {
         Ok(out)
     }
 
-    /// Reads everything from here on.
     pub(crate) fn each(&mut self, mut take: impl FnMut(&[u8])) -> Result<()> {
         loop {
             let bytes = self.here()?;
@@ -75,7 +73,7 @@ impl<'a> BulkReader<'a> {
         }
     }
 
-    /// What can be read from here on without reading another piece; nothing at the end only.
+    /// The rest of the current piece. Empty only at the end of the envelope.
     fn here(&mut self) -> Result<&[u8]> {
         if self.position >= self.len {
             return Ok(&[]);

@@ -1,4 +1,4 @@
-//! The loop of the writer thread: messages in, commands out, nothing else decides.
+//! The writer thread's loop, which feeds messages to the writer state machine and executes its commands.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -37,7 +37,7 @@ pub(crate) struct Executor {
     started: Instant,
     log: LogId,
     keys: Vec<SigningPeriod>,
-    /// Those that the signature in hand, or the newest one, was made with.
+    /// The keys used for the current or most recent signature.
     signed_with: Option<LogKeys>,
     /// Time stamp of the newest stored note.
     newest: Option<UnixSeconds>,
@@ -54,12 +54,12 @@ pub(crate) struct Executor {
     halted: bool,
 }
 
-/// An append on its way.
+/// An append in progress.
 struct Held {
     leaves: Vec<PreparedLeaf>,
     lane: Lane,
     replies: Vec<Reply>,
-    /// What its callers were told before it was signed.
+    /// The response that callers received before the append was signed.
     told: Option<AppendAnswer>,
     intake: Option<u64>,
 }
@@ -174,7 +174,7 @@ impl Executor {
     fn append(&mut self, leaves: Vec<PreparedLeaf>, lane: Lane, reply: Reply) {
         let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
         if let Some(held) = self.same_append(&keys) {
-            // Whoever was told something already will hear no more; a repetition is told the same.
+            // Each caller gets one response, so a duplicate gets the same one as the original.
             return match &held.told {
                 Some(answer) => reply(answer.clone()),
                 None => held.replies.push(reply),
@@ -191,12 +191,12 @@ impl Executor {
         self.hold(ticket, Held { leaves, lane, replies: vec![reply], told: None, intake: None }, Durability::Volatile);
         if is_heads {
             self.heads = Some(ticket);
-            // Before its caller has an answer and looks.
+            // Update the status before the caller gets its response and reads it.
             self.publish_status();
         }
     }
 
-    /// An append on its way that publishes exactly the same views.
+    /// Finds an append in progress that publishes exactly the same views.
     fn same_append(&mut self, keys: &[PublishKey]) -> Option<&mut Held> {
         let ticket = self.keyed.get(keys.first()?)?;
         let held = self.appends.get_mut(ticket)?;
@@ -243,7 +243,6 @@ impl Executor {
         Moment { wall: (self.clock)(), millis: self.millis() }
     }
 
-    /// Carries out commands until none is left.
     fn drain(&mut self) {
         while let Some(output) = self.todo.pop_front() {
             match output {
@@ -295,8 +294,7 @@ impl Executor {
         }
     }
 
-    /// Before a pause: whoever still waits gets its leaves into the durable queue. What is persisted without a signature
-    /// will be queued again when the store sets it aside.
+    /// Moves waiting appends to the durable queue before a pause. Persisted but unsigned leaves are requeued later by the store.
     fn queue_everything(&mut self) {
         for held in self.appends.values_mut().filter(|held| !held.replies.is_empty()) {
             let intake = Intake { urgent: held.lane == Lane::Urgent, leaves: std::mem::take(&mut held.leaves) };
@@ -312,7 +310,7 @@ impl Executor {
         }
     }
 
-    /// What is persisted needs no memory; the ticket stays while somebody waits for its answer.
+    /// Frees the memory of persisted leaves. The ticket is kept while a caller awaits a response.
     fn release_leaves(&mut self, ticket: Ticket) {
         let Some(held) = self.appends.get_mut(&ticket) else { return };
         for key in held.leaves.drain(..).filter_map(|leaf| leaf.publish_key) {
@@ -345,8 +343,8 @@ impl Executor {
         }
     }
 
-    /// Since when the keys that signed last are in use. A clock that goes back does not bring older keys back, which may be
-    /// destroyed; and nobody takes leaves from them any more.
+    /// The start of the key period that signed last. If the clock goes back, older keys must not be reused: they may be destroyed,
+    /// and peers no longer accept them.
     fn keys_since(&self) -> UnixSeconds {
         let used = self.newest.and_then(|newest| self.keys.iter().find(|signing| signing.period.covers(newest)));
         used.map_or(UnixSeconds(0), |signing| signing.period.from)

@@ -1,4 +1,4 @@
-//! The handle of the writer thread, which can be paused while the log is pulled back from peers.
+//! The handle of the writer thread, which can be paused while the log is recovered from peers.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -21,7 +21,7 @@ use crate::error::{Result, StoreError};
 use crate::own_log::{Intake, PreparedLeaf, PublishKey};
 use crate::store::Store;
 
-/// Writer of the own log. Dropping it stops the thread after the commands in hand; what is pending stays durable.
+/// The writer of this hub's log. Dropping it stops the thread after its current commands; pending leaves stay durable.
 pub struct LogWriter {
     store: Arc<Store>,
     keys: Arc<dyn KeyStore>,
@@ -33,7 +33,7 @@ pub struct LogWriter {
     /// Leaves queued since the pause.
     queued: AtomicUsize,
     convicted: AtomicBool,
-    /// CLOSE was handed over: nothing may follow it. Set under the lock of `running`, which everybody holds who appends.
+    /// Whether a CLOSE leaf was submitted, which nothing may follow. Set under the `running` lock, which every append holds.
     closed: Arc<AtomicBool>,
 }
 
@@ -42,11 +42,11 @@ struct Running {
     thread: JoinHandle<()>,
 }
 
-/// Messages that wait for the thread. A full channel answers Busy to appends; everything else waits.
+/// Capacity of the thread's channel. When it is full, appends return `Busy` and other messages block.
 const MESSAGES_MAX: usize = 4_096;
 
 impl LogWriter {
-    /// Reads the own log's state, opens the fence and starts the thread.
+    /// Reads this hub's log's state, opens the fence and starts the thread.
     ///
     /// # Errors
     /// [`StoreError::Locked`] if another writer holds the fence; [`StoreError::Inconsistent`] if head and tiles disagree.
@@ -58,7 +58,7 @@ impl LogWriter {
 
     /// A writer that only queues until [`LogWriter::resume`].
     pub fn paused(store: Arc<Store>, keys: Arc<dyn KeyStore>, config: LogWriterConfig, events: Events) -> Self {
-        // A log that cannot be read shows its fault as soon as the thread starts.
+        // Read errors are ignored here, because starting the thread reports them.
         let closed = store.logs.is_closed(&config.log).unwrap_or(false) || store.close_is_queued().unwrap_or(false);
         Self {
             closed: Arc::new(AtomicBool::new(closed)),
@@ -73,8 +73,7 @@ impl LogWriter {
         }
     }
 
-    /// Stops the thread and gives the fence back. Callers without an answer are told that their leaves are queued; from
-    /// now on appends go to the durable queue, and nothing is signed.
+    /// Stops the thread and releases the fence. Waiting and later appends go to the durable queue, and nothing is signed.
     pub fn pause(&self) {
         let running = self.running.write().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(running) = running {
@@ -83,12 +82,12 @@ impl LogWriter {
         self.status.lock().unwrap_or_else(PoisonError::into_inner).gate_open = false;
     }
 
-    /// Starts the thread anew from what is on disk, with a closed gate. Does nothing if it runs.
+    /// Restarts the thread from the state on disk, and repeats the start-up check. Does nothing if the thread is running.
     ///
     /// # Errors
     /// As [`LogWriter::start`].
     pub fn resume(&self) -> Result<()> {
-        // Held until the new thread has read the queue: what is appended meanwhile waits for it.
+        // Block appends until the new thread has read the queue.
         let mut running = self.running.write().unwrap_or_else(PoisonError::into_inner);
         if running.is_none() {
             *running = Some(self.start_thread()?);
@@ -101,13 +100,14 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Appends leaves, which stay together and in order. Encrypts the objects at rest in the caller's thread, then returns; `reply` gets
-    /// exactly one answer, in the writer's thread, unless the writer stops first. After a CLOSE leaf nothing is taken but the same one again.
+    /// Appends leaves, which stay together and in order. Encrypts the objects in the caller's thread, then returns. `reply` is
+    /// called exactly once, in the writer's thread, unless the writer stops first. After a CLOSE leaf, only a retry of it is
+    /// accepted.
     pub fn append(&self, leaves: Vec<NewLeaf>, lane: Lane, reply: Reply) {
         self.append_all(vec![Append { leaves, reply }], lane);
     }
 
-    /// Many appends in this order, each answered by itself. Their objects are encrypted together: one sync for all keys.
+    /// Submits several appends in order, each with its own response. Their data keys are written with one sync.
     pub fn append_all(&self, appends: Vec<Append>, lane: Lane) {
         let (leaves, mut replies): (Vec<_>, Vec<_>) =
             appends.into_iter().map(|append| (append.leaves, append.reply)).unzip();
@@ -118,7 +118,7 @@ impl LogWriter {
                 return replies.into_iter().for_each(|reply| reply(AppendAnswer::Refused(Arc::clone(&fault))));
             }
         };
-        // The writer's thread looks these keys up one by one. They are held until the last append is answered.
+        // The writer thread looks up these keys one by one, so keep them prefetched until the last append completes.
         let prefetch =
             self.store.prefetch_publish_states(prepared.iter().flatten().filter_map(|leaf| leaf.publish_key));
         if let Some(reply) = replies.pop() {
@@ -128,7 +128,7 @@ impl LogWriter {
             }));
         }
         if prepared.iter().any(|leaves| closes(leaves)) {
-            // Alone: what others append at this moment is before it or refused.
+            // Lock exclusively, so that a concurrent append either precedes the CLOSE leaf or is rejected.
             let running = self.running.write().unwrap_or_else(PoisonError::into_inner);
             let replies = match self.closed.swap(true, Ordering::Relaxed) {
                 true => replies,
@@ -140,7 +140,7 @@ impl LogWriter {
         self.hand_over(running.as_ref(), prepared, replies, lane);
     }
 
-    /// A CLOSE leaf that was not taken ends nothing: what has to stand before it must still find its way into the log.
+    /// Wraps `reply` to reopen the log if the CLOSE leaf is rejected, so that other leaves can still be appended.
     fn or_open_again(&self, reply: Reply) -> Reply {
         let closed = Arc::clone(&self.closed);
         Box::new(move |answer| {
@@ -172,24 +172,24 @@ impl LogWriter {
         refused.into_iter().for_each(|(_, reply)| reply(answer.clone()));
     }
 
-    /// [`LogWriter::append`], waiting for the answer.
+    /// Like [`LogWriter::append`], but blocks until the response arrives.
     pub fn append_and_wait(&self, leaves: Vec<NewLeaf>, lane: Lane) -> AppendAnswer {
         let (sender, receiver) = sync_channel(1);
         self.append(leaves, lane, Box::new(move |answer| drop(sender.send(answer))));
         receiver.recv().unwrap_or(AppendAnswer::Unavailable)
     }
 
-    /// Has what was appended so far signed without the interval of the normal lane: for a caller who now waits for its answers.
+    /// Signs the leaves appended so far without waiting for the normal lane's interval.
     pub fn flush_soon(&self) {
         self.send(Message::FlushSoon);
     }
 
-    /// Reports what a peer holds of this log.
+    /// Reports a peer's view of this log.
     pub fn peer_head(&self, hub: HubId, view: PeerView) {
         self.send(Message::PeerHead { hub, view });
     }
 
-    /// Reports that every connected peer was asked for its head, and has answered or had its time.
+    /// Reports that every connected peer was asked for its head, and has responded or timed out.
     pub fn peers_asked(&self) {
         self.send(Message::PeersAsked);
     }
@@ -203,12 +203,12 @@ impl LogWriter {
         self.send(Message::RosterChanged { keys, active_hubs });
     }
 
-    /// Opens the gate on the word of two local operators; the caller has logged it.
+    /// Overrides the start-up check. The caller has logged the approval of two local operators.
     pub fn override_gate(&self) {
         self.send(Message::Override);
     }
 
-    /// Ends signing for good, pauses included: somebody proved that this log signed two histories.
+    /// Stops signing permanently, even across a pause, because a fork of this log was proven.
     pub fn convicted(&self) {
         self.convicted.store(true, Ordering::Relaxed);
         self.send(Message::Convicted);
@@ -219,7 +219,7 @@ impl LogWriter {
         *self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A paused or stopped writer has no use for it.
+    /// Drops the message if the writer is paused or stopped.
     fn send(&self, message: Message) {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         let messages = running.as_ref().map(|running| running.messages.clone());
@@ -244,7 +244,7 @@ impl LogWriter {
         Ok(Running { messages, thread })
     }
 
-    /// What the writer's thread does with an append behind a closed gate.
+    /// Queues an append durably while the writer is paused, as the thread does during the start-up check.
     fn queue(&self, leaves: Vec<PreparedLeaf>, lane: Lane) -> AppendAnswer {
         let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
         let count = leaves.len();

@@ -23,7 +23,7 @@ pub(crate) enum Message {
     Stop,
 }
 
-/// Result of one half of one job.
+/// One of the two signatures of a signing job.
 pub(crate) struct Half {
     pub(super) job: u64,
     pub(super) result: HalfResult,

@@ -1,4 +1,4 @@
-//! The thread that owns the own log's writer and carries out its commands: database, fence, token.
+//! The thread that writes this hub's log, using the database, the fence and the token.
 //!
 //! A hung token blocks neither callers nor this thread: both signatures are made by threads of their own.
 
@@ -33,21 +33,21 @@ pub use handle::LogWriter;
 /// A leaf to append, with everything that must be durable together with it.
 #[derive(Debug)]
 pub struct NewLeaf {
-    /// Leaf, wire form of the header, opening of a public kind.
+    /// The leaf, with its encoded header and public opening.
     pub entry: Entry,
-    /// Opening of a private kind: stays here.
+    /// The private opening, which is only stored locally.
     pub opening: Option<Opening>,
-    /// Audit part: stays here.
+    /// The audit part, which is only stored locally.
     pub audit: Option<AuditPart>,
-    /// Envelope whose header digest is the leaf's X.
+    /// The envelope whose header digest is the leaf's binding.
     pub envelope: Option<Bulk>,
-    /// Own copy of the object; its reference's index is filled in.
+    /// This hub's copy of the object. The writer fills in its leaf index.
     pub object: Option<NewObject>,
     /// Direct deliveries, queued with the leaf.
     pub deliveries: Vec<Delivery>,
-    /// Makes a repetition harmless.
+    /// Idempotency key.
     pub publish_key: Option<PublishKey>,
-    /// Statements that this slot leaf takes out of their queue.
+    /// Queued statements that this slot leaf covers and removes from the queue.
     pub statements: Vec<QueueNumber>,
 }
 
@@ -67,90 +67,90 @@ impl NewLeaf {
     }
 }
 
-/// Answer to an append.
+/// The outcome of an append.
 #[derive(Clone, Debug)]
 pub enum AppendAnswer {
-    /// Under a signed, stored checkpoint. Proofs come from [`Logs::tree`](crate::logs::Logs::tree).
+    /// The leaves are covered by a signed, stored checkpoint. Proofs come from [`Logs::tree`](crate::logs::Logs::tree).
     Signed {
         /// Index of the first leaf.
         first: LeafIndex,
         /// Size of the signed tree.
         size: TreeSize,
     },
-    /// Durable with an index; the signature follows.
+    /// The leaves are durable and in the log, but not signed yet.
     Pending {
         /// Index of the first leaf.
         first: LeafIndex,
     },
-    /// Durable; index and signature follow.
+    /// The leaves are in the durable queue, and have no index yet.
     Queued,
-    /// The same publish was accepted before; with its index, if it has one.
+    /// The same publish was already accepted.
     Repeated {
-        /// Index of its first leaf.
+        /// Index of its first leaf, unless it is still queued.
         first: Option<LeafIndex>,
     },
-    /// Too much is outstanding; try later. Nothing was accepted.
+    /// Too many leaves await signing; retry later. Nothing was accepted.
     Busy,
-    /// More leaves or bytes than one flush takes. Nothing was accepted.
+    /// The append exceeds the limits of one flush. Nothing was accepted.
     TooLarge,
-    /// Not durable in time; it may still happen, a repetition under the same key is harmless.
+    /// The leaves did not become durable in time, but still may. Retrying with the same key is safe.
     Unavailable,
     /// The objects or leaves could not be prepared. Nothing was accepted.
     Refused(Arc<StoreError>),
 }
 
-/// What others have to know or do.
+/// A notification or request from the writer to the rest of the hub.
 #[derive(Debug)]
 pub enum WriterEvent {
     /// A flush is signed and stored: announce it.
     FlushSigned(FlushSigned),
     /// Ask every reachable peer for its newest head of this log and report it with [`LogWriter::peer_head`].
     AskPeers,
-    /// The gate is open.
+    /// The start-up check is over, and signing is allowed.
     GateOpened(GateOpening),
-    /// A peer holds more of this log: pause this writer, pull the log back, resume.
+    /// A peer has more of this log than this hub: pause the writer, fetch the missing leaves, and resume.
     Restored {
-        /// Who.
+        /// The peer.
         hub: HubId,
-        /// What it holds.
+        /// The peer's head of this log.
         head: Head,
     },
-    /// A peer holds a contradicting head: people must look.
+    /// A peer has a conflicting head. An operator must investigate.
     Diverged {
-        /// Who.
+        /// The peer.
         hub: HubId,
-        /// What it holds.
+        /// The peer's head of this log.
         head: Head,
     },
-    /// The fence names a head that neither the disk nor enough peers hold: nothing is signed before it turns up or people say
-    /// that it never left this hub.
+    /// The fence records a head that neither the disk nor enough peers have. Signing stops until the head is found, or operators
+    /// confirm that it never left this hub.
     Unaccounted {
-        /// What the fence names.
+        /// The head recorded in the fence.
         head: Head,
     },
-    /// The fence was moved by someone else, or the log is convicted. Nothing is signed any more.
+    /// Signing has stopped permanently: another writer changed the fence, or a fork was proven.
     Halted,
-    /// The token refused; signing is repeated.
+    /// The token failed to sign. Signing is retried.
     TokenTrouble(KeyStoreError),
     /// The roster lists keys for this time that the key store does not hold; signing is tried again.
     NoKeys {
         /// The time stamp that was to be signed.
         at: UnixSeconds,
     },
-    /// The disk refused; the write is repeated.
+    /// A storage operation failed, and is retried.
     StorageTrouble(StoreError),
 }
 
-/// A flush under its signed checkpoint.
+/// A batch of new entries with the signed checkpoint that covers it.
 #[derive(Clone, Debug)]
 pub struct FlushSigned {
     /// The checkpoint.
     pub checkpoint: SignedCheckpoint,
-    /// Its note.
+    /// The checkpoint in signed-note format.
     pub note: String,
     /// Index of the first entry.
     pub first: LeafIndex,
-    /// Frontier before it.
+    /// The tree's frontier before the first entry.
     pub before: Frontier,
     /// The entries.
     pub entries: Vec<Entry>,
@@ -158,18 +158,18 @@ pub struct FlushSigned {
     pub sign_us: u64,
 }
 
-/// What a log writer is told once.
+/// The configuration of a log writer.
 #[derive(Clone)]
 pub struct LogWriterConfig {
     /// The log, registered with the store.
     pub log: LogId,
-    /// Its origin.
+    /// The log's origin.
     pub origin: Origin,
-    /// Its key periods in the current roster, as far as the key store holds their keys.
+    /// The log's key periods in the current roster whose keys are in the key store.
     pub keys: Vec<SigningPeriod>,
     /// Active hubs of the roster, this one included.
     pub active_hubs: usize,
-    /// Intervals.
+    /// Signing intervals and rate limits.
     pub pace: Pace,
     /// Directory of the fence.
     pub fence_dir: PathBuf,
@@ -180,7 +180,7 @@ pub struct LogWriterConfig {
 /// A key period of the log that this hub can sign in.
 #[derive(Clone, Debug)]
 pub struct SigningPeriod {
-    /// As the roster lists it.
+    /// The period as listed in the roster.
     pub period: LogKeyPeriod,
     /// Names of its keys in the key store.
     pub names: LogKeyNames,
@@ -195,32 +195,31 @@ pub struct LogKeyNames {
     pub ml_dsa_65: KeyName,
 }
 
-/// State for people and metrics.
+/// The writer's state, for status output and metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriterStatus {
     /// Whether signing is allowed.
     pub gate_open: bool,
-    /// Newest head under a stored note.
+    /// The newest head that is signed and stored.
     pub signed: Option<Head>,
     /// Leaves accepted and not yet signed.
     pub outstanding: usize,
-    /// Whether a HEADS leaf waits for its place in the log, also one whose caller was told that it is not durable. What the next one binds
-    /// depends on it.
+    /// Whether a HEADS leaf is waiting to be appended, even if its caller got `Unavailable`. The next HEADS leaf depends on it.
     pub heads_wait: bool,
-    /// Whether the writer stopped for good.
+    /// Whether the writer has stopped permanently.
     pub halted: bool,
 }
 
-/// Receives the answer to one append.
+/// Receives the outcome of one append.
 pub type Reply = Box<dyn FnOnce(AppendAnswer) + Send>;
 
-/// Leaves of one caller, with whoever waits for the answer.
+/// One caller's leaves, with a callback for the outcome.
 pub struct Append {
-    /// They stay together and in order.
+    /// The leaves, which stay together and in order.
     pub leaves: Vec<NewLeaf>,
-    /// Gets exactly one answer, in the writer's thread, unless the writer stops first.
+    /// Called exactly once, in the writer's thread, unless the writer stops first.
     pub reply: Reply,
 }
 
-/// Receives what others have to know or do, in the writer's thread; must not block for long.
+/// A callback for writer events. It runs in the writer's thread and must not block for long.
 pub type Events = Box<dyn Fn(WriterEvent) + Send + Sync>;

@@ -1,4 +1,4 @@
-//! Two threads, one per signature half, so that a flush waits for the slower key only.
+//! Makes the ECDSA and ML-DSA signatures in parallel threads, so that a flush only waits for the slower one.
 
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -11,7 +11,7 @@ use cresset_token::keystore::{KeyName, KeyStore};
 use super::LogKeyNames;
 use super::message::{Half, HalfResult, Message};
 
-/// The threads and the one job in hand.
+/// The two signing threads and their current job.
 pub(crate) struct Signers {
     p384: SyncSender<Job>,
     ml_dsa_65: SyncSender<Job>,
@@ -32,7 +32,6 @@ struct Parts {
     took: Duration,
 }
 
-/// Outcome of a job.
 pub(crate) type Outcome = (Result<LogSignatures, KeyStoreError>, Duration);
 
 impl Signers {
@@ -64,7 +63,7 @@ impl Signers {
         accepted
     }
 
-    /// Takes a half; gives the outcome when both are there. Halves of abandoned jobs are dropped.
+    /// Records one signature, and returns the outcome once both have arrived. Ignores abandoned jobs.
     pub(crate) fn take(&mut self, half: Half) -> Option<Outcome> {
         let parts = self.parts.as_mut().filter(|_| half.job == self.job)?;
         parts.took = parts.took.max(half.took);
@@ -81,7 +80,7 @@ impl Signers {
     }
 }
 
-/// The thread ends when the job channel closes, or when nobody listens any more. It is not joined: a token call may hang.
+/// The thread ends when either channel closes. It is not joined, because a token call may hang.
 fn spawn(
     name: &str,
     jobs: std::sync::mpsc::Receiver<Job>,

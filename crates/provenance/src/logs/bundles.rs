@@ -54,7 +54,7 @@ impl Logs {
         Ok(())
     }
 
-    /// Takes the rows of a range at the end of the log out of bundles and tail; a bundle that opens again goes to the tail.
+    /// Deletes a range at the end of the log. The remaining rows of a partly deleted bundle move to the tail.
     pub(crate) fn cut_bundles(&self, batch: &mut Batch<'_>, number: LocalLog, range: Range<u64>) -> Result<()> {
         let bundle = range.start / BUNDLE_LEAVES;
         let full_bundles = range.end / BUNDLE_LEAVES;
@@ -86,7 +86,7 @@ impl Logs {
         if rows.len() < count
             && let Some(bundle) = self.db.get(Cf::Bundle, &key)?
         {
-            // The bundle became full between the two looks.
+            // The bundle became full between the two reads.
             rows = in_bundle(&bundle)?;
         }
         if rows.len() == count {

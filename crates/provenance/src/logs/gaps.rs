@@ -1,4 +1,4 @@
-//! Gaps: bundles that damage took, and how they are filled again with what peers have.
+//! Tracks leaf bundles that were lost to disk damage, and refills them from peers.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ use crate::logs::tree::hashes_in_tree;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 
 impl Logs {
-    /// Bundles that damage took and that are to be fetched again: the log, and the leaves of each.
+    /// The log and leaf range of each lost bundle that must be fetched again.
     pub fn gaps(&self) -> Result<Vec<(LogId, Range<u64>)>> {
         let mut gaps = Vec::new();
         for row in self.db.scan(Cf::Gap, &[], None) {
@@ -27,11 +27,11 @@ impl Logs {
         }
         Ok(gaps)
     }
-    /// Fills a gap with the entries of its whole range, each checked against its own leaf. The leaves must be those whose
-    /// hashes the tree has; it was compared with a signed head when the gap was found.
+    /// Fills a whole gap with entries that the caller has checked against their leaves. The leaves must match the stored tree,
+    /// which was verified against a signed head when the gap was found.
     ///
     /// # Errors
-    /// [`StoreError::Refilled`] for other leaves or another range; the database's.
+    /// [`StoreError::Refilled`] if the leaves or range do not match.
     pub fn fill_gap(&self, log: &LogId, range: Range<u64>, entries: &[Entry]) -> Result<()> {
         let _commit = self.db.lock_commit();
         let number = self.number(log)?;

@@ -1,4 +1,4 @@
-//! Heads of all logs as this database holds them: what hubs compare, and what the sync engine reads.
+//! The stored heads of all logs, for comparison with peers and for the sync engine.
 
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::logs::Logs;
 
 impl Logs {
-    /// The newest head of every log, own and mirrored, whose leaves are all held. A frozen log ends where its histories part.
+    /// The newest head of every log, if all its leaves are stored. A frozen log ends at its fork.
     pub fn heads(&self) -> Result<HeadsTable> {
         let mut table = HeadsTable::new();
         for record in self.logs()? {

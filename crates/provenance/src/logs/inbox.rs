@@ -1,4 +1,4 @@
-//! The inbox: mirrored leaves that are not dealt with yet.
+//! The inbox: mirrored leaves that are not processed yet.
 //!
 //! A new leaf is one bit in the bitmap of its bundle. Only a leaf that has to wait gets a row, which overrides its bit.
 
@@ -13,9 +13,9 @@ use crate::db::{Batch, Db, Row, decode_row};
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key, LocalLog, last_number};
 
-/// Follows the log in the key of a bitmap. In the key of a leaf's row that byte is the highest of its index, 0.
+/// The key byte after the log number that marks a bitmap. In a leaf's key that byte is 0, the top byte of its index.
 const BITMAPS: u8 = 0xff;
-/// What a bit stands for.
+/// The entry that a set bit represents.
 const NEW: InboxEntry = InboxEntry::new(Awaits::Envelope);
 
 type Bitmap = [u8; BUNDLE_LEAVES as usize / 8];
@@ -30,16 +30,16 @@ pub enum Awaits {
     /// The audience key or its grant.
     #[n(1)]
     Key,
-    /// Opening and the ingress decision.
+    /// Decryption and the ingress policy decision.
     #[n(2)]
     Opening,
 }
 
-/// A leaf that is not dealt with yet.
+/// The state of an unprocessed leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct InboxEntry {
-    /// What it needs.
+    /// What the leaf is waiting for.
     #[n(0)]
     pub awaits: Awaits,
     /// Attempts so far.
@@ -51,7 +51,7 @@ pub struct InboxEntry {
 }
 
 impl InboxEntry {
-    /// A leaf that has just come.
+    /// The entry for a newly received leaf.
     pub const fn new(awaits: Awaits) -> Self {
         Self { awaits, attempts: 0, next_try: UnixSeconds(0) }
     }
@@ -62,10 +62,10 @@ pub(crate) fn add(batch: &mut Batch<'_>, log: LocalLog, indexes: &[LeafIndex]) -
     set_bits(batch, indexes.iter().map(|index| (log, *index)), true)
 }
 
-/// Takes leaves out. Call it once for a batch, with the commit lock.
+/// Removes leaves from the inbox. Call at most once per batch, with the commit lock held.
 pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LocalLog, LeafIndex)]) -> Result<()> {
     let keys: Vec<Key> = leaves.iter().map(|(log, index)| Key::leaf(*log, *index)).collect();
-    // Most have no row, and every scan of the inbox would have to step over their tombstones.
+    // Only delete rows that exist, because tombstones slow down every inbox scan.
     for (key, row) in keys.iter().zip(batch.db().get_many(Cf::Inbox, &keys)?) {
         if row.is_some() {
             batch.delete(Cf::Inbox, key);
@@ -74,7 +74,6 @@ pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LocalLog, LeafIndex)]) ->
     set_bits(batch, leaves.iter().copied(), false)
 }
 
-/// The state of one leaf.
 pub(crate) fn get(db: &Db, log: LocalLog, index: LeafIndex) -> Result<Option<InboxEntry>> {
     match db.get_row(Cf::Inbox, Key::leaf(log, index))? {
         None => Ok(is_set(&read_bitmap(db, &bitmap_key(log, index))?, index).then_some(NEW)),

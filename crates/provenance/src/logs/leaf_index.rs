@@ -1,6 +1,6 @@
 //! Finding leaves by their hash, and by the header that they bind.
 //!
-//! A row holds the first octets only, which lead to candidates; the leaf itself decides.
+//! Index keys hold only a prefix of the digest, so each match is checked against the leaf.
 
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, NodeHash};
 use cresset_protocol::log::leaf::Leaf;
@@ -10,7 +10,6 @@ use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::schema::{Cf, DIGEST_PREFIX_BYTES, Key, LocalLog, last_number};
 
-/// Rows changed in one batch of a migration.
 const ROWS_PER_BATCH: usize = 16_384;
 /// Both kinds of keys: prefix, log and index.
 const INDEX_KEY_BYTES: usize = DIGEST_PREFIX_BYTES + 4 + 8;
@@ -33,10 +32,7 @@ fn prefix(digest: &[u8]) -> &[u8] {
 }
 
 impl Logs {
-    /// Where a leaf hash stands in a log; the first place if the log repeats a leaf.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// The index of the first leaf with this hash.
     pub fn index_of(&self, id: &LogId, leaf: &NodeHash) -> Result<Option<LeafIndex>> {
         let number = self.number(id)?;
         for row in self.db.scan(Cf::LeafByHash, Key::log(number).then(prefix(leaf.as_bytes())).as_ref(), None) {
@@ -66,7 +62,7 @@ impl Logs {
         Ok(None)
     }
 
-    /// Takes a leaf out of both indexes; it need not be in the second one.
+    /// Removes a leaf from the hash index and, if present, the header index.
     pub(crate) fn delete_indexes(batch: &mut Batch<'_>, log: LocalLog, index: LeafIndex, leaf: &Leaf) {
         batch.delete(Cf::LeafByHash, by_hash(log, leaf.hash().as_bytes(), index));
         batch.delete(Cf::LeafByHeader, by_header(leaf.binding.as_bytes(), log, index));
@@ -86,7 +82,7 @@ impl Logs {
     }
 }
 
-/// Schema version 1 kept whole digests as keys: 36 octets with a log in front, 32 without.
+/// Migrates the index keys of schema 1, which held whole digests: 36 bytes with a log number, 32 without.
 pub(crate) fn shorten(db: &Db) -> Result<()> {
     let inconsistent = || StoreError::Inconsistent { what: "index of schema version 1" };
     let mut batch = db.batch();
@@ -133,7 +129,7 @@ mod tests {
         Entry { leaf, header: Some(vec![n; 20]), opening: None }
     }
 
-    /// Rows as version 1 wrote them, half of them: a migration that was interrupted.
+    /// Rewrites half of the rows in the format of schema 1, as an interrupted migration leaves them.
     fn back_to_version_1(store: &Store) {
         let mut batch = store.db.batch();
         for n in (0..200).step_by(2) {

@@ -10,10 +10,7 @@ use crate::logs::Logs;
 use crate::schema::{Cf, Key, last_number};
 
 impl Logs {
-    /// Stores what an opening backup holds, each checked against its leaf, in one batch.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
+    /// Stores the contents of an opening backup in one batch. The caller has checked each item against its leaf.
     pub fn put_backed_up(&self, log: &LogId, leaves: &[BackedUpLeaf]) -> Result<()> {
         let number = self.number(log)?;
         let mut batch = self.db.batch();
@@ -26,43 +23,28 @@ impl Logs {
         batch.commit()
     }
 
-    /// The opening of a leaf, if it is held.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
+    /// The opening of a leaf, if it is stored.
     pub fn opening(&self, log: &LogId, index: LeafIndex) -> Result<Option<Opening>> {
         self.db.get_row(Cf::Opening, Key::leaf(self.number(log)?, index))
     }
 
-    /// The audit part of an own leaf, if it is held.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
+    /// The audit part of one of this hub's leaves, if it is stored.
     pub fn audit_part(&self, log: &LogId, index: LeafIndex) -> Result<Option<AuditPart>> {
         self.db.get_row(Cf::Audit, Key::leaf(self.number(log)?, index))
     }
 
     /// Openings from an index on, ascending, at most `limit`.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn openings(&self, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, Opening)>> {
         self.indexed_rows(Cf::Opening, log, from, limit)
     }
 
     /// Audit parts from an index on, ascending, at most `limit`.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn audit_parts(&self, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, AuditPart)>> {
         self.indexed_rows(Cf::Audit, log, from, limit)
     }
 
-    /// Destroys opening and audit part of a leaf and rewrites the files that held them. Whether the kind may be erased
-    /// is the caller's to check; the ERASE leaf comes first.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
+    /// Erases a leaf's opening and audit part, and compacts their files. The caller first checks that the leaf's kind may be
+    /// erased, and appends the ERASE leaf.
     pub fn erase_opening(&self, log: &LogId, index: LeafIndex) -> Result<()> {
         let number = self.number(log)?;
         let mut batch = self.db.batch();

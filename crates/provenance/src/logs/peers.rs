@@ -1,4 +1,4 @@
-//! What peers are known to hold, and evidence against logs.
+//! The heads that peers have reported, and evidence of forks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub struct Observation {
     /// The head.
     #[n(0)]
     pub head: Head,
-    /// When it was heard.
+    /// When the report was received.
     #[n(1)]
     pub heard: UnixSeconds,
     /// Index of the HEADS leaf that confirms it, in that hub's log; absent while only reported.
@@ -27,27 +27,18 @@ pub struct Observation {
 }
 
 impl Logs {
-    /// Notes what a hub holds of a log. Not synced: it is heard again.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// Records a hub's reported head of a log. Not synced, because the hub will report it again.
     pub fn put_observation(&self, hub: &HubId, log: &LogId, observation: &Observation) -> Result<()> {
         let key = Key::hub(hub).then(&self.number(log)?.0.to_be_bytes());
         self.db.write_unsynced(|batch| batch.put_row(Cf::Observation, key, observation))
     }
 
-    /// What a hub holds of a log.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
+    /// A hub's last reported head of a log.
     pub fn observation(&self, hub: &HubId, log: &LogId) -> Result<Option<Observation>> {
         self.db.get_row(Cf::Observation, Key::hub(hub).then(&self.number(log)?.0.to_be_bytes()))
     }
 
     /// All observations of a log.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`] or the database's.
     pub fn observations(&self, log: &LogId) -> Result<Vec<(HubId, Observation)>> {
         let number = self.number(log)?.0.to_be_bytes();
         let mut out = Vec::new();
@@ -63,8 +54,8 @@ impl Logs {
         Ok(out)
     }
 
-    /// Keeps fork evidence with the size up to which the log counts; of several pieces the first with the lowest size, so
-    /// that nobody fills this disk with forks. The log may be one that is not mirrored yet.
+    /// Stores fork evidence with the size up to which the log is valid. Only the first evidence with the lowest size is kept, so
+    /// that forks cannot fill the disk. The log need not be mirrored yet.
     pub fn put_evidence(&self, log: &LogId, size: TreeSize, evidence: &[u8]) -> Result<()> {
         if self.frozen_at(log)?.is_some_and(|frozen| frozen <= size) {
             return Ok(());
@@ -78,18 +69,18 @@ impl Logs {
         batch.commit()
     }
 
-    /// Whether a leaf stands behind the fork of its log: it is in one history only, and does not count.
+    /// Whether a leaf is past the fork of its log, and therefore not valid.
     pub fn is_behind_fork(&self, log: &LogId, index: LeafIndex) -> Result<bool> {
         Ok(self.frozen_at(log)?.is_some_and(|frozen| index.0 >= frozen.0))
     }
 
-    /// Up to which size a log counts that signed two histories, `TREE_SIZE_MAX` if that is unknown; `None` for all others.
+    /// The size up to which a forked log is valid, or `TREE_SIZE_MAX` if unknown. `None` if the log has not forked.
     pub fn frozen_at(&self, log: &LogId) -> Result<Option<TreeSize>> {
         let lowest = self.db.scan(Cf::Evidence, log.as_bytes(), None).next().transpose()?;
         Ok(lowest.and_then(|(key, _)| last_number(&key)).map(TreeSize))
     }
 
-    /// [`Logs::frozen_at`] for several logs in one round trip. Only those that signed two histories are in the result.
+    /// [`Logs::frozen_at`] for several logs in one round trip. Returns only the forked ones.
     pub(crate) fn frozen_among(&self, logs: BTreeSet<LogId>) -> Result<BTreeMap<LogId, TreeSize>> {
         let lowest = self.db.scan_each(Cf::Evidence, &Vec::from_iter(logs.iter().map(|log| log.0)), 1)?;
         let frozen = logs.into_iter().zip(lowest);
@@ -114,7 +105,7 @@ impl Logs {
             .collect()
     }
 
-    /// For [`Logs::is_behind_fork`], which is asked about every received record.
+    /// Prefetches for [`Logs::is_behind_fork`], which is called for every received record.
     pub(crate) fn prefetch_evidence(&self) -> Prefetch {
         let logs = self.db.databases().and_then(|_| self.log_ids());
         self.db.prefetch(Cf::Evidence, logs.into_iter().flatten().map(|log| log.0))

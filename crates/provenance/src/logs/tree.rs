@@ -18,7 +18,6 @@ use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key, LocalLog};
 
-/// Hashes per tile.
 const TILE_WIDTH: usize = tile::TILE_WIDTH as usize;
 
 /// The right edge of a log's tiles: enough to append and to know the frontier.
@@ -32,7 +31,7 @@ impl Edges {
     pub(crate) fn load(db: &Db, log: LocalLog) -> Result<Self> {
         let mut edges = Self::default();
         let keys: Vec<Key> = (0..=TILE_LEVEL_MAX).map(|level| Key::log(log).then_byte(level)).collect();
-        // In one read: on a replica, a commit could come between two.
+        // Read all levels at once: on a replica, a commit could happen between two reads.
         for (level, bytes) in (0u8..).zip(db.get_many(Cf::Edge, &keys)?) {
             let Some(bytes) = bytes else { break };
             let hashes = parse_hashes(&bytes).filter(|hashes| hashes.len() < TILE_WIDTH);
@@ -55,7 +54,6 @@ impl Edges {
         self.put(batch, log);
     }
 
-    /// Writes the edges.
     pub(crate) fn put(&self, batch: &mut Batch<'_>, log: LocalLog) {
         for (level, hashes) in (0u8..).zip(&self.levels) {
             batch.put(Cf::Edge, Key::log(log).then_byte(level), concat(hashes));
@@ -77,7 +75,7 @@ impl Edges {
         Frontier::from_parts(self.size(), hashes).map_err(|_| StoreError::Inconsistent { what: "edge" })
     }
 
-    /// Takes everything after the first `size` leaves out of tiles and edges.
+    /// Truncates tiles and edges to `size` leaves.
     pub(crate) fn cut(&self, db: &Db, batch: &mut Batch<'_>, log: LocalLog, size: TreeSize) -> Result<Self> {
         let mut out = Self { levels: Vec::with_capacity(self.levels.len()), size: size.0 };
         for (level, edge) in (0u8..).zip(&self.levels) {
@@ -128,7 +126,7 @@ impl Edges {
     }
 }
 
-/// Nodes of one log as they stood when it was created; full tiles are read when needed and kept.
+/// A snapshot of one log's Merkle tree. Full tiles are loaded on demand and cached.
 pub struct LogTree<'a> {
     db: &'a Db,
     log: LocalLog,
@@ -142,12 +140,12 @@ impl<'a> LogTree<'a> {
         Self { db, log, edges, tiles: RefCell::default(), fault: RefCell::default() }
     }
 
-    /// Leaves of the tree.
+    /// The number of leaves.
     pub fn size(&self) -> TreeSize {
         self.edges.size()
     }
 
-    /// Why a node was not there, if reading failed.
+    /// Takes the read error, if any, that made a node lookup return `None`.
     pub fn take_fault(&self) -> Option<StoreError> {
         self.fault.borrow_mut().take()
     }
@@ -249,12 +247,10 @@ fn perfect_root(hashes: &[NodeHash]) -> NodeHash {
     row.first().or(hashes.first()).copied().unwrap_or(NodeHash([0; 32]))
 }
 
-/// Writes a full tile.
 pub(crate) fn put_tile(batch: &mut Batch<'_>, log: LocalLog, level: u8, number: u64, hashes: &[NodeHash]) {
     batch.put(Cf::Tile, tile_key(log, level, number), concat(hashes));
 }
 
-/// A full tile as it is stored.
 pub(crate) fn stored_tile(db: &Db, log: LocalLog, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
     let bytes = db.get(Cf::Tile, tile_key(log, level, number))?;
     Ok(bytes.as_deref().and_then(parse_hashes).filter(|hashes| hashes.len() == TILE_WIDTH))

@@ -70,7 +70,7 @@ fn schema_5_is_migrated_whole_and_leaves_no_plaintext() {
     assert_eq!(store.cursors.cursor("private/server/1").unwrap().unwrap(), b"canary-error");
     assert_eq!(feed(&store), [(ChangeKind::Stored, first), (ChangeKind::Stored, third)]);
 
-    // Until an object is indexed, every query has it.
+    // An unindexed object matches every query.
     assert_eq!(find(&store, &[&["a"]]), [1, 3]);
     store.catalog.set_catalog_entry(&first, migrated.title, entry(&store, &["b"])).unwrap();
     drop(store);
@@ -114,7 +114,7 @@ fn a_newer_schema_is_refused() {
     );
 }
 
-/// Not a test of its own: what the child of [`a_killed_migration_resumes`] runs.
+/// The entry point of the child process of [`a_killed_migration_resumes`].
 #[test]
 fn child() {
     let Ok(dir) = std::env::var(CHILD_DIR) else { return };

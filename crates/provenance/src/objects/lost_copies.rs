@@ -1,5 +1,4 @@
-//! Objects whose payload was lost to a damaged disk: how they are told from erased ones, and how another copy takes their
-//! place.
+//! Detects objects whose payload was lost to disk damage rather than erased, and replaces them with new copies.
 
 use crate::db::Batch;
 use crate::error::{Result, StoreError};
@@ -8,7 +7,7 @@ use crate::record::{Item, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
 
 impl Objects {
-    /// Whether damage took an object's payload or its data key. One that was destroyed on purpose is not missed.
+    /// Whether an object's payload or data key was lost to damage. `false` for an erased object.
     pub fn has_lost_payload(&self, record: &ObjectRecord) -> Result<bool> {
         if record.data_key.is_none() {
             return Ok(false);
@@ -20,7 +19,7 @@ impl Objects {
         Ok(!self.db.holds(Cf::Payload, self.logs.object_key(&record.object)?)? || has_lost_key())
     }
 
-    /// Forgets what a new copy of an object replaces: an earlier one from the same leaf, and those whose payload damage took.
+    /// Deletes the records that a new copy replaces: one from the same leaf, and those whose payload is lost.
     pub(crate) fn drop_replaced(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
         for record in self.catalog.object_records(&object.uuid)? {
             let is_meant = record.object.log == object.log && record.object.version == object.version;
@@ -92,7 +91,7 @@ mod tests {
         Reception { object: Some(object), ..Reception::nothing(OWN, LeafIndex(index)) }
     }
 
-    /// What the look through a store says of an own object without its payload, whose RELEASE other leaves follow.
+    /// The remedy that `fsck` reports for this hub's object with a lost payload, if `behind` follows its RELEASE leaf.
     fn remedy(behind: &[LeafKind]) -> (tempfile::TempDir, Store, Remedy) {
         let dir = tempfile::tempdir().unwrap();
         let store = crate::test_backend::open(&dir.path().join("db"));
@@ -135,7 +134,7 @@ mod tests {
         store.receive(vec![own_object(1)]).unwrap();
         let found = only_copy();
         assert_eq!((found.object.index, store.objects.has_lost_payload(&found).unwrap()), (LeafIndex(1), false));
-        // What was erased is not missed.
+        // An erased object does not count as lost.
         store.objects.erase_object(&found.object).unwrap();
         let erased = store.objects.object(&found.object).unwrap().unwrap();
         assert!(!store.objects.has_lost_payload(&erased).unwrap());

@@ -1,4 +1,4 @@
-//! Payloads and documents on their way into the store: compressed and encrypted at rest, long ones piece by piece.
+//! Compresses and encrypts payloads and documents for storage, long ones piece by piece.
 
 use std::io::{self, Write};
 
@@ -14,10 +14,10 @@ use crate::large::Cutter;
 use crate::objects::{Objects, payload_context};
 use crate::record::ObjectRef;
 
-/// The payload of an object, or the document of an entry in a queue, that is to be stored. Dropped before the store has taken it in, it is gone, and no disk ever had its key.
+/// An object's payload or a queued document, not yet committed. If dropped, it is deleted and its key never reaches disk.
 pub struct NewPayload(Content, Option<CatalogEntry>, Option<EnvelopeKey>);
 
-/// What encrypts the end of a stored payload into the envelope that it came in.
+/// The data needed to recreate an envelope from the last bytes of a stored payload.
 #[derive(Debug, Encode, Decode)]
 #[cbor(array)]
 pub(crate) struct EnvelopeKey {
@@ -49,7 +49,7 @@ impl NewPayload {
         self.2.take()
     }
 
-    /// Octets in the clear.
+    /// Plaintext length in bytes.
     pub fn len(&self) -> u64 {
         match &self.0 {
             Content::Plain(bytes) => bytes.len() as u64,
@@ -57,7 +57,7 @@ impl NewPayload {
         }
     }
 
-    /// Whether there is none.
+    /// Whether the length is zero.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -75,9 +75,9 @@ impl std::fmt::Debug for NewPayload {
     }
 }
 
-/// Takes a payload or document in the clear and keeps at most [`MEMORY_BYTES_MAX`](crate::large::MEMORY_BYTES_MAX) of it in memory. What goes to the disk is encrypted.
+/// Encrypts a payload or document, keeping at most [`MEMORY_BYTES_MAX`](crate::large::MEMORY_BYTES_MAX) of it in memory.
 ///
-/// An error of [`io::Write`] is one for [`StoreError::of_stream`]; what was not taken can be written again.
+/// Convert [`io::Write`] errors with [`StoreError::of_stream`]. A failed write can be retried.
 pub struct PayloadWriter {
     cutter: Cutter,
     pieces: PieceWriter,
@@ -90,7 +90,7 @@ impl PayloadWriter {
     /// Waits until everything is on disk, if it was too long for memory.
     ///
     /// # Errors
-    /// The disk's; nothing is left behind then.
+    /// A disk error. The pieces are then deleted.
     pub fn finish(self) -> Result<NewPayload> {
         let Self { cutter, mut pieces, key, cipher, context } = self;
         let rest = cutter.rest(|piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))?;
@@ -105,8 +105,8 @@ impl PayloadWriter {
         Ok(NewPayload(Content::Encrypted { key, context, len, held }, None, None))
     }
 
-    /// [`PayloadWriter::finish`] for what ends in the `payload_bytes` of an audience envelope with this key. A reception that brings
-    /// both then stores the content once. Large payloads keep their envelope, which is relayed in ranges.
+    /// Like [`PayloadWriter::finish`], where the last `payload_bytes` are the plaintext of an envelope with this key. The envelope
+    /// can then be recreated instead of stored. Large payloads keep their envelope, which is relayed in ranges.
     ///
     /// # Errors
     /// As [`PayloadWriter::finish`].
@@ -137,11 +137,10 @@ impl Write for PayloadWriter {
 }
 
 impl Objects {
-    /// Begins to take the payload of an object, whose index need not be known yet. It belongs to nothing until a leaf or a reception
-    /// brings it.
+    /// Returns a writer for a payload, which is temporary until committed with a leaf or reception. Ignores `object.index`.
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] without data keys.
+    /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn payload_writer(&self, object: &ObjectRef) -> Result<PayloadWriter> {
         self.writer_for(payload_context(object))
     }
@@ -152,7 +151,7 @@ impl Objects {
         Ok(PayloadWriter { cutter: Cutter::default(), pieces: PieceWriter::new(&self.db)?, key, cipher, context })
     }
 
-    /// A secret as it is stored, with the key that is to be kept before.
+    /// Encrypts a payload if necessary. The caller must persist the returned key before the ciphertext.
     pub(crate) fn encrypted(&self, context: &Context, payload: NewPayload) -> Result<(DataKey, Held)> {
         match payload.0 {
             Content::Plain(bytes) => {
@@ -165,7 +164,7 @@ impl Objects {
                 self.encrypted(context, writer.finish()?)
             }
             Content::Encrypted { key, context: of, held, .. } if of == *context => Ok((key, held)),
-            Content::Encrypted { .. } => Err(StoreError::Inconsistent { what: "payload that belongs elsewhere" }),
+            Content::Encrypted { .. } => Err(StoreError::Inconsistent { what: "payload encrypted for another object" }),
         }
     }
 }

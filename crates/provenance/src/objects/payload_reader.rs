@@ -1,4 +1,4 @@
-//! Opening payloads and documents piece by piece.
+//! Decrypts payloads and documents piece by piece.
 
 use std::io::{self, BufRead, Read};
 use std::sync::Arc;
@@ -13,17 +13,15 @@ use crate::objects::{Objects, payload_context};
 use crate::record::{Item, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
 
-/// Reads a payload or document in the clear, from its beginning on. At most one piece of it is in memory, unless it is one row.
+/// Streams the plaintext of a payload or document. Holds one piece in memory, or the whole value if that is a single row.
 ///
-/// Every piece is verified before any of it is given, the end included. An error of [`io::Read`] is one for
-/// [`StoreError::of_stream`]:
-/// [`StoreError::PayloadLost`] also says that it was erased meanwhile.
+/// Each piece is authenticated before it is returned, and truncation is detected. Convert [`io::Read`] errors with
+/// [`StoreError::of_stream`]. [`StoreError::PayloadLost`] can also mean that the payload was erased during the read.
 pub struct PayloadReader {
     len: u64,
-    /// The piece in hand, and how much of it was read.
+    /// The current piece.
     plain: Zeroizing<Vec<u8>>,
     read: usize,
-    /// Those that follow.
     following: Option<Following>,
 }
 
@@ -35,12 +33,12 @@ struct Following {
 }
 
 impl PayloadReader {
-    /// Octets in the clear, however much was read.
+    /// Total plaintext length in bytes.
     pub const fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether there is none.
+    /// Whether the length is zero.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -49,12 +47,12 @@ impl PayloadReader {
         let len = pieces.len;
         let following = Some(Following { db, pieces, cipher, next: 0 });
         let mut reader = Self { len, plain: Zeroizing::default(), read: 0, following };
-        // Whether the key is the right one shows at once.
+        // Decrypt the first piece now, to detect a wrong key early.
         reader.here()?;
         Ok(reader)
     }
 
-    /// What can be read without opening another piece; nothing at the end only.
+    /// The rest of the current piece. Empty only at the end of the payload.
     fn here(&mut self) -> Result<&[u8]> {
         if self.read >= self.plain.len()
             && let Some(following) = &mut self.following
@@ -65,20 +63,19 @@ impl PayloadReader {
         Ok(self.plain.get(self.read..).unwrap_or_default())
     }
 
-    /// Opens everything.
     pub(crate) fn into_whole(mut self) -> Result<Zeroizing<Vec<u8>>> {
         if self.following.is_none() && self.read == 0 {
             return Ok(self.plain);
         }
         let mut out = Zeroizing::new(Vec::new());
         let len = usize::try_from(self.len).unwrap_or(usize::MAX);
-        // In one step: a vector that grows leaves copies behind.
+        // Allocate once, because reallocation would leave plaintext in freed memory.
         out.try_reserve_exact(len).map_err(|_| StoreError::Inconsistent { what: "length of a payload" })?;
         self.each(|plain| out.extend_from_slice(plain))?;
         Ok(out)
     }
 
-    /// Opens everything and gives nothing.
+    /// Authenticates the whole payload, discarding the plaintext.
     pub(crate) fn check(mut self) -> Result<()> {
         self.each(|_| {})
     }
@@ -143,8 +140,8 @@ impl Objects {
         reader
     }
 
-    /// Opens the payloads of many versions with three reads in all. `admit` gets the position and details of each and says whether to open
-    /// it; it should take only short ones. What is erased, damaged or in pieces is left out, for [`Self::read_payload`] to handle.
+    /// Decrypts many payloads with three reads in total. `admit` selects them by position and details, and should select only short
+    /// ones. Erased, damaged and multi-piece payloads are skipped; use [`Self::read_payload`] for those.
     pub fn open_many<T>(
         &self,
         records: &[&ObjectRecord],
@@ -177,8 +174,8 @@ impl Objects {
         self.open_held(id, &payload_context(object), held).map(Some)
     }
 
-    /// Whether a data key opens what it is said to belong to. Where `erase/` was lost, a row from before names one that was never made, or
-    /// that by now belongs to something else: it must neither stop the reader nor be destroyed.
+    /// Whether the data key `id` decrypts `held`. After a loss of `erase/`, an old row may refer to a missing key or to another
+    /// payload's key, which must not cause an error or be destroyed.
     pub(crate) fn is_own_key(&self, id: DataKeyId, context: &Context, held: Held) -> Result<bool> {
         match self.open_held(id, context, held) {
             Ok(_) => Ok(true),
@@ -187,7 +184,6 @@ impl Objects {
         }
     }
 
-    /// Opens a secret wherever it is.
     pub(crate) fn open_held(&self, id: DataKeyId, context: &Context, held: Held) -> Result<PayloadReader> {
         let cipher = self.keys.data_keys()?.stored_piece_cipher(id, context)?;
         match held {

@@ -55,7 +55,7 @@ impl Store {
             0 => return Err(PostgresError::Empty { schema }.into()),
             found if found > SCHEMA_VERSION => return Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION }),
             found => {
-                let message = format!("it still has schema version {found}");
+                let message = format!("the store still has schema version {found}");
                 return Err(StoreError::Unusable(Problem::hinted(message, "upgrade and start the writer first")));
             }
         }

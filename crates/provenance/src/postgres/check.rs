@@ -1,4 +1,4 @@
-//! Refuses a server that could lose what it has acknowledged.
+//! Rejects a server whose configuration could lose acknowledged commits.
 
 use super::connection::{Connection, READ_TIMEOUT};
 use super::servers::Servers;
@@ -15,9 +15,9 @@ const QUERY: &str = "SELECT current_setting('server_version_num')::int / 10000, 
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DatabaseStatus {
-    /// Its name.
+    /// The database name.
     pub name: String,
-    /// Its primary, as the settings name it.
+    /// The primary server, as named in the settings.
     pub primary: String,
     /// Major version of PostgreSQL.
     pub version: i32,
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn each_unsafe_setting_is_named() {
-        // Version, fsync, synchronous_commit, standby names, standbys, single server, part of the refusal.
+        // Version, fsync, synchronous_commit, standby names, standbys, single server, expected error text.
         let cases = [
             (15, "on", "on", "*", 1, false, None),
             (15, "on", "remote_apply", "a", 2, false, None),

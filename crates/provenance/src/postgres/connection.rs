@@ -35,7 +35,6 @@ pub(super) struct Session {
     warning: Arc<Mutex<Option<String>>>,
 }
 
-/// Why a job failed.
 #[derive(Clone, Debug)]
 pub(super) struct Fault {
     /// Set if the server itself reported it.
@@ -43,7 +42,7 @@ pub(super) struct Fault {
     /// The transaction was rolled back, and the session goes on.
     pub(super) is_rolled_back: bool,
     pub(super) detail: String,
-    /// What to change, if waiting does not help.
+    /// Advice for the operator, if retrying cannot help.
     pub(super) remedy: Option<&'static str>,
 }
 
@@ -117,8 +116,7 @@ impl Session {
         self.query(sql, parameters)?.pop().ok_or_else(|| Fault::new("a row that must exist is missing"))
     }
 
-    /// Runs one statement as its own transaction. A warning fails it: that is all the server says when the wait for the synchronous
-    /// standby is cancelled.
+    /// Runs one statement as a transaction. Fails on a warning, the only sign that the wait for the standby was cancelled.
     pub(super) fn commit(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, Fault> {
         self.take_warning();
         let row = self.query_one(sql, parameters)?;

@@ -1,4 +1,4 @@
-//! Recognises failed connections that waiting does not cure.
+//! Recognises connection failures that retrying cannot fix.
 
 use std::error::Error as _;
 use std::io;
@@ -14,9 +14,9 @@ const NOT_VALID_NOW: &str = "renew the server's certificate, or correct this mac
 const UNTRUSTED: &str = "`ca_file` must hold the authority of the server's certificate, or that certificate itself if it is \
     self-signed; it must be X.509 version 3, so issue it with a subjectAltName";
 
-/// What the operator must change, if the error tells.
+/// What the operator must change, if the error is recognised.
 pub(super) fn remedy(error: &postgres::Error) -> Option<&'static str> {
-    // Neither PgBouncer nor the client library has a code of its own for these two.
+    // These two errors have no specific code, so match on their text.
     if let Some(reported) = error.as_db_error() {
         return reported.message().to_ascii_lowercase().starts_with("unsupported startup parameter").then_some(POOLER);
     }

@@ -13,7 +13,7 @@ pub const FILE_BYTES_MAX: usize = 64 << 20;
 
 /// What an embedded hub keeps in its data directory, such as rosters and accounts. Stored unencrypted.
 ///
-/// Every call fails with [`PostgresError::Unavailable`] without a server and with [`PostgresError::Lost`] after the lease.
+/// Calls fail with [`PostgresError::Unavailable`] if no server responds, and [`PostgresError::Lost`] once the lease is lost.
 #[derive(Clone)]
 pub struct Files(pub(super) Tables);
 
@@ -48,7 +48,7 @@ impl Files {
     /// Replaces (`Some`) and deletes (`None`) files in one durable transaction.
     ///
     /// # Errors
-    /// [`PostgresError::FileTooLarge`], [`PostgresError::ReadOnly`], the database's.
+    /// [`PostgresError::FileTooLarge`], [`PostgresError::ReadOnly`], or a database error.
     pub fn update(&self, changes: &[(&str, Option<&[u8]>)]) -> Result<(), PostgresError> {
         let mut writes = Writes::default();
         for (name, content) in changes {

@@ -16,7 +16,7 @@ use crate::error::PostgresError;
 
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 const RECONNECT_PERIOD: Duration = Duration::from_millis(500);
-/// A server that is silent or behind for longer gives way to a better one.
+/// Reads switch away from a server that is unresponsive or lagging for longer than this.
 const TOLERANCE: Duration = Duration::from_secs(2);
 /// Positions of the primary that are remembered: at least a minute of them.
 const HISTORY_MAX: usize = 600;
@@ -62,7 +62,7 @@ struct State {
     polls: Vec<Option<Result<Poll, Fault>>>,
     /// Positions of the primary, each with the last time at which it was the newest.
     history: VecDeque<((u64, u64), Instant)>,
-    /// Of the server that is read.
+    /// The counters of the server that is being read.
     current: Counters,
     /// The latest call of `catch_up`.
     wanted: Instant,
@@ -71,7 +71,7 @@ struct State {
 struct Poll {
     started: Instant,
     role: ReadFrom,
-    /// Whether it had replayed every commit that it had received.
+    /// Whether the server had replayed every commit that it had received.
     has_replayed: bool,
     layout: i32,
     counters: Counters,
@@ -190,7 +190,7 @@ impl State {
 
     fn record_primary(&mut self, poll: &Poll) {
         let position = poll.counters.position();
-        // A deposed primary says nothing about what is current.
+        // Ignore a former primary, whose position is stale.
         let is_later_primary = |other: &Poll| other.role == ReadFrom::Primary && other.counters.epoch > position.0;
         if self.answering().any(|(_, other)| is_later_primary(other)) {
             return;
@@ -218,7 +218,7 @@ impl State {
         self.history.drain(..self.history.len().saturating_sub(HISTORY_MAX));
     }
 
-    /// The last time at which the primary had no more than this.
+    /// The last time at which `counters` included all of the primary's commits.
     fn complete_at(&self, counters: &Counters) -> Option<Instant> {
         self.history.iter().rev().find(|(position, _)| *position <= counters.position()).map(|(_, at)| *at)
     }

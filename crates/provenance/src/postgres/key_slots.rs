@@ -16,7 +16,7 @@ use crate::schema::{SLOTS_PER_SEGMENT, last_number, range_end};
 
 /// The key-encryption key has the empty key in the first table, so it is scrubbed like a data key.
 const KEK: (&str, &[u8]) = (KEY_SLOTS[0], &[]);
-/// Row of the main database. It tells a new store from one whose key database is set wrongly.
+/// A marker in the main database that distinguishes a new store from one with a misconfigured key database.
 const HAS_KEYS: &[u8] = b"has-data-keys";
 /// Row of the main database while the keys have come from a backup and no writer has run since.
 const RESTORED: &[u8] = b"restored";
@@ -32,7 +32,7 @@ impl KeySlots {
         self.keys().get(KEK.0, KEK.1)
     }
 
-    /// Fails if a new key-encryption key would take the place of one that is elsewhere.
+    /// Fails if the store once had data keys, so that a new key-encryption key does not replace one that is stored elsewhere.
     pub(crate) fn ensure_never_used(&self) -> Result<(), PostgresError> {
         match self.0.main.contains(STATE, HAS_KEYS)? {
             true => Err(PostgresError::KeysMissing { schema: self.0.main.schema().to_owned() }),
@@ -76,7 +76,7 @@ impl KeySlots {
         Ok(ids.iter().map(|id| found.get(id.to_be_bytes().as_slice()).cloned()).collect())
     }
 
-    /// For [`Self::get`].
+    /// Prefetches slots for [`Self::get`].
     pub(crate) fn prefetch(&self, ids: impl Iterator<Item = u64>) -> Vec<Arc<Set>> {
         let mut by_table: BTreeMap<_, Vec<_>> = BTreeMap::new();
         ids.for_each(|id| by_table.entry(family(id)).or_default().push(id.to_be_bytes().to_vec()));
@@ -98,7 +98,7 @@ impl KeySlots {
         self.commit(writes)
     }
 
-    /// Overwrites slots with `erased`, durably, and has their former content taken out of the server's files.
+    /// Durably overwrites slots with `erased`, and schedules the removal of their old content from the server's files.
     pub(crate) fn erase(&self, ids: impl Iterator<Item = u64>, erased: &[u8]) -> Result<(), PostgresError> {
         let mut writes = Writes::default();
         for id in ids {

@@ -1,4 +1,4 @@
-//! Being the writer.
+//! The lease that makes a process the only writer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::tables::{Databases, Tables};
 use super::writer::{Loss, Writer};
 use crate::error::PostgresError;
 
-/// The right to write: an advisory lock and an epoch. A thread keeps it alive; the server ends it 20 s after a pause or a cut.
+/// The right to write: an advisory lock and an epoch. A thread keeps it alive; the server ends it after 20 s of silence.
 ///
 /// Once lost it stays lost, and stores opened with it fail to read and write: drop them, acquire a new lease and open the store again.
 /// It is released when the last clone and the last store are dropped.
@@ -57,15 +57,15 @@ impl Lease {
         self.writers.iter().for_each(|writer| writer.release());
     }
 
-    /// Takes erased data keys and rows out of the server's files now. A background thread does so within two minutes.
+    /// Removes erased data keys and rows from the server's files now. Otherwise a background thread does so within two minutes.
     ///
     /// # Errors
-    /// [`PostgresError::ErasedRowsKept`], the database's. The background thread then tries again every minute.
+    /// [`PostgresError::ErasedRowsKept`] or a database error. The background thread then retries every minute.
     pub fn scrub(&self) -> Result<(), PostgresError> {
         self.writers.iter().try_for_each(|writer| scrub::rewrite(writer, &scrub::requests(writer)?))
     }
 
-    /// Why erased data keys or rows are still in the server's files, if the last attempt to take them out failed. Does not block.
+    /// The error of the last attempt to remove erased data from the server's files, if it failed. Does not block.
     pub fn scrub_failure(&self) -> Option<PostgresError> {
         self.writers.iter().find_map(|writer| super::lock(&writer.scrub_failure).clone())
     }

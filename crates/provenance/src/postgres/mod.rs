@@ -52,7 +52,6 @@ pub(crate) use snapshot::Snapshot;
 pub(crate) use tables::{Databases, Tables};
 pub(crate) use writes::{Durability, Writes};
 
-/// A key with its value.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// The databases of one hub. Holds no connection; keep it across attempts to become the writer.
@@ -73,7 +72,7 @@ impl Postgres {
         Ok(Self { main: servers(&settings.database)?, keys: settings.key_database.as_ref().map(servers).transpose()? })
     }
 
-    /// Finds the primary of each database and checks that it keeps what it acknowledges. Changes nothing.
+    /// Finds the primary of each database and checks its durability settings. Changes nothing.
     ///
     /// # Errors
     /// [`PostgresError::Unsafe`], [`PostgresError::Login`], [`PostgresError::Misconfigured`], [`PostgresError::Unavailable`].

@@ -15,7 +15,7 @@ use crate::schema::range_end;
 const FIRST_PAGE_ROWS: usize = 8;
 const PAGE_ROWS_MAX: usize = 4_096;
 const GROWTH: usize = 4;
-/// A page ends with the value that exceeds this, for each of its rows: 64 KiB at first, 32 MiB at most.
+/// A page's byte budget is this times its row limit: 64 KiB at first, 32 MiB at most.
 const BYTES_PER_ROW: usize = 8 << 10;
 
 /// The rows of a key range.
@@ -25,7 +25,7 @@ pub(crate) struct Pages<'a> {
     transaction: Option<&'a Connection>,
     sql: String,
     is_backward: bool,
-    /// What is left to fetch: the lower end with, the upper one without its key.
+    /// The remaining range: start key (inclusive) and end key (exclusive).
     range: Option<(Vec<u8>, Vec<u8>)>,
     limit: usize,
     rows: VecDeque<Row>,

@@ -12,7 +12,7 @@ const CONNECTIONS_MAX: usize = 8;
 pub(super) struct Pool {
     pub(super) servers: Arc<Servers>,
     server: AtomicUsize,
-    /// A writer's. Its reads must come from the primary that it writes to.
+    /// Set for a writer, whose reads must come from the primary that it writes to.
     epoch: Option<i64>,
     state: Mutex<State>,
     returned: Condvar,
@@ -79,7 +79,7 @@ impl Pool {
                 Ok(value)
             }
             Err(fault) => {
-                // What broke one has probably broken all.
+                // The other connections to this server are probably broken too.
                 state.idle.retain(|connection| connection.server != server);
                 Err(fault)
             }

@@ -1,8 +1,8 @@
 //! Rows that the writer has read ahead, in one round trip, for a caller that is about to read them one by one.
 //!
-//! Prefetching never changes an answer. All commits pass through this process, and each discards the prefixes that it touches before it
-//! begins. A prefix is registered before it is read, and not while a commit that touches it is in progress, so a late answer cannot bring
-//! it back.
+//! Prefetching never changes a result. All commits pass through this process, and each first invalidates the prefixes that it
+//! touches. A prefix is registered before it is read, and never during a commit that touches it, so a late response cannot restore
+//! stale rows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -16,7 +16,7 @@ use crate::schema::range_end;
 const ROWS_MAX: usize = 4;
 const VALUE_BYTES_MAX: usize = 4 << 10;
 
-/// The sets of a writer that somebody holds.
+/// Tracks a writer's live sets of prefetched rows.
 #[derive(Default)]
 pub(super) struct Prefetched(Mutex<State>);
 
@@ -26,7 +26,7 @@ struct State {
     committing: Touched,
 }
 
-/// All rows of some prefixes of one family. They leave memory with it.
+/// The prefetched rows for some key prefixes of one column family.
 pub(crate) struct Set {
     family: &'static str,
     /// `None` until the server has answered.
@@ -52,7 +52,7 @@ impl Prefetched {
         sets.find_map(|set| lock(&set.rows).get(prefix)?.clone())
     }
 
-    /// Runs a commit. There is one at a time.
+    /// Runs a commit, invalidating the prefixes that it touches. Commits must not overlap.
     pub(super) fn around_commit<T>(&self, writes: Writes, commit: impl FnOnce(Writes) -> T) -> T {
         let touched = writes.touched();
         let mut state = lock(&self.0);

@@ -41,7 +41,7 @@ impl Replica {
         self.main.sees_primary() && self.keys.sees_primary()
     }
 
-    /// How many writes were attempted through it. A request that caused one belongs to the writer.
+    /// The number of rejected write attempts. A request that caused one must be sent to the writer.
     pub fn refused_writes(&self) -> u64 {
         self.main.refused_writes.load(Ordering::SeqCst) + self.keys.refused_writes.load(Ordering::SeqCst)
     }

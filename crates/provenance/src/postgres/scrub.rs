@@ -1,4 +1,4 @@
-//! Takes erased rows out of the server's files. Deleted bytes survive `VACUUM`, so their table is rewritten.
+//! Removes erased rows from the server's files. Deleted bytes survive `VACUUM`, so their table is rewritten.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

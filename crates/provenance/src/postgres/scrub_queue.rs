@@ -8,7 +8,7 @@ pub(super) const DUE: &[u8] = b"scrub/";
 
 /// Asks for a family to be rewritten after this batch.
 pub(super) fn request(writes: &mut Writes, family: &str) {
-    // Distinct keys keep a running rewrite from taking a later request for its own.
+    // With a unique key, a running rewrite cannot mark a later request as done.
     let mut number = [0; 8];
     let _ = aws_lc_rs::rand::fill(&mut number);
     writes.set(STATE, &[DUE, &number].concat(), Some(family.as_bytes()));

@@ -18,11 +18,11 @@ use super::settings::{Address, DatabaseSettings, invalid};
 use crate::error::PostgresError;
 use crate::pinning::PinningVerifier;
 
-/// The server ends a lock's session, and either side a connection, after so much silence.
+/// After this much silence, the server ends the lock's session and either side closes a connection.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Threads per server. Each attempt at a frozen server leaves one waiting.
 const THREADS_MAX: usize = 64;
-/// Every statement reads one index in its order, whatever the statistics say. Warnings must arrive, and nothing else.
+/// Forces index scans regardless of statistics, and suppresses server messages below warning level.
 const SESSION_OPTIONS: &str = "-c enable_seqscan=off -c enable_bitmapscan=off -c jit=off \
     -c plan_cache_mode=force_generic_plan -c client_min_messages=warning -c statement_timeout=0 -c lock_timeout=0 \
     -c default_transaction_isolation=read\\ committed \
@@ -139,7 +139,7 @@ impl Servers {
         if is_standby { Err(Fault::new("it is a standby")) } else { Ok(connection) }
     }
 
-    /// One error for the faults of all servers.
+    /// Combines the errors of all servers into one.
     pub(super) fn explain(&self, mut faults: Vec<(usize, Fault)>) -> PostgresError {
         faults.sort_by_key(|(server, _)| *server);
         let each = faults.iter().map(|(server, fault)| format!("{}: {}", self.host(*server), fault.detail));

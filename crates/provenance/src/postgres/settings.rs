@@ -15,9 +15,9 @@ const SCHEMA_BYTES_MAX: usize = 40;
 pub struct Settings {
     /// Holds the store, the fence and the files.
     pub database: DatabaseSettings,
-    /// Holds the data keys instead of `database`. Without WAL archive and backups, it lets an erasure reach the backups of `database`.
+    /// A separate database for the data keys. If it has no WAL archive or backups, erasure also covers the backups of `database`.
     pub key_database: Option<DatabaseSettings>,
-    /// Accepts servers without a synchronous standby. What such a server has acknowledged is lost with it.
+    /// Accepts servers without a synchronous standby. Losing such a server loses acknowledged commits.
     pub single_server: bool,
 }
 

@@ -21,17 +21,16 @@ pub(crate) struct Snapshot<'a> {
 }
 
 impl<'a> Snapshot<'a> {
-    /// The keys come second: a key is written before the row that names it.
+    /// Snapshots the keys second, because a key is written before the row that refers to it.
     pub(crate) fn begin(databases: &'a Databases) -> Result<Self, PostgresError> {
         Ok(Self { databases, main: begin(&databases.main)?, keys: begin(&databases.keys)? })
     }
 
-    /// The rows of a family, in order.
     pub(crate) fn rows(&self, cf: Cf) -> impl Iterator<Item = Result<Row, PostgresError>> {
         Pages::in_transaction(&self.databases.main, &self.main, cf.name())
     }
 
-    /// The hub's files, each with its folder and name.
+    /// The hub's files, each with its directory and name.
     pub(crate) fn files(&self) -> impl Iterator<Item = Result<Row, PostgresError>> {
         Pages::in_transaction(&self.databases.main, &self.main, FILES)
     }

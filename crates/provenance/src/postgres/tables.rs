@@ -15,11 +15,11 @@ use super::{Row, scrub_queue};
 use crate::error::PostgresError;
 
 const RETRY_PERIOD: Duration = Duration::from_millis(200);
-/// Prefixes of one prefetch. A single one would save nothing, and further ones are read when they are needed.
+/// Bounds on the prefixes per prefetch. A single prefix saves nothing, and any excess is read on demand.
 const PREFETCHED_MIN: usize = 2;
 const PREFETCHED_MAX: usize = 4_096;
 
-/// The databases of a store; the same one twice if the keys have none of their own.
+/// The main and key databases of a store, which may be the same.
 #[derive(Clone)]
 pub(crate) struct Databases {
     pub(crate) main: Tables,
@@ -136,7 +136,7 @@ impl Tables {
         self.commit(writes, Durability::Replicated)
     }
 
-    /// Has the deleted rows of a family taken out of the server's files, soon.
+    /// Schedules the removal of a column family's deleted rows from the server's files.
     pub(crate) fn scrub(&self, family: &str) -> Result<(), PostgresError> {
         let mut writes = Writes::default();
         scrub_queue::request(&mut writes, family);
@@ -173,7 +173,7 @@ impl Tables {
         }
     }
 
-    /// Repeats a read whose connection failed, for as long as a reader needs to move to another server.
+    /// Runs a read, retrying connection failures for long enough that a replica can switch servers.
     pub(super) fn read<T: Send + 'static>(
         &self,
         job: impl Fn(&mut Session) -> Result<T, Fault> + Send + Sync + 'static,

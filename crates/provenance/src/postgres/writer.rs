@@ -1,7 +1,7 @@
 //! The writer of one database: its lock, its epoch and its commits.
 //!
-//! The lock has a session of its own, which the server ends when it is idle for too long. The lock only elects: what keeps a former
-//! writer out is the epoch, which is raised in the lock's session and checked by every commit.
+//! The lock has its own session, which the server ends if it is idle for too long. The lock only elects the writer. A former writer
+//! is excluded by the epoch, which is raised in the lock's session and checked by every commit.
 
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -22,9 +22,9 @@ use super::writes::{Durability, Writes};
 use crate::error::PostgresError;
 
 const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
-/// Invalid data, a lack of resources, an exceeded limit: errors that say nothing against the lease.
+/// SQLSTATE classes that do not end the lease: invalid data, insufficient resources, limit exceeded.
 const HARMLESS: [&str; 3] = ["22", "53", "54"];
-/// A large batch gets a second more for each of these.
+/// The commit timeout grows by one second per this many bytes.
 const BYTES_PER_SECOND_MIN: usize = 256 << 10;
 
 /// Why a lease has ended. Its writers share it.
@@ -189,11 +189,11 @@ fn take_over(servers: &Servers, lock: &Connection, level: &'static str) -> Resul
     })?)
 }
 
-/// Asked after a commit: a reload that drops the synchronous standby releases waiting commits without a warning.
+/// Called after a commit, because a reload that drops the synchronous standby releases waiting commits without a warning.
 fn ensure_still_safe(session: &mut Session, single_server: bool) -> Result<(), Fault> {
     let sql =
         "SELECT current_setting('fsync') = 'on' AND ($1 OR trim(current_setting('synchronous_standby_names')) <> '')";
-    // Without its code: the commit was not rolled back.
+    // Discard the SQLSTATE, because this error does not mean that the commit was rolled back.
     let row = session.query_one(sql, &[&single_server]).map_err(|fault| Fault::new(fault.detail))?;
     if row.try_get(0)? { Ok(()) } else { Err(Fault::new("fsync or synchronous replication was turned off")) }
 }

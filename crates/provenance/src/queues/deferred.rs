@@ -11,7 +11,7 @@ use crate::schema::{Cf, Key};
 
 const PREFIX: &[u8] = b"deferred/";
 
-/// How a deferred envelope comes again.
+/// How a deferred envelope is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retry {
     /// Its leaf is put back into the inbox.
@@ -22,9 +22,6 @@ pub enum Retry {
 
 impl Queues {
     /// Takes a leaf out of the inbox and marks it as deferred. Not synced: losing this only means one more try.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
     pub fn defer(&self, log: &LogId, index: LeafIndex, retry: Retry) -> Result<()> {
         let number = self.logs.number(log)?;
         let leaf = Key::leaf(number, index);
@@ -40,7 +37,7 @@ impl Queues {
         self.db.scan(Cf::Cursor, PREFIX, None).take(limit).map(|row| row.map(|_| 1u64)).sum()
     }
 
-    /// Removes up to `limit` marks, and puts their leaves back into the inbox unless a sender delivers them again. Gives how many.
+    /// Resumes up to `limit` deferred leaves and returns the count. Those with [`Retry::Inbox`] go back into the inbox.
     pub fn resume_deferred(&self, limit: usize) -> Result<usize> {
         let mut batch = self.db.batch();
         let mut count = 0;
@@ -58,10 +55,7 @@ impl Queues {
         Ok(count)
     }
 
-    /// Forgets that a mirrored leaf's envelope was opened and refused, and puts the leaf back into the inbox.
-    ///
-    /// # Errors
-    /// [`crate::StoreError::UnknownLog`] or the database's.
+    /// Puts a mirrored leaf whose object was rejected back into the inbox, and deletes its opening.
     pub fn reopen_refused(&self, log: &LogId, index: LeafIndex) -> Result<()> {
         let leaf = Key::leaf(self.logs.number(log)?, index);
         let mut batch = self.db.batch();

@@ -1,5 +1,4 @@
-//! What waits for a time or for a person: an entry for lists and, where something is to be done with it, its document, encrypted
-//! at rest under a data key of its own.
+//! The review, hold and contribution queues. Each entry has a summary and may have a document, encrypted under its own data key.
 
 use std::io::Write;
 
@@ -13,21 +12,21 @@ use crate::queues::{Queues, statements};
 use crate::record::{Item, ObjectRecord, ObjectRef, ObjectStatus, Queue, QueueNumber};
 use crate::schema::{Cf, Key, last_number};
 
-/// What a person decided about another hub's object.
+/// A reviewer's decision about another hub's object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ruling {
-    /// It is served from now on.
+    /// Serve the object from now on.
     Admit,
-    /// It is destroyed.
+    /// Destroy the object.
     Drop,
 }
 
-/// Something with its document.
+/// A new queue entry with its document.
 #[derive(Debug)]
 pub struct NewEntry {
-    /// What lists show, encoded by the caller.
+    /// The summary shown in lists, encoded by the caller.
     pub entry: Vec<u8>,
-    /// The document: from the clear, or from [`Queues::document_writer`] for this queue.
+    /// The document, made from plaintext or by [`Queues::document_writer`] for this queue.
     pub document: NewPayload,
 }
 
@@ -58,10 +57,10 @@ impl Queue {
 }
 
 impl Queues {
-    /// Puts things in a queue: data keys first, then everything else in one synced batch.
+    /// Adds entries to a queue: data keys first, then everything else in one synced batch.
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] without data keys, the database's.
+    /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn enqueue(&self, queue: Queue, new: Vec<NewEntry>) -> Result<Vec<QueueNumber>> {
         let mut keys = Vec::with_capacity(new.len());
         let mut encrypted = Vec::with_capacity(new.len());
@@ -85,7 +84,7 @@ impl Queues {
         Ok(numbers)
     }
 
-    /// Puts down an entry without a document.
+    /// Adds an entry without a document.
     pub fn enqueue_note(&self, queue: Queue, entry: &[u8]) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -95,7 +94,7 @@ impl Queues {
         Ok(number)
     }
 
-    /// What lies in a queue, oldest first, at most `limit`. Entries that were encrypted under a lost key are left out.
+    /// Up to `limit` entries of a queue, oldest first. Skips entries that were encrypted under a lost key.
     pub fn list(&self, queue: Queue, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
         let open = |(key, value): Row| {
             let number = QueueNumber(last_number(&key).unwrap_or_default());
@@ -105,7 +104,7 @@ impl Queues {
         rows.filter_map(|row| row.and_then(open).transpose()).take(limit).collect()
     }
 
-    /// How much lies in a queue, counted up to `limit`.
+    /// Counts the entries of a queue, up to `limit`.
     pub fn count(&self, queue: Queue, limit: usize) -> Result<usize> {
         let rows = self.db.scan(queue.family(), &[], None);
         rows.take(limit).try_fold(0, |count, row| row.map(|_| count + 1))
@@ -148,7 +147,7 @@ impl Queues {
         reader
     }
 
-    /// Replaces an entry and destroys its document: nothing more is to be done with it.
+    /// Replaces a finished entry and destroys its document.
     ///
     /// # Errors
     /// I/O errors; the call can be repeated.
@@ -162,7 +161,7 @@ impl Queues {
         batch.commit()
     }
 
-    /// Takes things off a queue and destroys their documents.
+    /// Removes entries from a queue and destroys their documents.
     ///
     /// # Errors
     /// I/O errors; the call can be repeated.
@@ -179,14 +178,12 @@ impl Queues {
         batch.commit()
     }
 
-    /// The data key of a document, if it opens it. In a database out of a backup a row may name one that is gone, or that belongs to
-    /// something else by now: that one must not be destroyed.
+    /// A document's data key, if it decrypts the document. After a restore the id may belong to other data, whose key must survive.
     fn document_data_key(&self, queue: Queue, number: QueueNumber) -> Result<Option<DataKeyId>> {
         let Some((key, held)) = self.stored_document(&queue.document_key(number))? else { return Ok(None) };
         Ok(self.objects.is_own_key(key, &queue.context(), held)?.then_some(key))
     }
 
-    /// A document's data key and where its ciphertext is.
     fn stored_document(&self, at: &Key) -> Result<Option<(DataKeyId, Held)>> {
         let Some(mut row) = self.db.get(Cf::Document, at)? else { return Ok(None) };
         let key = row.first_chunk().copied().map(u64::from_be_bytes);
@@ -198,7 +195,7 @@ impl Queues {
         Ok(Some((key, held)))
     }
 
-    /// Carries out what a person decided about a held object, and queues what its owner is told.
+    /// Applies a reviewer's decision on a held object, and queues the statement for its owner.
     ///
     /// # Errors
     /// [`StoreError::UnknownLog`], I/O errors; the call can be repeated.
@@ -223,18 +220,18 @@ impl Queues {
         put_status(batch, &key, record, ObjectStatus::Admitted)
     }
 
-    /// Begins to take the document of an entry, which belongs to nothing until [`Queues::enqueue`] brings it.
+    /// Returns a writer for a document, which is temporary until it is passed to [`Queues::enqueue`].
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] without data keys.
+    /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn document_writer(&self, queue: Queue) -> Result<PayloadWriter> {
         self.objects.writer_for(queue.context())
     }
 
-    /// The same for a document that is in memory, in parts that follow each other: it is not copied there.
+    /// Encrypts the concatenation of `parts` as a document, without joining them in memory first.
     ///
     /// # Errors
-    /// As [`Queues::document_writer`], and the disk's.
+    /// As [`Queues::document_writer`], or a disk error.
     pub fn new_document(&self, queue: Queue, parts: &[&[u8]]) -> Result<NewPayload> {
         let mut writer = self.document_writer(queue)?;
         parts.iter().try_for_each(|part| writer.write_all(part)).map_err(StoreError::of_stream)?;
@@ -245,7 +242,7 @@ impl Queues {
 /// Length of a data key's number in front of a document.
 const DATA_KEY_BYTES: usize = 8;
 
-/// The data key's number, and behind it the ciphertext unless that lies in pieces.
+/// Writes the data key id, followed by the ciphertext unless that is stored in pieces.
 fn put_document(batch: &mut Batch<'_>, at: &Key, key: DataKeyId, document: &Held) -> Result<()> {
     let mut row = key.0.to_be_bytes().to_vec();
     match document {

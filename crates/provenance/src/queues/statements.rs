@@ -25,7 +25,6 @@ pub(crate) fn add(batch: &mut Batch<'_>, statements: Vec<Vec<u8>>) -> Result<()>
     Ok(())
 }
 
-/// The oldest statements.
 pub(crate) fn oldest(db: &Db, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
     let mut rows = db.scan(Cf::Statement, &[], None);
     let mut out = Vec::new();
@@ -38,7 +37,7 @@ pub(crate) fn oldest(db: &Db, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)
     Ok(out)
 }
 
-/// Takes statements out. Call it once for a batch, with the commit lock.
+/// Removes statements. Call at most once per batch, with the commit lock held.
 pub(crate) fn remove(batch: &mut Batch<'_>, numbers: &BTreeSet<u64>) -> Result<()> {
     let Some((first, last)) = numbers.first().zip(numbers.last()) else { return Ok(()) };
     for row in batch.db().scan(Cf::Statement, &[], Some(Key::number(*first).as_ref())) {

@@ -1,4 +1,4 @@
-//! Which events had their sightings changed lately, so that a poll need not read the sightings of all.
+//! Tracks the events whose sightings changed recently, so that a poll need not read all sightings.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ const CHANGES_MAX: usize = 1 << 16;
 #[derive(Debug, Default)]
 pub(crate) struct RecentChanges {
     events: VecDeque<ObjectUuid>,
-    /// Position after the last of them.
+    /// The position after the latest change.
     end: u64,
 }
 

@@ -62,12 +62,12 @@ impl<'a> Side<'a> {
         Self { db: Db::postgres(databases.clone(), path), rest: Rest::Tables(databases, KeySlots::new(databases)) }
     }
 
-    /// Whether it has nothing but bookkeeping.
+    /// Whether the store has no data apart from internal metadata.
     pub(super) fn is_empty(&self) -> Result<bool> {
         self.has_none_of(Part::all())
     }
 
-    /// Whether it has no identity, and nothing but bookkeeping in these parts.
+    /// Whether the store has no identity, and no data in `parts` apart from internal metadata.
     pub(super) fn has_none_of(&self, parts: impl Iterator<Item = Part>) -> Result<bool> {
         for part in parts.filter(|part| !matches!(part, Part::Family(Cf::Meta))) {
             if self.rows(part)?.next().transpose()?.is_some() {
@@ -86,7 +86,7 @@ impl<'a> Side<'a> {
         self.db.get_row(Cf::Meta, IDENTITY_KEY)
     }
 
-    /// Fails if the store has data keys that these settings do not reach.
+    /// Fails if the store's data keys are not in the configured database.
     pub(super) fn check_keys(&self) -> Result<()> {
         match &self.rest {
             Rest::Tables(_, slots) if slots.kek()?.is_none() => Ok(slots.ensure_never_used()?),
@@ -201,7 +201,6 @@ fn is_fence(name: &str) -> bool {
     name.strip_prefix("prov-").and_then(|rest| rest.strip_suffix(".fence")).is_some_and(|n| n.parse::<u64>().is_ok())
 }
 
-/// Deletes the fences in a directory.
 pub(super) fn delete_fences(dir: &Path) -> Result<()> {
     fence_files(dir)?.iter().try_for_each(|(name, _)| remove(&dir.join(&*String::from_utf8_lossy(name))))
 }

@@ -1,4 +1,4 @@
-//! Backups: consistent beside a writer, incremental, and restored only whole and into an empty place.
+//! Backups are incremental and consistent during writes. A restore needs an intact backup and an empty destination.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ fn each_backup_is_restored_as_it_was() {
     let (dir, backups) = backed_up();
     for (name, expected) in [(None, MANY + 10), (Some("1"), MANY)] {
         let target = tempfile::tempdir().unwrap();
-        // What `cresset init` leaves on a new machine is no hindrance.
+        // Files left by `cresset init` do not block a restore.
         std::fs::create_dir(target.path().join("keys")).unwrap();
         let key = Path::new("keys").join(keys(dir.path()).first().unwrap());
         std::fs::copy(dir.path().join(&key), target.path().join(&key)).unwrap();

@@ -186,7 +186,7 @@ fn lost_keys_are_counted_also_where_their_slots_were_used_again() {
     assert_eq!(unreadable(&store), (2, 1));
     store.objects.erase_object(&object(1)).unwrap();
     assert!(reads(&store, 3));
-    // A new copy ends the loss.
+    // Receiving a new copy makes the object readable again.
     add(&store, 2);
     assert_eq!(store.recheck_unreadable().unwrap(), Unreadable { objects: 0, documents: 1 });
     store.discard_unreadable().unwrap();

@@ -1,5 +1,4 @@
-//! Bit rot: bytes of a database are changed while nobody looks. Never may a wrong answer come out; what checksums cannot
-//! put right comes back from another hub.
+//! Corrupts database files. Reads must never return wrong data, and what checksums cannot correct is recovered from a peer.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use std::path::{Path, PathBuf};
@@ -20,7 +19,7 @@ const ELSEWHERE: LogId = LogId([9; 32]);
 const LEAVES: u64 = 1_500;
 const CALL: u64 = 100;
 
-/// Leaves of every kind; each third has an opening that stays at home.
+/// Leaves of every kind, some with a private opening.
 fn leaf(n: u64) -> NewLeaf {
     match n % 4 {
         0 => NewLeaf::bare(public(n)),
@@ -68,7 +67,7 @@ impl Pair {
         self.dir.path().join(hub).join("db")
     }
 
-    /// A copy of a hub's database to ruin.
+    /// Copies a hub's database, for the test to corrupt.
     fn copy(&self, hub: &str, to: &Path) {
         std::fs::create_dir_all(to).unwrap();
         for file in std::fs::read_dir(self.db(hub)).unwrap() {
@@ -93,7 +92,7 @@ impl Pair {
         Store::repair(db, &StoreOptions::default(), &plan).unwrap()
     }
 
-    /// Whatever is answered is right; how many leaves are refused.
+    /// Asserts that every readable leaf is correct, and returns the number of unreadable ones.
     fn refused(&self, store: &Store) -> usize {
         let size = store.logs.log_size(&LOG).unwrap_or_default().0;
         let wrong = |index: &u64| match store.logs.entry(&LOG, LeafIndex(*index)) {
@@ -106,7 +105,7 @@ impl Pair {
         (0..size.min(LEAVES)).filter(wrong).count() + (LEAVES - size.min(LEAVES)) as usize
     }
 
-    /// Ruins copies of both databases, repairs each with the help of the other hub, and expects everything back.
+    /// Corrupts copies of both databases, repairs each from the other hub, and expects full recovery.
     fn survives(&self, seed: u64, ruin: impl Fn(&Path, &mut Random)) -> Repair {
         let mut last = None;
         for (hub, helper, own) in [("own", "mirror", LOG), ("mirror", "own", ELSEWHERE)] {
@@ -141,7 +140,7 @@ impl Pair {
     }
 }
 
-/// What replication does with everything that a peer has more.
+/// Copies missing leaves from a peer, as replication does.
 fn catch_up(store: &Store, peer: &Store) {
     if store.logs.log(&LOG).is_err() {
         store.logs.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
@@ -169,7 +168,7 @@ impl Random {
     }
 }
 
-/// Changes places all over the database, each with the same chance.
+/// Corrupts uniformly random positions in the database files.
 fn change(db: &Path, random: &mut Random, places: usize, bytes: usize) {
     let mut files: Vec<PathBuf> = std::fs::read_dir(db).unwrap().map(|file| file.unwrap().path()).collect();
     files.retain(|path| path.file_name().is_some_and(|name| name != "LOG" && name != "LOCK"));
@@ -197,7 +196,7 @@ fn change(db: &Path, random: &mut Random, places: usize, bytes: usize) {
 #[test]
 fn a_sound_store_has_no_findings() {
     let pair = Pair::new();
-    // In between: an earlier generation of a hub that writes another log now.
+    // The second case is an earlier generation of a hub that now writes another log.
     for (hub, own) in [("own", LOG), ("own", ELSEWHERE), ("mirror", ELSEWHERE)] {
         let store = Store::open(&pair.db(hub), &StoreOptions::default()).unwrap();
         let report = pair.look(&store, own);
@@ -233,7 +232,7 @@ fn a_gap_takes_only_the_leaves_that_were_there() {
     assert_eq!(store.logs.entries(log, range.clone()).unwrap(), others);
 }
 
-/// The table that holds the bundles: leaves begin with these octets.
+/// Finds the table file that holds the leaf bundles.
 fn table_of_leaves(db: &Path) -> PathBuf {
     let files = std::fs::read_dir(db).unwrap().map(|file| file.unwrap().path());
     let tables = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
@@ -253,7 +252,7 @@ mod slow {
         }
     }
 
-    /// A lost sector is more than a checksum can put right.
+    /// A checksum cannot correct a whole lost sector.
     #[test]
     fn lost_sectors_come_back_from_a_peer() {
         let pair = Pair::new();

@@ -1,4 +1,4 @@
-//! A real file system that fills up: writes are refused by name, reads go on, and writes go on once there is room.
+//! On a real file system that fills up, reads continue, and writes fail with a specific error until space is freed.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use cresset_provenance::{DiskTrouble, Reception, Store, StoreError, StoreOptions
 
 use crate::support::{LOG, origin, private};
 
-/// Time for RocksDB to notice that there is room, should it have run out itself: it looks every five seconds.
+/// Time for RocksDB to notice free space, which it checks every five seconds.
 const RECOVERY: Duration = Duration::from_secs(60);
 
 /// A small file system in memory, unmounted when it is dropped.

@@ -84,13 +84,13 @@ fn each_time_has_its_keys_and_the_old_ones_are_not_missed() {
     assert!(matches!(append(&writer, 4), AppendAnswer::Signed { size, .. } if size.0 == 5));
 
     now.store(CHANGEOVER, Ordering::Relaxed);
-    // Keys that somebody else had listed: nothing is signed, and people hear of it.
+    // Without keys for the current time, nothing is signed and an event reports it.
     writer.roster_changed(vec![period(0, 0, Some(CHANGEOVER))], 1);
     writer.append(vec![NewLeaf::bare(crate::support::private(5))], Lane::Urgent, Box::new(drop));
     let told = events.iter().find(|event| matches!(event, WriterEvent::NoKeys { .. }));
     assert!(matches!(told, Some(WriterEvent::NoKeys { at }) if at.0 == CHANGEOVER));
     assert_eq!(store.logs.head(&crate::support::LOG).unwrap().unwrap().head.size.0, 5);
-    // And goes on once the roster is right again.
+    // Signing resumes once the roster is corrected.
     writer.roster_changed(vec![period(1, CHANGEOVER, None)], 1);
     assert!(matches!(append(&writer, 6), AppendAnswer::Signed { size, .. } if size.0 == 7));
 }

@@ -1,5 +1,4 @@
-//! Real kills: a child process appends until it gets SIGKILL at a seeded moment; nothing that it acknowledged may be lost,
-//! and no stored note may contradict the tree.
+//! Kills an appending child process with SIGKILL. No acknowledged leaf may be lost, and no checkpoint may contradict the tree.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use std::collections::BTreeMap;
@@ -19,7 +18,7 @@ const CHILD_DIR: &str = "CRESSET_KILL_TEST_DIR";
 const CHILD_START: &str = "CRESSET_KILL_TEST_START";
 const KILLS: u64 = 12;
 
-/// Not a test of its own: what the child runs. Prints one line per acknowledged leaf.
+/// The entry point of the child process. Prints one line per acknowledged leaf.
 #[test]
 fn child() {
     let Ok(dir) = std::env::var(CHILD_DIR) else { return };

@@ -1,4 +1,4 @@
-//! Large values that come with leaves of the own log: through the durable queue, a lost signature, and the end of a generation.
+//! Large values of this hub's leaves survive the durable queue, a failed signature, and the end of a log generation.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use std::io::Write;
@@ -81,7 +81,7 @@ fn what_waits_in_the_queue_survives_a_restart() {
     assert_is_at(&store, 2, 8);
 }
 
-/// What was never signed gets another place, and with it everything that lies in pieces.
+/// An unsigned leaf keeps its pieces when it moves to a new index.
 #[test]
 fn what_is_set_aside_keeps_its_pieces() {
     let dir = tempfile::tempdir().unwrap();

@@ -96,7 +96,7 @@ fn a_repeated_publish_is_answered_with_the_first_index() {
     assert_eq!(store.logs.log_size(&LOG).unwrap(), TreeSize(1));
 }
 
-/// The gate is closed, so the first append is told that it waits; whoever repeats it must hear that too.
+/// During the start-up check an append returns `Queued`, and so must a retry of it.
 #[test]
 fn a_repetition_of_what_waits_is_answered_and_a_new_view_beside_it_is_not_lost() {
     let dir = tempfile::tempdir().unwrap();
@@ -153,7 +153,7 @@ fn while_gated_a_publish_is_durable_and_signed_after_the_gate_opens_in_the_next_
     check_log(dir.path(), &store);
 }
 
-/// The next HEADS leaf binds what this one names: whoever makes it has to know that this one is on its way.
+/// The next HEADS leaf depends on this one, so the status must show that it is waiting.
 #[test]
 fn a_heads_leaf_is_said_to_wait_until_it_has_its_place() {
     let dir = tempfile::tempdir().unwrap();
@@ -181,12 +181,12 @@ fn a_second_writer_of_the_log_is_refused() {
     assert!(matches!(fence, Err(StoreError::Locked { .. })));
 }
 
-/// Does not wait long for a token that does not come back.
+/// A short signing timeout.
 fn impatient() -> Pace {
     Pace { sign_wait_ms: 200, ..brisk() }
 }
 
-/// The token is away: the first publish is Pending, the second Queued; the node dies; the next run signs both.
+/// Without a token, the first publish is `Pending` and the second `Queued`. After a restart both are signed.
 #[test]
 fn an_absent_token_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
@@ -359,7 +359,7 @@ fn a_close_leaf_ends_the_log() {
     for n in 0..50 {
         log.append(leaves(n..n + 1), Lane::Normal, Box::new(drop));
     }
-    // One that is not taken ends nothing.
+    // A rejected CLOSE leaf does not end the log.
     let too_many = (0..=FLUSH_LEAVES_MAX).map(|_| NewLeaf { publish_key: None, ..close() }).collect();
     assert!(matches!(log.append_and_wait(too_many, Lane::Normal), AppendAnswer::TooLarge));
     let answer = log.append_and_wait(leaves(50..51), Lane::Normal);

@@ -1,4 +1,4 @@
-//! The own log after its disk was restored: cutting the unsigned tail, taking leaves from peers, settling the queue.
+//! This hub's log after its disk was restored: cutting the unsigned tail, taking leaves from peers, settling the queue.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 #![allow(deprecated, reason = "`Store::search` has to keep working")]
 
@@ -23,7 +23,7 @@ use crate::support::{HUB, LOG, brisk, keys, opening, private, publish, store, wr
 const KEY: PublishKey = PublishKey([1; 32]);
 const UUID: ObjectUuid = ObjectUuid([9; 16]);
 
-/// A publish with everything that a leaf can bring.
+/// A PUBLISH leaf with all associated data.
 fn full(n: u64) -> NewLeaf {
     let object = ObjectRef { uuid: UUID, version: ObjectVersion(1), log: LOG, index: LeafIndex(0) };
     let record = ObjectRecord {
@@ -66,7 +66,7 @@ fn unsigned(dir: &Path, store: &Arc<Store>) -> LogWriter {
     writer_with(dir, store, 1, flaky, log_keys, Pace { sign_wait_ms: 100, ..brisk() }).0
 }
 
-/// Everything of the publish stands at an index and can be found from there.
+/// Asserts that the publish and all its associated data are stored at `index`.
 fn assert_is_at(store: &Store, index: u64, n: u64) {
     let index = LeafIndex(index);
     assert_eq!(store.logs.entry(&LOG, index).unwrap(), publish(n));
@@ -79,7 +79,7 @@ fn assert_is_at(store: &Store, index: u64, n: u64) {
     assert_eq!(store.objects.payload(&found[0].1.object).unwrap().unwrap().as_slice(), b"payload");
 }
 
-/// For tails within a bundle and across several: the log is as it was, and the leaves come again behind what was added.
+/// Truncation restores the signed log, within or across bundles. The removed leaves are appended after the recovered ones.
 #[test]
 fn what_was_never_signed_is_cut_and_queued_again() {
     for (signed, pending) in [(0, 1), (3, 4), (250, 6), (250, 7), (256, 300), (300, 900)] {
@@ -111,7 +111,7 @@ fn what_was_never_signed_is_cut_and_queued_again() {
     }
 }
 
-/// The backup was made between a flush and its note: the log went on with exactly these leaves.
+/// The backup was made between a flush and its signature, so the recovered log has exactly these leaves.
 #[test]
 fn leaves_that_the_recovered_log_holds_are_not_written_again() {
     let dir = tempfile::tempdir().unwrap();
@@ -124,7 +124,7 @@ fn leaves_that_the_recovered_log_holds_are_not_written_again() {
     assert_is_at(&store, 1, 7);
 }
 
-/// Two nodes with one key found the same queue. The other one wrote what was in it; this one had taken another publish since.
+/// Two nodes with one key start from the same queue. The other node writes it, while this one accepts a further publish.
 #[test]
 fn what_another_node_wrote_takes_nothing_else_out_of_the_queue() {
     let dir = tempfile::tempdir().unwrap();
@@ -138,7 +138,7 @@ fn what_another_node_wrote_takes_nothing_else_out_of_the_queue() {
     assert_eq!(store.settle_queue(&LOG).unwrap(), Settled { found: 0, waiting: 1 });
 }
 
-/// What callers are told while the log is pulled back stays true after it.
+/// Appends that are queued during recovery are signed afterwards.
 #[test]
 fn a_paused_writer_queues_and_a_resumed_one_signs() {
     let dir = tempfile::tempdir().unwrap();
@@ -155,7 +155,7 @@ fn a_paused_writer_queues_and_a_resumed_one_signs() {
     store.set_aside_unsigned(&LOG).unwrap();
     assert!(matches!(writer.append_and_wait(vec![full(7)], Lane::Urgent), AppendAnswer::Repeated { first: None }));
     assert!(matches!(writer.append_and_wait(vec![NewLeaf::bare(private(2))], Lane::Normal), AppendAnswer::Queued));
-    // The fence is free while the log is pulled back, and taken again after it.
+    // A paused writer releases the fence.
     drop(cresset_provenance::fence::Fence::open(&dir.path().join("fence"), &crate::support::origin()).unwrap());
 
     away.store(false, Ordering::SeqCst);
@@ -169,7 +169,7 @@ fn a_paused_writer_queues_and_a_resumed_one_signs() {
     assert_is_at(&store, 0, 7);
 }
 
-/// A forked log ends where the histories part: what was published behind it, signed or only queued, can be made again.
+/// A forked log ends at the fork. Later publishes, signed or queued, can be repeated.
 #[test]
 fn a_closed_generation_gives_back_what_it_did_not_keep() {
     let dir = tempfile::tempdir().unwrap();
@@ -199,12 +199,12 @@ fn a_closed_generation_gives_back_what_it_did_not_keep() {
         store.finish_closed_publish(number).unwrap();
     }
     assert!(store.closed_publishes().unwrap().is_empty());
-    // No writer takes them: the next run starts with an empty queue.
+    // The writer ignores closed publishes.
     let (writer, _events) = writer(dir.path(), &store, 1);
     assert_eq!(writer.status().outstanding, 0);
 }
 
-/// A restored disk decided on two publishes, one of them under a policy that the log has ended.
+/// A restored hub queued two publishes, one under a policy that the recovered log has since replaced.
 #[test]
 fn a_queued_publish_that_does_not_stand_is_made_again_and_no_other() {
     let dir = tempfile::tempdir().unwrap();
@@ -227,7 +227,7 @@ fn a_queued_publish_that_does_not_stand_is_made_again_and_no_other() {
     assert_eq!(store.logs.entries(&LOG, 0..9).unwrap(), [publish(8), private(1), private(2)]);
 }
 
-/// Both generations of a log have a leaf with this index. What the first one still owes to others stays.
+/// Both generations have a leaf at this index. The first one's pending deliveries must remain.
 #[test]
 fn closing_one_generation_keeps_the_deliveries_of_another() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The store's promises: what is committed reads back after a reopen, what is erased is gone, what is wrong is refused.
+//! Committed data survives a reopen, erased data is gone, and invalid data is rejected.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 #![allow(deprecated, reason = "`Store::search` has to keep working")]
 
@@ -208,7 +208,7 @@ fn objects_are_found_opened_and_erased_for_good() {
         assert_eq!(store.objects.objects_since(UnixSeconds(103), 10).unwrap().len(), 2);
         store.objects.set_status(&name_of(1), ObjectStatus::Held).unwrap();
         assert_eq!(store.objects.object_versions(&ObjectUuid([1; 16])).unwrap()[0].standing, ObjectStatus::Held);
-        // What stands behind a fork of its log counts no more, wherever it is looked up.
+        // No lookup treats an object past a fork as valid.
         store.logs.put_evidence(&LOG, TreeSize(4), b"shallow").unwrap();
         store.logs.put_evidence(&LOG, TreeSize(2), b"deep").unwrap();
         store.logs.put_evidence(&LOG, TreeSize(3), b"between").unwrap();
@@ -289,7 +289,7 @@ fn the_next_contacts_of_a_hub_destroy_the_last() {
     }
 }
 
-/// The database came back from a backup, `erase/` did not: its ids are given anew, and by now name other payloads.
+/// The database was restored without `erase/`, so its key ids now refer to other payloads.
 #[test]
 fn contacts_without_their_data_key_are_none_and_take_no_other_with_them() {
     let dir = tempfile::tempdir().unwrap();
@@ -332,7 +332,7 @@ fn envelopes_expire_and_erased_ones_are_never_taken_again() {
         assert_eq!(store.envelopes.envelope(&digest(n)).unwrap(), None);
         assert_eq!(store.envelopes.status(&digest(n)).unwrap().unwrap().holding, EnvelopeHolding::Erased);
     }
-    // One that must not be here stays away, also when another leaf of the same batch brings it.
+    // An erased envelope is not stored, even if another leaf of the same batch carries it.
     let envelope = |n: u8| Some(ForeignEnvelope { digest: digest(n), bytes: vec![n].into(), expires: UnixSeconds(9) });
     let unwanted = Reception { destroyed: Some(digest(5)), ..Reception::nothing(LOG, LeafIndex(5)) };
     let beside = Reception { envelope: envelope(5), ..Reception::nothing(LOG, LeafIndex(6)) };
@@ -400,7 +400,7 @@ fn queues_keys_and_marks_survive_a_reopen() {
     assert_eq!(store.policies.accesses(0, 10).unwrap().len(), 1);
 }
 
-/// Room for three of ten: the seven that came first go, though none of them has expired.
+/// Only three of ten envelopes fit, so the seven oldest are deleted before they expire.
 #[test]
 fn the_oldest_envelopes_of_others_make_room() {
     let dir = tempfile::tempdir().unwrap();
@@ -411,7 +411,7 @@ fn the_oldest_envelopes_of_others_make_room() {
         Reception { envelope: Some(envelope), ..Reception::nothing(LOG, LeafIndex(n.into())) }
     };
     store(dir.path()).receive((10..20).map(receive).collect()).unwrap();
-    // A start moves them out of the write-ahead log: room is counted in files.
+    // Reopen to flush the write-ahead log, because disk usage only counts table and blob files.
     let store = store(dir.path());
     assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(0), 200_000, 100).unwrap(), 0);
     assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(0), 30_000, 100).unwrap(), 7);
@@ -419,7 +419,7 @@ fn the_oldest_envelopes_of_others_make_room() {
     assert_eq!(held, [17, 18, 19]);
 }
 
-/// A hub leaves: what it holds of others is destroyed and stated once, what is kept stays readable, its own objects and every log stay whole.
+/// A leaving hub destroys other hubs' data and reports each destruction once. Kept objects, its own objects and all logs remain.
 #[test]
 fn what_is_held_of_others_is_destroyed_and_stated() {
     let dir = tempfile::tempdir().unwrap();
@@ -488,7 +488,7 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
     let opened: Vec<u64> = (0..6).filter(|at| store.logs.opening(&MIRROR, LeafIndex(*at)).unwrap().is_some()).collect();
     assert_eq!(opened, [1, 2, 4], "public openings, and that of the object that is kept");
 
-    // After a crash everything is done again: what is gone is not stated a second time.
+    // Repeating the call, as after a crash, queues no second statement for destroyed objects.
     assert_eq!(store.destroy_foreign_objects(&me, fate).unwrap(), 0);
     let statements: Vec<Vec<u8>> = store.queues.statements(9).unwrap().into_iter().map(|(_, bytes)| bytes).collect();
     assert_eq!(statements, [vec![1], vec![2], vec![2]]);

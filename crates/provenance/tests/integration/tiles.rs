@@ -1,4 +1,4 @@
-//! Static files of a log, read back by a stranger who knows C2SP tlog-tiles and RFC 6962 and nothing of this project.
+//! Reads exported tiles with an independent implementation of C2SP tlog-tiles and RFC 6962.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use std::path::Path;
@@ -34,7 +34,7 @@ fn read(dir: &Path, folder: &str, number: usize, width: usize) -> Vec<u8> {
     std::fs::read(dir.join(format!("tile/{folder}/{number:03}{partial}"))).unwrap()
 }
 
-/// Reads everything that a checkpoint promises; returns its size.
+/// Verifies all files that the checkpoint covers, and returns its size.
 fn check(dir: &Path) -> usize {
     let checkpoint = std::fs::read_to_string(dir.join("checkpoint")).unwrap();
     let lines: Vec<&str> = checkpoint.lines().collect();
@@ -102,7 +102,7 @@ fn another_log_is_not_completed_with_this_one() {
     }
 }
 
-/// Without a checkpoint nothing but the name written first tells whose tiles are there.
+/// Without a checkpoint, only the `origin` file identifies the log.
 #[test]
 fn an_interrupted_export_is_not_completed_with_another_log() {
     let dir = tempfile::tempdir().unwrap();

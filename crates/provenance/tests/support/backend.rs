@@ -17,7 +17,7 @@ pub(crate) fn open(path: &Path) -> Store {
     let mut hasher = DefaultHasher::new();
     path.hash(&mut hasher);
     let database = DatabaseSettings { schema: format!("test_{:x}", hasher.finish()), ..database(&[&host]) };
-    // Tests look there for what must not be on the disk.
+    // Tests search this directory for leaked plaintext.
     std::fs::create_dir_all(path).unwrap();
     Store::create_postgres(&acquire(&Settings { database, key_database: None, single_server: true }), path).unwrap()
 }

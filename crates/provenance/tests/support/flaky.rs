@@ -1,4 +1,4 @@
-//! A token that comes and goes.
+//! A token that can be made unavailable.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

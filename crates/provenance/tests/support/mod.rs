@@ -155,7 +155,7 @@ pub(crate) fn committed(n: u64, audit: &AuditPart) -> (Entry, Opening) {
     (Entry::bare(leaf), opening)
 }
 
-/// A PUBLISH leaf that binds its header, a map of a version to come.
+/// A PUBLISH leaf that binds a header of an unknown future version.
 pub(crate) fn bound(n: u64) -> Entry {
     let wire = [&[0xa1, 0x02, 0x1b][..], &(n + (1 << 40)).to_be_bytes()].concat();
     let digest = header_digest_of_wire(&wire, &CONSORTIUM, &LOG).unwrap();

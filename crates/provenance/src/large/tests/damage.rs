@@ -7,12 +7,12 @@ use crate::db::Row;
 use crate::error::StoreError;
 use crate::fsck::Fsck;
 
-/// Names of the stored pieces, and the pieces themselves by key.
+/// The stored pieces with their keys.
 fn pieces(store: &Store) -> Vec<Row> {
     store.db.scan(Cf::Piece, &[], None).map(|row| row.unwrap()).filter(|(_, piece)| !piece.is_empty()).collect()
 }
 
-/// A key, and what is there instead.
+/// A key and its new value; `None` deletes the row.
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
 fn change(store: &Store, rows: &[Change<'_>]) {
@@ -26,7 +26,7 @@ fn change(store: &Store, rows: &[Change<'_>]) {
     batch.commit().unwrap();
 }
 
-/// Reads it both ways: neither gives anything that was not written.
+/// Reads the payload both streamed and whole. Neither may return bytes that were not written.
 fn is_refused(store: &Store, whole: &[u8]) -> bool {
     let mut read = Vec::new();
     let streamed = store.objects.read_payload(&object(1)).map(|reader| reader.unwrap().read_to_end(&mut read));
@@ -67,7 +67,7 @@ fn refuses_changes(whole: Vec<u8>) {
     }
 }
 
-/// Whoever shortens the row that names the pieces, or puts a piece where a short payload is, deceives nobody.
+/// Shortening the reference row, or storing a piece as a whole payload, is detected.
 #[test]
 fn no_part_of_a_payload_passes_for_the_whole() {
     let dir = tempfile::tempdir().unwrap();
@@ -88,7 +88,7 @@ fn no_part_of_a_payload_passes_for_the_whole() {
     assert!(matches!(store.objects.payload(&object(1)), Err(StoreError::DataKeys { .. })));
 }
 
-/// What damage left of a value is dropped as a whole: then it is missed, and taken when it comes again.
+/// The remains of a damaged value are deleted, so that it can be received again.
 #[test]
 fn a_value_without_one_of_its_pieces_is_lost_and_comes_back() {
     let dir = tempfile::tempdir().unwrap();

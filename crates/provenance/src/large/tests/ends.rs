@@ -1,4 +1,4 @@
-//! How pieces come to an end: with their handle, at a start, with what they belong to.
+//! Pieces are deleted with their handle, at start-up, or with their value.
 
 use super::*;
 use crate::error::StoreError;
@@ -16,7 +16,7 @@ fn what_nobody_takes_in_is_gone_with_its_handle() {
     drop(spooled(&store, &bytes(1, LARGE)));
     drop(written(&store, 1, &bytes(1, LARGE)));
     assert_eq!(piece_rows(&store), 0);
-    // Nor is anything left of an envelope that is here already, comes twice, or must not be here.
+    // No pieces remain of an envelope that is already stored, duplicated or erased.
     let envelope = |n| with_envelope(n, spooled(&store, &bytes(n, LARGE)));
     store.receive(vec![envelope(1), envelope(1)]).unwrap();
     store.receive(vec![envelope(1)]).unwrap();

@@ -1,5 +1,4 @@
-//! Real kills: a child process stores large values until it gets SIGKILL at a seeded moment. Each is there as a whole or not at all, and no
-//! piece stays that belongs to nothing.
+//! Kills a child process with SIGKILL while it stores large values. Each value must be complete or absent, with no orphaned pieces.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -11,7 +10,7 @@ const CHILD_DIR: &str = "CRESSET_LARGE_KILL_TEST_DIR";
 const CHILD_ROUND: &str = "CRESSET_LARGE_KILL_TEST_ROUND";
 const KILLS: u8 = 8;
 
-/// Not a test of its own: what the child runs. Prints a line for each value that is stored.
+/// The entry point of the child process. Prints a line for each stored value.
 #[test]
 fn child() {
     let Ok(dir) = std::env::var(CHILD_DIR) else { return };
@@ -42,7 +41,6 @@ fn kills_leave_whole_values_or_nothing() {
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let begun = lines.by_ref().map_while(Result::ok).any(|line| line == "begins");
         assert!(begun, "the child did not start");
-        // The delay is the seeded moment.
         std::thread::sleep(Duration::from_micros(u64::from(round) * 7_919 % 60_000));
         child.kill().unwrap();
         child.wait().unwrap();

@@ -1,4 +1,4 @@
-//! A store with large values in it, and what each of them reads back as.
+//! Tests for storing and reading large values.
 
 mod damage;
 mod ends;
@@ -36,7 +36,7 @@ fn open(dir: &Path) -> Store {
     store
 }
 
-/// No two pieces of it are the same.
+/// Test data in which all pieces differ.
 fn bytes(seed: u8, len: usize) -> Vec<u8> {
     // Xorshift: it does not compress, so the tests know how much room it takes.
     let mut state = 0x9e37_79b9_7f4a_7c15 ^ u64::from(seed);
@@ -96,12 +96,11 @@ fn written(store: &Store, n: u8, bytes: &[u8]) -> NewPayload {
     writer.finish().unwrap()
 }
 
-/// Rows of pieces, whatever they belong to.
 fn piece_rows(store: &Store) -> usize {
     store.db.scan(Cf::Piece, &[], None).collect::<crate::error::Result<Vec<_>>>().unwrap().len()
 }
 
-/// What a value of [`LARGE`] octets takes: its name, then its pieces.
+/// Rows used by a value of [`LARGE`] bytes: one for its id, and one per piece.
 const ROWS: usize = 7;
 
 #[test]
@@ -130,7 +129,7 @@ fn envelopes_and_payloads_of_every_length_read_back() {
         reader.read_to_end(&mut read).unwrap();
         assert!(read == bytes, "{n}");
     }
-    // What is in the clear is nowhere on the disk: the seed makes it other bytes than the envelope's.
+    // The plaintext must not appear on disk.
     let clear = &bytes(6, LARGE)[PIECE_BYTES..PIECE_BYTES + 64];
     store.envelopes.erase_envelope(&digest(6)).unwrap();
     let files = std::fs::read_dir(dir.path().join("db")).unwrap().map(|file| std::fs::read(file.unwrap().path()));
@@ -142,7 +141,7 @@ fn ranges_are_right_at_every_border() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let whole = bytes(1, LARGE);
-    // Whoever has it in memory gets it into pieces, too.
+    // A large in-memory value is also stored in pieces.
     store.receive(vec![with_envelope(1, whole.clone().into()), with_envelope(2, bytes(2, 1_000).into())]).unwrap();
     assert_eq!(piece_rows(&store), ROWS);
     let borders = [0, 1, PIECE_BYTES - 1, PIECE_BYTES, PIECE_BYTES + 1, 5 * PIECE_BYTES, LARGE - 1, LARGE, LARGE + 1];
@@ -180,7 +179,7 @@ fn the_payload_of_another_object_is_refused() {
     assert_eq!(store.objects.payload(&object(2)).unwrap(), None::<Zeroizing<Vec<u8>>>);
 }
 
-/// As software before schema version 5 left it: without the families, and with a large value in one row.
+/// Before schema 5, the families for pieces did not exist and a large value was one row.
 #[test]
 fn an_older_data_directory_goes_on() {
     let dir = tempfile::tempdir().unwrap();

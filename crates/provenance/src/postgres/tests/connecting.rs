@@ -1,4 +1,4 @@
-//! Servers that answer, but not as the settings expect.
+//! Tests with reachable but misconfigured servers.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -25,7 +25,7 @@ fn an_unsafe_server_is_refused_with_the_reason() {
         assert_fails(single.try_acquire(), &format!("set {setting} = on"));
         server.set(setting, "on");
     }
-    // Also when it becomes unsafe later.
+    // A server that becomes unsafe later is rejected too.
     let lease = single.try_acquire().unwrap().unwrap();
     server.set("fsync", "off");
     assert_fails(lease.files().put("a", b""), "was turned off");
@@ -41,7 +41,7 @@ fn a_stale_epoch_writes_nothing() {
     // A rejected write does not cost the lease.
     assert_fails(store.cursors.set_cursor(&"long".repeat(1 << 20), b""), "rejected a statement");
 
-    // The database's own check, whatever the former writer believes.
+    // The database itself rejects a stale epoch.
     let pool = old.databases.main.pool();
     let stale = pool.connect(pool.server(), servers::Purpose::Read).unwrap();
     let write = |epoch| {
@@ -88,7 +88,7 @@ fn a_commit_that_no_standby_confirmed_ends_the_lease() {
         primary.wait_for(&format!("SELECT {WAITING}"));
         interrupt();
         assert_fails(commit.join().unwrap(), reason);
-        // The primary has the row, and only the primary: reading it back must not pass for a confirmation.
+        // Only the primary has the row, so reading it back must not count as confirmation.
         let row = format!("SELECT FROM cresset.rows_file WHERE key = '{reason}'");
         assert_eq!(primary.sql(&row), 1);
         assert_fails(lease.files().get(reason), "no longer the writer");
@@ -114,7 +114,7 @@ fn a_failover_loses_nothing_and_reads_go_on() {
         (replica.host() == standby.host() && replica.catch_up(WAIT_MAX)).then_some(())
     });
 
-    // A standby that falls behind gives way to the primary.
+    // Reads switch from a lagging standby to the primary.
     standby.sql("SELECT pg_wal_replay_pause()");
     standby.wait_for("SELECT WHERE pg_get_wal_replay_pause_state() = 'paused'");
     put(&writer, 1).unwrap();

@@ -1,4 +1,4 @@
-//! A store goes to PostgreSQL and comes back.
+//! Migrates a store to PostgreSQL and back.
 
 use cresset_protocol::ids::{Binding, Commitment, LeafIndex, NodeHash, TreeSize};
 use cresset_protocol::log::checkpoint::Origin;
@@ -24,7 +24,7 @@ pub(super) fn leaf(n: u64) -> Entry {
     })
 }
 
-/// Long enough to lie in pieces.
+/// A value long enough to be stored in pieces.
 fn large() -> Vec<u8> {
     (0..1_500_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect()
 }

@@ -1,4 +1,4 @@
-//! What only PostgreSQL does, against real servers. The store's other tests run on it through `.ci/test-postgres`.
+//! PostgreSQL-specific tests against real servers. `.ci/test-postgres` also runs the other store tests on PostgreSQL.
 
 mod backup;
 mod connecting;

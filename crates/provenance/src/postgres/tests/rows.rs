@@ -20,7 +20,7 @@ impl Random {
     }
 }
 
-/// Everything that was read.
+/// Runs the seeded operations, and returns everything that was read.
 fn exercise(db: &Db) -> Vec<Vec<u8>> {
     let mut random = Random(19);
     let mut read = Vec::new();

@@ -67,7 +67,7 @@ impl Server {
         eventually("the server is up", || self.config("postgres").connect(NoTls).ok());
     }
 
-    /// Like a crash.
+    /// Stops the server abruptly, as in a crash.
     pub(super) fn stop(&mut self) {
         if let Some(mut process) = self.process.take() {
             drop(self.command("pg_ctl").args(["stop", "--no-wait", "--mode=immediate", "--pgdata=data"]).status());

@@ -36,7 +36,7 @@ fn what_waits_survives_a_restart_and_is_gone_when_dealt_with() {
     store.queues.remove(Queue::Hold, &[first]).unwrap();
     assert_eq!(store.queues.list(Queue::Hold, 9).unwrap(), [(second, vec![2])]);
     assert!(store.queues.document(Queue::Hold, first).unwrap().is_none());
-    // A number is never given twice, so that nobody takes back something else than meant.
+    // Numbers are never reused, so that a cancellation cannot hit the wrong entry.
     assert_eq!(store.queues.enqueue(Queue::Hold, vec![new(3)]).unwrap(), [QueueNumber(second.0 + 1)]);
 }
 
@@ -53,7 +53,7 @@ fn an_entry_outlives_its_document() {
     assert!(store.queues.list(Queue::Hold, 9).unwrap().is_empty());
 }
 
-/// A database out of a backup has the row again, and not the key that opens it.
+/// A restored database has the row again, but not its key.
 #[test]
 fn a_document_that_was_dealt_with_does_not_come_back_with_the_database() {
     let dir = tempfile::tempdir().unwrap();
@@ -68,7 +68,7 @@ fn a_document_that_was_dealt_with_does_not_come_back_with_the_database() {
     assert!(matches!(store.queues.document(Queue::Hold, number), Err(StoreError::Erased)));
 }
 
-/// `erase/` is in no backup: after a restore a new one gives the old numbers to other things.
+/// If a database is restored without `erase/`, old key ids are reassigned to other data.
 #[test]
 fn what_a_restored_desk_names_by_an_old_number_is_not_destroyed() {
     let dir = tempfile::tempdir().unwrap();
