@@ -1,5 +1,4 @@
-//! When a version is erased, removes what else the hub keeps of it: review cases, publishes on hold, and sightings. Gateways do the same
-//! for their own state with a [`Follower`].
+//! Removes the review cases, held publishes and sightings of erased versions. Gateways use their own [`Follower`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +13,6 @@ use crate::publish::Publisher;
 use crate::publish::hold::{self, HoldError};
 use crate::review::{self, Case};
 
-/// Follows the change feed.
 pub(crate) async fn run(publisher: Arc<Publisher>) {
     Follower::new(publisher.catalog.clone(), "cleanup")
         .of_removals()
@@ -28,19 +26,21 @@ fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> 
     if erased.is_empty() {
         return Ok(());
     }
-    // A later version is another document, with a fate of its own.
+    // An erasure does not affect later versions.
     let covers_own = |(uuid, version): &(ObjectUuid, ObjectVersion)| {
         let mut own = erased.iter().filter(|record| record.origin == publisher.me);
         own.any(|record| record.object.uuid == *uuid && record.object.version >= *version)
     };
     for (number, _) in hold::list(publisher)?.into_iter().filter(|(_, held)| held.objects.iter().any(covers_own)) {
         match hold::undo(publisher, number) {
-            Ok(_) => tracing::warn!(number = number.0, "a publish on hold is cancelled: an object in it was destroyed"),
+            Ok(_) => {
+                tracing::warn!(number = number.0, "cancelled a held publish because one of its objects was destroyed")
+            }
             Err(HoldError::Gone(_)) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    // The case of a received object goes when that is hidden.
+    // The case of a received object was already removed when the object was hidden.
     let is_over = |case: &Case| matches!(case, Case::Own(_)) && covers_own(&case.object());
     let cases = review::cases(&publisher.review)?.into_iter().filter(|(_, case)| is_over(case));
     let cases: Vec<_> = cases.map(|(number, _)| number).collect();
@@ -52,6 +52,6 @@ fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> 
             publisher.store.sightings.remove_event_sightings(&uuid)?;
         }
     }
-    // Also if nothing was found: cases that were closed earlier may still be in a table file.
+    // Purge even if nothing was found: cases that were closed earlier may still be in a table file.
     Ok(publisher.store.keys.purge_deleted_rows()?)
 }

@@ -19,9 +19,9 @@ pub struct HubConfig {
     pub keys: KeyStoreConfig,
     /// The previous key store, while the hub moves to another token.
     pub former_keys: Option<KeyStoreConfig>,
-    /// Hub to hub.
+    /// Connections to other hubs.
     pub network: Network,
-    /// The writer.
+    /// The log writer.
     pub log: Log,
     /// The store.
     pub storage: Storage,
@@ -58,17 +58,17 @@ impl HubConfig {
         }
     }
 
-    /// RocksDB.
+    /// The directory of the RocksDB database.
     pub fn database_dir(&self) -> PathBuf {
         self.data_dir.join("db")
     }
 
-    /// The fence.
+    /// The directory of the fence, which records each checkpoint before it is signed.
     pub fn fence_dir(&self) -> PathBuf {
         self.log.fence_dir.clone().unwrap_or_else(|| self.data_dir.join("fence"))
     }
 
-    /// Data keys of opened objects, outside the database.
+    /// The directory of the objects' data keys, outside the database.
     pub fn erase_dir(&self) -> PathBuf {
         self.data_dir.join("erase")
     }
@@ -98,7 +98,7 @@ pub struct Log {
     pub sign_wait_s: u64,
     /// How long a restarted node waits for a peer before it signs, in seconds.
     pub gate_wait_s: u64,
-    /// The fence; best on another file system than the database, and never in its backups.
+    /// The fence directory. It should be on another file system than the database, and must not be in its backups.
     pub fence_dir: Option<PathBuf>,
 }
 
@@ -112,15 +112,15 @@ impl Default for Log {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Storage {
-    /// Days to keep envelopes of others.
+    /// Days to keep envelopes that are relayed for other hubs.
     pub relay_retention_days: u32,
-    /// The most bytes that they may take; beyond it the oldest are deleted first.
+    /// Maximum total size of relayed envelopes. The oldest are deleted first.
     pub relay_bytes: u64,
-    /// Where the hub's state is.
+    /// The storage back end.
     pub backend: BackendKind,
     /// The PostgreSQL database.
     pub database: Option<Database>,
-    /// Another one for the data keys.
+    /// A separate database for the data keys.
     pub key_database: Option<Database>,
     /// Accepts PostgreSQL without a synchronous standby.
     pub single_server: bool,
@@ -192,20 +192,20 @@ pub struct Publish {
     /// Seconds in which a publish can be cancelled. The URGENT lane does not wait.
     #[serde(deserialize_with = "duration::deserialize")]
     pub hold: u64,
-    /// Folder of MISP warning lists: values on them are likely false positives.
+    /// Directory of MISP warning lists, whose values are likely false positives.
     pub warninglists: Option<PathBuf>,
-    /// Seconds in which a publish with such values can be cancelled.
+    /// Seconds in which a publish with values on a warning list can be cancelled.
     #[serde(deserialize_with = "duration::deserialize")]
     pub hold_listed: u64,
     /// The quality requirements for published objects.
     pub quality: Demands,
     /// Retention classes by name: how long every holder may keep what is published under one.
     pub retention: BTreeMap<String, Period>,
-    /// What happens to a list with text that the hub does not understand. If absent, a person is asked and a script is warned.
+    /// How to handle an indicator list with unrecognised text. By default, a person is asked and a script gets a warning.
     pub unread_text: Option<UnreadText>,
 }
 
-/// What happens to a list with text that the hub does not understand.
+/// How to handle an indicator list with unrecognised text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UnreadText {
@@ -294,9 +294,9 @@ pub struct Policy {
     pub networks_file: Option<PathBuf>,
     /// Sources of raw telemetry: their objects stay national by default.
     pub telemetry_sources: BTreeSet<String>,
-    /// Sources of victims' notifications: likewise.
+    /// Sources of victims' notifications: their objects stay national by default.
     pub notification_sources: BTreeSet<String>,
-    /// Who counts where a rule requires a second person.
+    /// Who may approve when a rule requires a second person.
     pub second_person: SecondPerson,
 }
 
@@ -315,11 +315,11 @@ pub enum SecondPerson {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Demands {
-    /// What happens to an object that lacks something.
+    /// How to handle an object that misses a requirement.
     pub(crate) gate: Gate,
     /// Required fields, besides labels.
     pub(crate) needs: BTreeSet<Need>,
-    /// Taxonomies of which it must have a label; with `|` between them, of one of several.
+    /// Taxonomies from which an object must have a label. `|` separates alternatives.
     pub(crate) labels: Vec<String>,
 }
 
@@ -330,26 +330,23 @@ impl Default for Demands {
     }
 }
 
-/// What happens to an object that lacks something.
+/// How to handle an object that misses a quality requirement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Gate {
-    /// Nobody looks.
+    /// Quality is not checked.
     #[default]
     Off,
-    /// It is released, with a warning.
+    /// The object is released with a warning.
     Warn,
-    /// It stays here.
+    /// The object is not released.
     Require,
 }
 
-/// A field that can be required.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Need {
-    /// A title.
     Title,
-    /// A statement of confidence.
     Confidence,
     /// When its indicators were seen.
     Seen,

@@ -24,7 +24,7 @@ impl CountedLock {
         Guard { releases: &self.releases, _held: self.mutex.lock() }
     }
 
-    /// Does not wait. If the count is the same later, under the lock, then what the lock protects has not changed since.
+    /// How often the lock was released. If the count is the same later, under the lock, the protected data has not changed.
     pub(crate) fn releases(&self) -> u64 {
         self.releases.load(Ordering::SeqCst)
     }

@@ -11,7 +11,7 @@ use cresset_provenance::postgres::PostgresError;
 pub enum ErrorKind {
     /// The request is wrong or not allowed; repeating it does not help.
     Invalid,
-    /// What was named does not exist here.
+    /// The requested item does not exist at this hub.
     NotFound,
     /// The same request may succeed later.
     Busy,
@@ -21,11 +21,11 @@ pub enum ErrorKind {
     DiskFull,
     /// This process cannot write. A gateway process passes the request on to the writer.
     ReadOnly,
-    /// A fault of the hub.
+    /// An internal error.
     Internal,
 }
 
-/// A request that a service did not carry out.
+/// The error of a failed service request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ServiceError {
@@ -35,7 +35,7 @@ pub struct ServiceError {
     pub message: String,
     /// What to do next.
     pub hint: Option<String>,
-    /// The parts of a `message` that ends with a hint.
+    /// The separate message and hint, if `message` includes the hint.
     parts: Option<Box<Problem>>,
 }
 
@@ -44,13 +44,13 @@ impl ServiceError {
         Self::of(kind, &Problem::new(message))
     }
 
-    /// With the message and the hint of another error.
+    /// Copies the message and the hint of another error.
     pub fn of(kind: ErrorKind, error: &impl Diagnostic) -> Self {
         let Problem { message, hint } = error.problem();
         Self { kind, message, hint, parts: None }
     }
 
-    /// With the hint as the last line of the message, which is how the APIs report a refused publish.
+    /// Appends the hint to the message as its last line, which is how the APIs report a rejected publish.
     pub(crate) fn with_hint_in_message(kind: ErrorKind, error: &impl Diagnostic) -> Self {
         let problem = error.problem();
         Self { kind, message: problem.to_string(), hint: None, parts: Some(Box::new(problem)) }
@@ -86,7 +86,7 @@ impl ServiceError {
         Self::new(ErrorKind::Integrity, message)
     }
 
-    /// A fault of the hub.
+    /// An internal error.
     pub fn internal(message: impl Display) -> Self {
         Self::new(ErrorKind::Internal, message)
     }

@@ -14,9 +14,9 @@ use thiserror::Error;
 pub const INPUTS_MAX: usize = 100_000;
 /// The longest list of inputs as text.
 pub const INPUT_LIST_BYTES_MAX: usize = 8 << 20;
-/// Stands for no input. An empty list is more likely a script's mistake.
+/// The keyword for "no inputs". It must be explicit, because an empty list is probably a script's mistake.
 const NONE: &str = "none";
-/// Characters of an invalid entry that an error repeats.
+/// How many characters of an invalid entry an error quotes.
 const QUOTED_CHARS_MAX: usize = 64;
 
 /// An object that another one is derived from.
@@ -37,21 +37,21 @@ pub struct Input {
 #[serde(try_from = "String", into = "String")]
 pub struct Inputs(#[n(0)] pub BTreeSet<Input>);
 
-/// Why a text is no list of inputs.
+/// An error in parsing a list of inputs.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InputListError {
     /// An entry cannot be read.
     #[error("`{}` is neither UUID nor UUID@VERSION (line {line})", entry.escape_debug())]
     Entry {
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// Its beginning.
+        /// The start of the invalid entry.
         entry: String,
     },
-    /// It has no entry.
+    /// The list is empty.
     #[error("the list of inputs is empty; write `{NONE}` for an object without inputs")]
     Empty,
-    /// It is too long.
+    /// The list is too long.
     #[error("the list has more than {INPUTS_MAX} inputs")]
     TooMany,
 }

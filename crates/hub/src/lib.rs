@@ -1,6 +1,6 @@
 //! The services of a hub: publishing, ingest, replication and authorised reads. This crate is internal to the node.
 //!
-//! A module imports only those before it in this list, and a test holds it to that:
+//! A module imports only modules listed before it. A test enforces this.
 //!
 //! | Module | Job |
 //! |---|---|

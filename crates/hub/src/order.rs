@@ -1,4 +1,4 @@
-//! What a publisher asks for. Review cases store it, so that an answer publishes the object as it was first addressed.
+//! The options of a publish. Review cases store them, so that an approved object is published with its original addressing.
 
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -12,7 +12,7 @@ use minicbor::{Decode, Encode};
 
 use crate::inputs::Inputs;
 
-/// What the caller asks for, resolved against the roster.
+/// The options of a publish, resolved against the roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PublishOrder {
@@ -28,7 +28,7 @@ pub struct PublishOrder {
     /// When every holder has to destroy the objects.
     #[n(3)]
     pub destroy_by: Option<UnixSeconds>,
-    /// The same as seconds after publication, from a retention class.
+    /// The retention period in seconds after publication, from a retention class.
     #[n(4)]
     pub retain_s: Option<u64>,
     /// What the objects are derived from. If absent, a new version keeps the inputs of the earlier one.
@@ -37,13 +37,13 @@ pub struct PublishOrder {
     /// Whether the objects' values may be offered for private matching. They are then stored even if no other hub gets them.
     #[cbor(n(6), skip_if = "Not::not")]
     pub matchable: bool,
-    /// What the operator's options did to the document. Stored with each decision table, not with the order.
+    /// How the operator's options changed the document. Stored with each decision table instead of here.
     #[cbor(skip)]
     pub amendments: Amendments,
 }
 
 impl PublishOrder {
-    /// The order that a decision table was made for.
+    /// Reconstructs the options from a decision table.
     pub fn of(table: &ReleaseAudit, overrides: Option<Overrides>) -> Self {
         let asked = &table.situation;
         let addressing =
@@ -70,10 +70,10 @@ impl PublishOrder {
     }
 }
 
-/// What the options did to one event.
+/// How the publish options changed one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Amended {
-    /// For the release record.
+    /// The overrides to log in the release record.
     pub overrides: Option<Overrides>,
     /// Why an option had no effect.
     pub warning: Option<Warning>,
@@ -94,10 +94,10 @@ pub(crate) fn destroy_by_of(table: &ReleaseAudit) -> Option<UnixSeconds> {
     table.classes.get(table.container_class()? as usize)?.destroy_by
 }
 
-/// By event and version.
+/// The changes made by publish options, by event and version.
 pub type Amendments = BTreeMap<(ObjectUuid, ObjectVersion), Amended>;
 
-/// What a distribution of 0 or 1 means.
+/// Describes a MISP distribution of 0 or 1.
 pub(crate) fn distribution_words(level: u8) -> String {
     let name = if level == 0 { "your organisation only" } else { "this community only" };
     format!("its MISP distribution is {level} ({name})")

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
-/// Publishing and ingest have a pool each: what arrives must not queue behind a feed that is being published.
+/// Publishing and ingest have separate pools, so that incoming objects do not queue behind a large publish.
 pub(crate) static PUBLISH: Pool = Pool(LazyLock::new(|| threads("publish")));
 pub(crate) static INGEST: Pool = Pool(LazyLock::new(|| threads("ingest")));
 
@@ -21,7 +21,7 @@ thread_local! {
 
 /// Runs work. If it is urgent, its batches stay in this thread: they neither queue in a pool nor lose priority.
 pub(crate) fn with_urgency<T>(is_urgent: bool, work: impl FnOnce() -> T) -> T {
-    /// Also after a panic, because the thread is used again.
+    /// Restores the flag even after a panic, because the thread is reused.
     struct Restore(bool);
     impl Drop for Restore {
         fn drop(&mut self) {
@@ -32,7 +32,7 @@ pub(crate) fn with_urgency<T>(is_urgent: bool, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Threads that start with the first batch. Where the system gives none, the caller does the work.
+/// A thread pool that starts with the first batch. If no threads can be created, the caller does the work.
 pub(crate) struct Pool(LazyLock<Option<ThreadPool>>);
 
 impl Pool {

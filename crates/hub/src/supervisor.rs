@@ -9,7 +9,6 @@ use thiserror::Error;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::Instant;
 
-/// The first pause before a restart; it doubles while the task keeps failing.
 const RESTART_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(60);
 const ABORT_POLL_PERIOD: Duration = Duration::from_millis(5);
@@ -75,7 +74,7 @@ impl Supervisor {
     /// Aborts every task and waits until they are gone.
     pub async fn shutdown(&mut self) {
         self.tasks.abort_all();
-        // Before the wait: a task may hang on a lost database, and peers do not listen to the next writer while this one is connected.
+        // Abort before waiting: a task may hang on a lost database, and peers ignore the next writer while this one is connected.
         self.adopted.iter().for_each(AbortHandle::abort);
         self.tasks.shutdown().await;
         // The network task frees its ports only when it is dropped.

@@ -1,4 +1,4 @@
-//! Text for people: times, spans, and text from outside made safe to print.
+//! Formats times and durations, and makes untrusted text safe to print.
 
 /// Declares an enum whose variants have one name each, in JSON and in text.
 #[macro_export]
@@ -27,7 +27,7 @@ macro_rules! states {
     };
 }
 
-/// Text of others, with control characters made visible: it must neither drive a terminal nor forge a line.
+/// Escapes control characters in untrusted text, so that it can neither control a terminal nor forge a line.
 pub fn clean(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for character in text.chars() {

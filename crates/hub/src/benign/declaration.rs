@@ -1,6 +1,7 @@
 //! The object in which a hub declares its country's sites (`protocol-spec/21-declared-sites.md`).
 //!
-//! It is a batch of sightings that has none. Every release admits that format and takes no indicator from it, and nobody can upload it.
+//! A declaration is an empty batch of sightings. Every release admits that format and extracts no indicator from it, and users
+//! cannot upload it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,17 +22,15 @@ use super::entry::parse_value;
 use crate::catalog::Catalog;
 use crate::membership::Snapshot;
 
-/// The start of the UUID, by which declarations are found without an index. The rest is random, so nobody can occupy it first.
+/// Lets declarations be found without an index. The rest of the UUID is random, so that nobody can claim it first.
 const UUID_PREFIX: [u8; 6] = *b"sites\0";
 const SITES_FIELD: &str = "sites";
 
 /// The newest declaration of each hub.
 pub(super) type Declarations = BTreeMap<HubId, Arc<Declaration>>;
 
-/// A stored declaration.
 pub(crate) struct Declaration {
     pub(crate) record: ObjectRecord,
-    /// The valid sites.
     pub(crate) sites: Vec<Observable>,
     /// How many values break a rule or a limit.
     pub(super) invalid: usize,
@@ -47,7 +46,7 @@ impl Declaration {
     }
 }
 
-/// `None` unless the sites are public, because the guard names them to every account.
+/// Returns `None` unless the sites are public, because every account can see why a value is treated as benign.
 fn sites_field(view: &VerifiedView) -> Option<String> {
     let marking = &view.share().marking;
     if marking.tlp != Tlp::Clear || marking.exercise || marking.not_before.is_some() {
@@ -58,7 +57,6 @@ fn sites_field(view: &VerifiedView) -> Option<String> {
     container.attributes.iter().find(is_sites).and_then(fields::text).map(String::from)
 }
 
-/// The UUID for a hub's first declaration.
 pub(crate) fn new_uuid() -> ObjectUuid {
     with_prefix(uuid::Uuid::new_v4().into_bytes())
 }
@@ -68,7 +66,6 @@ fn with_prefix(mut bytes: [u8; 16]) -> ObjectUuid {
     ObjectUuid(bytes)
 }
 
-/// A declaration of these sites.
 pub(crate) fn object(uuid: ObjectUuid, version: u64, sites: &[String]) -> CtiObject {
     notice(uuid, UnixSeconds(version), "Declared sites: not indicators", &[(SITES_FIELD, &sites.join(" "))])
 }
@@ -107,7 +104,7 @@ fn newest_records(catalog: &Catalog, membership: &Snapshot) -> Result<BTreeMap<H
     for record in catalog.store.catalog.scan(query)? {
         let record = record?;
         let is_newer = newest.get(&record.origin).is_none_or(|known| known.object.version < record.object.version);
-        // An importer publishes a partner's objects in its own log, but they do not speak for its country.
+        // An importer publishes a partner's objects in its own log. Those do not declare the sites of its own country.
         if is_newer && catalog.imported_from(membership, &record)?.is_none() {
             newest.insert(record.origin, record);
         }

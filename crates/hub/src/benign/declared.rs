@@ -1,4 +1,4 @@
-//! Which declared sites are guarded here: those of active hubs, unless an operator has refused them.
+//! Selects the declared sites to keep out of block lists: those of active hubs, unless an operator has refused them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::entry::{Entry, EntryKind, Terms, parse_value};
 use crate::error::ServiceError;
 use crate::membership::Snapshot;
 
-/// What one hub has declared, and what became of it here.
+/// The sites that one hub has declared, and their status at this hub.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HubSites {
     /// The hub's country.
@@ -27,11 +27,11 @@ pub struct HubSites {
     pub status: DeclarationStatus,
     /// The UUID of its declaration, if it has one.
     pub object: Option<String>,
-    /// When that was stored here, in POSIX seconds.
+    /// When the declaration was stored here, in POSIX seconds.
     pub stored: Option<u64>,
-    /// The sites that the declaration guards here.
+    /// The declared sites that this hub keeps out of block lists.
     pub guarded: Vec<String>,
-    /// Its other valid sites.
+    /// The valid declared sites that this hub does not protect.
     pub not_guarded: Vec<String>,
     /// How many of its values break a rule or a limit.
     pub invalid: usize,
@@ -52,7 +52,7 @@ pub enum DeclarationStatus {
 }
 
 impl DeclarationStatus {
-    /// Its name for people.
+    /// A human-readable name.
     pub fn label(self) -> &'static str {
         match self {
             Self::Accepted => "accepted",
@@ -62,7 +62,7 @@ impl DeclarationStatus {
     }
 }
 
-/// An operator's refusal. It also applies to later declarations.
+/// An operator's decision not to protect declared sites. It also applies to later declarations.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SiteRefusal {
     /// `None` for all sites of the hub.
@@ -71,7 +71,7 @@ pub struct SiteRefusal {
     pub by: String,
     /// When, in POSIX seconds.
     pub at: u64,
-    /// Why.
+    /// The operator's reason.
     pub reason: String,
 }
 
@@ -111,7 +111,7 @@ impl Benign {
         })
     }
 
-    /// Reads the declarations again if one has arrived or gone. It blocks.
+    /// Reloads the declarations if one was added or removed. Blocks.
     pub(crate) fn reload_declarations(&self) -> Result<(), StoreError> {
         let _changing = self.changing.lock();
         let known = self.declarations.read().clone();
@@ -125,7 +125,7 @@ impl Benign {
         self.declarations.read().get(&self.log.me).cloned()
     }
 
-    /// Both the guard and what operators see are made from this, so they cannot differ.
+    /// Computes the status of all declared sites. The guard and the operators' listing both use it, so they cannot differ.
     pub(super) fn evaluate(
         &self,
         membership: &Snapshot,

@@ -1,4 +1,4 @@
-//! What operators add to the guard, as it is stored and shown.
+//! Operators' entries in the guard, the allowlist that keeps benign values out of block lists.
 
 use cresset_interop::benign::is_checked;
 use cresset_interop::observable::Observable;
@@ -6,29 +6,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ServiceError;
 
-/// Longest value.
 const VALUE_BYTES_MAX: usize = 2_048;
-/// Longest reason.
 const REASON_BYTES_MAX: usize = 500;
 
 /// What an entry does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum EntryKind {
-    /// Guards a value.
+    /// Keeps a value out of block lists.
     Benign,
-    /// Lets a guarded value be listed.
+    /// Allows a value in block lists although it is known as benign.
     Allowed,
-    /// Guards the values of an imported MISP warning list.
+    /// Keeps the values of an imported MISP warning list out of block lists.
     WarningList,
     /// Refuses declared sites. Its value is `hub/ID` for all sites of a hub, or `hub/ID SITE`.
     Refused,
 }
 
-/// One entry of an operator.
+/// An entry that an operator has added to the guard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// What it does.
+    /// The effect of the entry.
     pub kind: EntryKind,
     /// The value in canonical form, or the name of the list.
     pub value: String,
@@ -50,7 +48,7 @@ impl Entry {
         self.expires.is_none_or(|end| now < end)
     }
 
-    /// A value has one entry, whether it is benign or allowed; so has the name of a list.
+    /// The unique key. A value has at most one entry, benign or allowed, and so does a list name.
     pub(super) fn key(&self) -> (bool, String) {
         (self.kind == EntryKind::WarningList, self.value.clone())
     }
@@ -81,7 +79,7 @@ impl Terms {
     }
 }
 
-/// Reads a value that an entry can have. A port is dropped, because block lists have none, and so is the `*.` of a wildcard.
+/// Parses an entry's value. Drops a port, because block lists have none, and the `*.` of a wildcard.
 pub fn parse_value(text: &str) -> Result<Observable, ServiceError> {
     if text.len() > VALUE_BYTES_MAX {
         return Err(ServiceError::usage(format!("a value has more than {VALUE_BYTES_MAX} bytes")));

@@ -18,7 +18,7 @@ impl Benign {
             .collect()
     }
 
-    /// Deletes entries. One that has the value only in its reason loses just that, and stays in force.
+    /// Deletes entries. If only an entry's reason contains the value, the reason is redacted and the entry stays in force.
     pub(crate) fn erase(&self, entries: &[Entry], needle: &Needle) -> Result<(), ServiceError> {
         let keys: BTreeSet<_> = entries.iter().map(Entry::key).collect();
         self.change(None, |stored| {

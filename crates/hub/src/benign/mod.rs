@@ -30,10 +30,10 @@ pub(crate) use declared::parse_site;
 pub use declared::{DeclarationStatus, HubSites, SiteRefusal};
 pub use entry::{Entry, EntryKind, Terms, parse_value};
 
-/// Gives the names of the constituents: the same allocation for as long as they are unchanged.
+/// Returns the constituents' names, in the same allocation for as long as they are unchanged.
 type Constituents = Box<dyn Fn() -> Arc<[String]> + Send + Sync>;
 
-/// Builds the guard, and keeps what operators add to it.
+/// Builds the guard that keeps benign values out of block lists, and stores operators' entries for it.
 pub struct Benign {
     pub(crate) log: Arc<LocalLog>,
     catalog: Arc<Catalog>,
@@ -49,7 +49,6 @@ pub struct Benign {
     built: Mutex<Option<Built>>,
 }
 
-/// A guard, and what it was built from.
 struct Built {
     guard: Arc<Guard>,
     lists: Arc<IndexedLists>,
@@ -62,7 +61,6 @@ struct Built {
 }
 
 impl Benign {
-    /// Reads what operators have added and hubs have declared.
     pub(crate) fn open(
         log: Arc<LocalLog>,
         catalog: Arc<Catalog>,
@@ -85,8 +83,8 @@ impl Benign {
         })
     }
 
-    /// Sets the source of the constituents' names, of which domains and e-mail addresses count. It must return the same allocation
-    /// for as long as they are unchanged.
+    /// Sets the source of the constituents' names. Only domains and e-mail addresses are used. `names` must return the same
+    /// allocation while they are unchanged.
     pub fn follow_constituents(&self, names: impl Fn() -> Arc<[String]> + Send + Sync + 'static) {
         *self.constituents.write() = Box::new(names);
     }
@@ -152,7 +150,7 @@ impl Benign {
         &self.configured_lists
     }
 
-    /// Guards values, or with `is_allowed` lets them be listed. Each replaces an earlier entry for its value. It blocks.
+    /// Marks values as benign or, with `is_allowed`, allows them in block lists. Replaces earlier entries for them. Blocks.
     pub fn add(&self, values: &[String], is_allowed: bool, terms: &Terms) -> Result<Vec<Entry>, ServiceError> {
         let kind = if is_allowed { EntryKind::Allowed } else { EntryKind::Benign };
         let now = self.log.now().0;
@@ -179,7 +177,7 @@ impl Benign {
         Ok((entry, list))
     }
 
-    /// Removes the entries for values or names of lists; none if one of them has no entry. It blocks.
+    /// Removes the entries for these values or list names. Fails without a change if one has no entry. Blocks.
     pub fn remove(&self, values: &[String]) -> Result<Vec<Entry>, ServiceError> {
         let mut removed = Vec::new();
         self.change(None, |stored| {
@@ -211,7 +209,7 @@ impl Benign {
         Ok(())
     }
 
-    /// Stores a change, with the file of a new list, before it takes effect. Expired entries go with it.
+    /// Stores a change, and the file of a new list, before applying it. Also deletes expired entries.
     fn change(
         &self,
         file: Option<(String, Vec<u8>)>,
@@ -228,7 +226,7 @@ impl Benign {
     }
 }
 
-/// The domain that a name is, or that of an e-mail address.
+/// Extracts the domain from a domain name or an e-mail address.
 fn domain_in(name: &str) -> Option<Observable> {
     match Observable::read(name) {
         Observable::Mailbox(mailbox) => Some(Observable::Domain(mailbox.domain().clone())),

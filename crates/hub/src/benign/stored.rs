@@ -11,7 +11,6 @@ use super::entry::{Entry, EntryKind};
 use crate::datasets::Dataset;
 use crate::error::ServiceError;
 
-/// The entries as JSON.
 const ENTRIES: &str = Dataset::BenignEntries.declaration().key;
 /// Refusals of declared sites. Release 0.3.0 does not know their kind, and would lose every entry in the same row.
 const REFUSALS: &str = "benign/entries-refused";
@@ -20,7 +19,7 @@ const REVISION: &str = "benign/revision";
 /// Prefix of the files of lists, by their SHA-256.
 const LIST: &str = Dataset::BenignLists.declaration().key;
 
-/// Entries of one hub. More values belong in a warning list.
+/// Maximum number of entries. More values belong in a warning list.
 const ENTRIES_MAX: usize = 10_000;
 /// Bytes of all imported lists.
 const LISTS_BYTES_MAX: usize = 256 << 20;
@@ -30,14 +29,14 @@ pub(super) struct Stored {
     revision: Option<Vec<u8>>,
     /// In the order of their keys.
     pub(super) entries: Vec<Entry>,
-    /// Each with the size of its file, by SHA-256.
+    /// The imported lists with their file sizes, by SHA-256.
     pub(super) lists: BTreeMap<String, (Arc<WarningList>, usize)>,
 }
 
 impl Stored {
     /// Reads the rows. Lists that `known` has are not parsed again.
     pub(super) fn read(store: &Store, known: &Self) -> Result<Self, StoreError> {
-        // First, so that a change in between leaves an outdated revision and is read the next time.
+        // Read the revision first, so that a concurrent change leaves it outdated and is picked up next time.
         let revision = store.cursors.cursor(REVISION)?;
         let mut entries = Vec::new();
         for name in [ENTRIES, REFUSALS] {

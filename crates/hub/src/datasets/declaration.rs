@@ -1,24 +1,24 @@
-//! What a feature states about its data.
+//! A feature's declaration of the data that it stores.
 
 /// Where a dataset is, and how the hub treats it.
 #[derive(Clone, Copy, Debug)]
 pub struct Declaration {
-    /// What operators know it as.
+    /// The name shown to operators.
     pub name: &'static str,
     /// The prefix of its rows, or the name of its queue. Empty if it has neither.
     pub key: &'static str,
     /// How it is searched for a person, and erased.
     pub personal_data: PersonalData,
-    /// What becomes of it in a restore.
+    /// How a restore from a backup affects the dataset.
     pub restore: Restore,
-    /// What a standby has of it.
+    /// Whether a standby can access the dataset.
     pub standby: Standby,
 }
 
 /// How a dataset is searched for a data subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PersonalData {
-    /// It has none, because it holds only this.
+    /// The dataset has no personal data. The text says what it holds instead.
     Absent(&'static str),
     /// Its feature searches and erases it, as a `GatewayData`.
     ErasedByFeature,
@@ -30,21 +30,21 @@ pub enum PersonalData {
     NotSearched(&'static str),
 }
 
-/// What becomes of the changes that were made after a backup.
+/// What a restore does to changes made after the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restore {
     /// They are derived again, or their loss needs no action.
     Rebuilt,
-    /// Those that restrict come back from the fence's directory or from the log.
+    /// Restrictive changes are replayed from the fence directory or from the log.
     Replayed,
     /// They are lost. `cresset restore` prints this consequence.
     RolledBack(&'static str),
 }
 
-/// What a standby has when it takes over.
+/// Whether a dataset is available to a standby after a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standby {
-    /// Everything, because it is in the database.
+    /// The dataset is in the shared database.
     Shared,
     /// It is on the writer's machine. A standby logs this advice.
     Local(&'static str),

@@ -1,4 +1,4 @@
-//! What features keep beside the stored objects.
+//! The datasets that features store in addition to objects.
 //!
 //! A feature gets storage only for a [`Dataset`], and each of those has a [`Declaration`]. `cresset subject`, `cresset restore` and a
 //! standby act on the declarations, so that none of them has to remember a feature.

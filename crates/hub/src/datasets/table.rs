@@ -99,7 +99,7 @@ datasets! {
     MispTimestamps = "timestamps served to MISP clients" at "served/":
         Absent("UUIDs, account ids, digests and times"), Rebuilt, Shared;
     Notifications = "notifications" at "notify/":
-        RowsReported("it is a recipient of a message, and goes when that is delivered"),
+        RowsReported("it is the recipient of a queued message, and is deleted after delivery"),
         RolledBack("later ones may be sent again"),
         Shared;
     SiemLedgers = "the state of SIEM streams" at "siem/":

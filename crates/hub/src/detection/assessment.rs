@@ -1,4 +1,4 @@
-//! What all reports of one value add up to at one time.
+//! Combines all reports of one value into a score.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -10,7 +10,7 @@ use crate::text;
 /// Why a value is not used for detection. Times are POSIX seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exclusion {
-    /// It is context, or a victim's.
+    /// The value is only context, or belongs to a victim.
     NotForDetection,
     /// The guard knows it as benign.
     Benign,
@@ -31,14 +31,14 @@ pub enum Exclusion {
     },
 }
 
-/// The state of a value.
+/// The combined validity and age of a value at one time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Assessment {
     /// The newest valid report or sighting, in POSIX seconds: its age counts from here. 0 without a valid report.
     pub seen: u64,
-    /// When a valid report was last stored here; for one that states an earlier last sighting, that time.
+    /// When a valid report was last stored here, or its stated last-seen time if that is earlier.
     pub recent: u64,
-    /// The hubs that report it, without those whose reports are a lifetime older than the newest.
+    /// The number of reporting hubs. Reports that are a full lifetime older than the newest do not count.
     pub hubs: u8,
     /// Whether its score falls with age.
     pub ages: bool,
@@ -48,8 +48,7 @@ pub struct Assessment {
     next_turn: u32,
 }
 
-/// Assesses a value by all its reports that a reader may see, each with its hub. That is `None` if the reader must not know it: such a
-/// report adds no hub to others.
+/// Assesses a value from the reports visible to a reader. An anonymous report has the hub `None`, and adds no further hub.
 pub fn assess<H: Copy + Eq>(reports: impl Iterator<Item = (Option<H>, Report)> + Clone, now: u64) -> Assessment {
     let mut false_positive = 0_u32;
     let mut expired = 0_u32;
@@ -130,7 +129,7 @@ impl Assessment {
         }
     }
 
-    /// Why it is left out of an output with this minimum score; `None` if it is not. With 0, age leaves nothing out.
+    /// Why an output with this minimum score excludes the value, if it does. With a minimum of 0, age never excludes a value.
     pub fn exclusion(&self, min_score: u8) -> Option<Exclusion> {
         if self.invalid.is_some() || min_score == 0 {
             return self.invalid;

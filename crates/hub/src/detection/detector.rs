@@ -1,4 +1,4 @@
-//! Decides on the indicators of objects for one reader, with what other visible objects say about the same values.
+//! Decides which indicators a reader may use for detection, considering all visible objects with the same values.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,11 +20,11 @@ use crate::sightings::{Sighted, Sightings};
 
 /// Indicators whose values are looked up in the index together.
 const LOOKUP_BATCH: usize = 1_024;
-/// Assessments that a detector caches, and reports. Beyond either, that cache starts again.
+/// Limits of a detector's two caches. A cache that exceeds its limit is cleared.
 const CACHED_VALUES_MAX: usize = 200_000;
 const CACHED_REPORTS_MAX: usize = 1_000_000;
 
-/// What an output does with an indicator.
+/// Whether an indicator may be used for detection, and its score.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// Why it is left out; `None` if it is fit for detection.
@@ -33,13 +33,13 @@ pub struct Decision {
     pub score: u8,
     /// When the clock alone may change `exclusion`, in POSIX seconds.
     pub changes_at: Option<u64>,
-    /// The state of its value. Other objects count in full only [with scores](Detector::with_scores).
+    /// The assessment of its value. Other objects are fully considered only [with scores](Detector::with_scores).
     pub assessment: Assessment,
-    /// What the guard says, if it knows the value as benign.
+    /// Why the value is known as benign, if it is.
     pub benign: Option<Reason>,
 }
 
-/// Decides for one reader at one time. It caches what it reads, so make one for each request or pass.
+/// Assesses indicators for one reader at one time. It caches what it reads, so create one for each request or pass.
 pub struct Detector<'a> {
     reader: Reader<'a>,
     sightings: &'a Sightings,
@@ -47,7 +47,7 @@ pub struct Detector<'a> {
     now: u64,
     min_score: u8,
     has_scores: bool,
-    /// The values with a false-positive or expiry sighting that binds the reader.
+    /// The values with a false-positive or expiry sighting that applies to the reader.
     disputed: BTreeSet<Box<str>>,
     disputes: OnceCell<Disputes>,
     /// `None` for a value that no visible object has for detection.
@@ -71,9 +71,8 @@ impl Memo for Reports {
     }
 }
 
-/// A visible object as a source of reports.
 struct Source {
-    /// `None` if the reader must not know it.
+    /// `None` if the origin is hidden from the reader.
     hub: Option<HubId>,
     reports: Arc<Reports>,
     sighted: HashMap<ObjectUuid, Sighted>,
@@ -114,7 +113,7 @@ impl<'a> Detector<'a> {
         Self { has_scores: true, ..self }
     }
 
-    /// Also leaves out what has a lower score. 0 leaves nothing out.
+    /// Also excludes indicators that score below `min_score`.
     pub fn with_min_score(self, min_score: u8) -> Self {
         Self { min_score, has_scores: self.has_scores || min_score > 0, ..self }
     }
@@ -184,7 +183,7 @@ impl<'a> Detector<'a> {
         let alone = assess([(None::<HubId>, report)].into_iter(), self.now);
         let assessed = self.assessed.borrow();
         let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
-        // Another report of the value does not extend this one's validity. A composite value is as good as its weaker half.
+        // Another report of the value does not extend this report's validity. A composite value gets the score of its weaker part.
         let weakest = of_values.clone().min_by_key(|it| (it.exclusion(0).is_none(), it.score()));
         let is_disputed = |it: &Assessment| matches!(it.exclusion(0), Some(Exclusion::ReportedFalsePositive(_)));
         let assessment = weakest.filter(|it| report.is_valid(self.now) || is_disputed(it)).unwrap_or(alone);
@@ -207,7 +206,6 @@ impl<'a> Detector<'a> {
         }
     }
 
-    /// Puts the assessments of these values into the cache.
     fn look_up<'v>(&self, values: impl Iterator<Item = &'v str>) -> Result<(), StoreError> {
         let mut assessed = self.assessed.borrow_mut();
         if assessed.len() > CACHED_VALUES_MAX {
@@ -263,7 +261,7 @@ impl<'a> Detector<'a> {
     }
 
     fn read_source(&self, object: &ObjectUuid) -> Result<Option<Source>, StoreError> {
-        // TLP:RED is opened only on request, and must not show in the score of a value that travels further.
+        // TLP:RED is decrypted only on request, and must not affect the score of a value that is shared more widely.
         let reader = self.reader.without_red().unmarked();
         let Some(handle) = reader.current(object)? else { return Ok(None) };
         let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
@@ -292,7 +290,7 @@ impl<'a> Detector<'a> {
         for batch in values.chunks(LOOKUP_BATCH) {
             for (value, objects) in batch.iter().zip(self.candidates(batch)?) {
                 let state = self.assess_in(value, &objects)?.map(|it| (it.exclusion(0), it.changes_at(0)));
-                // Without the value: ledgers store the digest, and it must not confirm a guess after an erasure.
+                // Leave the value out: the digest is stored, and must not let anyone confirm a guessed value after an erasure.
                 let state = digest(format!("{state:?}").as_bytes());
                 for object in &objects {
                     let sum = disputes.digests.entry(*object).or_default();
@@ -322,8 +320,7 @@ impl Display for Decision {
     }
 }
 
-/// The canonical values by which other objects report the same thing. Ports and file names do not tell things apart, and a rule or text
-/// has none.
+/// The canonical values by which reports in other objects are matched. Ports, file names, rules and text are ignored.
 fn values_of(indicator: &Indicator) -> Vec<Box<str>> {
     let text = |observable: &Observable| match observable {
         Observable::Service(host, _) => Some(Observable::from(host.clone()).to_string()),

@@ -1,4 +1,4 @@
-//! Whether an indicator is fit for detection now, with which score, and why. Every output that detects or blocks asks here.
+//! Decides whether an indicator is fit for detection, and scores it. All detection and blocking outputs use this module.
 //!
 //! [`assess`] is pure and works on [`Report`]s, which are small enough to cache for every value of a block list. A [`Detector`] looks up
 //! the reports that a reader may see, and adds the guard against benign values.

@@ -6,7 +6,7 @@ use cresset_protocol::ids::UnixSeconds;
 
 use crate::sightings::{Sighted, compact};
 
-/// The end of a report that states none.
+/// The end time of a report without an expiry.
 pub(super) const NEVER: u32 = u32::MAX;
 
 /// The times of one indicator, in POSIX seconds. It does not depend on the present, so it can be cached with its object.
@@ -14,9 +14,8 @@ pub(super) const NEVER: u32 = u32::MAX;
 pub struct Report {
     pub(super) from: u32,
     pub(super) until: u32,
-    /// Where its age counts from.
+    /// The time from which its age is measured.
     pub(super) seen: u32,
-    /// When it was stored here.
     stored: u32,
     /// The time of `verdict`.
     pub(super) judged: u32,
@@ -25,10 +24,10 @@ pub struct Report {
     pub(super) ages: bool,
 }
 
-/// What the sightings that bind the reader say.
+/// The verdict of the sightings that apply to the reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Verdict {
-    /// Its time is 0.
+    /// `Report::judged` is 0.
     Undisputed,
     FalsePositive,
     Expired,
@@ -39,7 +38,7 @@ impl Report {
     pub fn of(indicator: &Indicator, stored: UnixSeconds) -> Self {
         // STIX's `valid_from` is read as the first sighting, and nothing else can have one in the future.
         let from = indicator.first_seen.unwrap_or(0);
-        // A date in the future must not keep a value young.
+        // A date in the future must not stop a value from ageing.
         let seen = indicator.last_seen.unwrap_or(indicator.modified).min(stored.0).max(from);
         Self {
             from: compact(from),
@@ -53,7 +52,7 @@ impl Report {
         }
     }
 
-    /// The same with the sightings of its indicator.
+    /// Applies the indicator's sightings to the report.
     pub fn with(self, sighted: Sighted) -> Self {
         let (verdict, judged) = prevailing(sighted.false_positive, sighted.expired);
         Self { seen: self.seen.max(sighted.seen), verdict, judged, ..self }
@@ -70,8 +69,8 @@ impl Report {
     }
 }
 
-/// The verdict of the newest sightings of each kind, which are 0 if there is none. No later sighting lifts a false positive: benign
-/// values are the ones that sensors keep seeing.
+/// The verdict, given the time of the newest sighting of each kind (0 if none). A later sighting never overrides a false positive,
+/// because sensors keep seeing benign values.
 pub(super) fn prevailing(false_positive: u32, expired: u32) -> (Verdict, u32) {
     match (false_positive, expired) {
         (0, 0) => (Verdict::Undisputed, 0),
@@ -80,7 +79,7 @@ pub(super) fn prevailing(false_positive: u32, expired: u32) -> (Verdict, u32) {
     }
 }
 
-/// Addresses and names are cleaned up or reassigned. A hash or a rule means the same for ever.
+/// Whether the value ages: addresses and names are cleaned up or reassigned, but a hash or a rule keeps its meaning.
 fn changes_hands(observable: &Observable) -> bool {
     use Observable::{Address, Domain, Mailbox, Network, Service, Url};
     matches!(observable, Address(_) | Network(_) | Service(..) | Domain(_) | Url(_) | Mailbox(_))

@@ -20,22 +20,21 @@ use crate::publish::{self, Outcome, Planned, PublishError, Published};
 use crate::sightings;
 use crate::withdrawal::Class;
 
-/// Which object has arrived, whatever is taken of it.
+/// Identifies an incoming object, regardless of which units are imported.
 #[derive(Clone, Copy)]
 struct Name {
     uuid: ObjectUuid,
     version: ObjectVersion,
     root: ObjectRoot,
     origin: HubId,
-    /// Whether this hub serves this version, and the partner has sent no less of it than that.
+    /// Whether this hub already serves this version, and the partner's view includes all that is served.
     is_repeat: bool,
 }
 
 /// An object that is to be published.
 struct Wanted {
-    /// Its position in the batch.
     place: usize,
-    /// What to write first.
+    /// The store update to apply before publishing.
     before: Update,
     /// Whether an earlier version is not withdrawn.
     has_earlier: bool,
@@ -86,7 +85,7 @@ impl Imports {
                 Err(error) => drop(outcomes.insert(one.place, ImportOutcome::from(error))),
             }
         }
-        // As between peers, the origin answers for what it publishes after its own withdrawals.
+        // As with peers, the origin is responsible for what it publishes after its own withdrawals.
         imported::screen(publisher, &mut plans, &|uuid, _| self.withdrawals.is_withdrawn_by_partner(uuid))?;
         self.prepare_store(&plans, &mut planned)?;
         for (one, outcome) in planned.iter().zip(publish::execute(publisher, plans, &order)) {
@@ -123,7 +122,7 @@ impl Imports {
         })
     }
 
-    /// Compares an object with the stored copies, and withdraws those that it shows to be too wide.
+    /// Compares an object with its stored copies, and withdraws copies that reveal more than the partner now shares.
     fn judge(
         &self,
         source: &Source<'_>,
@@ -146,7 +145,9 @@ impl Imports {
         }
         let copies = Vec::from_iter(own.iter().filter(|record| record.object.version == version));
         if copies.iter().any(|record| record.object_root != root) {
-            return Ok(Verdict::Done(ImportOutcome::Refused("the same version has another content".to_owned())));
+            return Ok(Verdict::Done(ImportOutcome::Refused(
+                "this version is already stored with different content".to_owned(),
+            )));
         }
         let is_live = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
         let mut foreign = match sifted {
@@ -195,8 +196,8 @@ impl Imports {
         self.withdrawals.withdraw_imported(&name.uuid, name.version, Class::SourceProtection, reason).map(drop)
     }
 
-    /// Records whose the objects are, and drops the withdrawn copies that they replace. One that is not going out keeps those: they
-    /// are all that says that its UUID has an owner.
+    /// Records the objects' owners, and drops the withdrawn copies that they replace. If an object will not be published, its
+    /// withdrawn copies are kept, because they are the only record of who owns the UUID.
     fn prepare_store(&self, plans: &[Planned], wanted: &mut [Wanted]) -> Result<(), ServiceError> {
         let is_stopped = self.publisher.log.may_log_release().is_err();
         let mut update = Update::default();
@@ -212,7 +213,7 @@ impl Imports {
         Ok(self.publisher.store.update(update)?)
     }
 
-    /// Does what follows a publish. It does so for a repeated one too, because a crash may have come in between.
+    /// Runs the steps after a publish. They also run for a repeated publish, because a crash may have interrupted them.
     fn finish(&self, wanted: &Wanted, published: &Published) -> Result<ImportOutcome, ServiceError> {
         let publisher = &*self.publisher;
         let Published { planned, answer, .. } = published;

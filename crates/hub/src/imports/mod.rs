@@ -1,9 +1,9 @@
-//! Imports: publishes and withdraws, in this consortium, what a partner's files bring (`protocol-spec/18-transfers.md`).
+//! Applies the objects and withdrawals in a partner's transfer files to this consortium (`protocol-spec/18-transfers.md`).
 //!
-//! The hub keeps no file numbers, and nothing about the withdrawal of an object that it never imported. It takes each call as the
-//! sender's newest word: a view replaces another one of its version, and follows a withdrawal unless that was for personal data, for a
-//! legal order, or ordered here. So the caller passes on nothing that a later file has overtaken, and within a file the withdrawals
-//! first. Repeating a call, as after a crash, changes nothing.
+//! This module tracks neither file numbers nor withdrawals of objects that it never imported. Each call counts as the sender's
+//! latest state: a view replaces another view of its version, and overrides a withdrawal unless that was for personal data, for a
+//! legal order, or requested at this hub. So the caller must skip what a later file has superseded, and apply a file's withdrawals
+//! first. Calls are idempotent.
 
 mod batch;
 #[cfg(test)]
@@ -28,21 +28,21 @@ use crate::withdrawal::{Class, Withdrawals};
 
 pub use crate::publish::imported::{ImportOutcome, Source};
 
-/// Objects that are in memory together, each with a proof of some 6 kB in several places.
+/// Objects per batch. Each keeps several copies of a proof of about 6 kB in memory.
 const BATCH_OBJECTS: usize = 1_024;
-/// Bytes of their views; a larger one goes alone.
+/// Total size of the views in a batch. A larger view forms its own batch.
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Publishes and withdraws the objects of partners. Every method blocks.
 pub struct Imports {
     publisher: Arc<Publisher>,
     withdrawals: Arc<Withdrawals>,
-    /// Held from the look at an object's stored copies until it is published or withdrawn.
+    /// Held from reading an object's stored copies until it is published or withdrawn.
     turn: Mutex<()>,
     announced: Mutex<BTreeMap<ConsortiumId, Announced>>,
 }
 
-/// All that the publication of a partner's chain depended on.
+/// The inputs of the last publish of a partner's roster chain. It is published again when they change.
 #[derive(PartialEq, Eq)]
 struct Announced {
     rosters: Vec<RosterDigest>,
@@ -51,13 +51,12 @@ struct Announced {
 }
 
 impl Imports {
-    /// Builds the service from its dependencies.
     pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
         Self { publisher, withdrawals, turn: Mutex::new(()), announced: Mutex::default() }
     }
 
-    /// Publishes a partner's roster chain unless every hub has it; they need it to verify origins. It is cheap to repeat, so call it for
-    /// each file, before [`Self::import`]. An error of the kind `Busy` passes.
+    /// Publishes a partner's roster chain, which hubs need to verify origins, unless every hub has it. Repeating it is cheap, so
+    /// call it for each file before [`Self::import`]. A `Busy` error is temporary.
     pub fn announce(&self, chain: &RosterChain) -> Result<(), ServiceError> {
         let publisher = &*self.publisher;
         let partner = chain.founding().consortium();
@@ -74,7 +73,7 @@ impl Imports {
         let parsed = || Parsed { object: partner_rosters::object(&publisher.me, chain), warnings: Vec::new() };
         let mut order = PublishOrder::default();
         let mut plans = publish::plan_as_marked(publisher, parsed(), &order)?;
-        // Nobody is there to approve it. It stays here then, as the objects do.
+        // No second person is available to approve the chain, so it stays at this hub, like the objects.
         if plans.iter().any(|planned| planned.plan.audit.needs_second_person()) {
             order.addressing.only = true;
             plans = publish::plan_as_marked(publisher, parsed(), &order)?;
@@ -83,7 +82,7 @@ impl Imports {
         plans.iter_mut().for_each(|planned| planned.keep_at_home = true);
         match publish::execute(publisher, plans, &order).pop() {
             Some(Outcome::Published(published)) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
-            // The hubs have these versions or more, as after a restore, or with other signatures.
+            // The hubs already have these or later rosters (as after a restore), or have them with other signatures.
             Some(Outcome::Refused(_, PublishError::OldVersion { .. } | PublishError::OtherContent { .. })) => {}
             Some(Outcome::Refused(_, error)) => return Err(error.into()),
             _ => {}
@@ -130,7 +129,7 @@ impl Imports {
         publisher.disk_takes_writes()
     }
 
-    /// Until then a publish is only queued, and the next call would not find its object.
+    /// Fails until the log accepts entries. Before that a publish is only queued, and the next call would not find its object.
     fn check_log_is_back(&self) -> Result<(), ServiceError> {
         match self.publisher.log.writer.status().gate_open {
             true => Ok(()),

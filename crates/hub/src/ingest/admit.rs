@@ -25,9 +25,9 @@ use crate::review::not_taken::NotTaken;
 use crate::review::{Case, ReceivedCase};
 use crate::{sightings, withdrawal};
 
-/// Distinct markings in one object. Each costs a decision, and blocks other envelopes meanwhile.
+/// Limit on distinct markings in one object. Each costs a policy decision, which blocks other envelopes.
 const CLASSES_MAX: usize = 1 << 12;
-/// Its owner is told only the code `policy`, and so learns nothing of the erasure.
+/// The object's owner is sent only the code `policy`, and so learns nothing of the erasure.
 const HAS_ERASED_VALUE: &str = "it has a value that was erased here for a data subject";
 
 enum Decision {
@@ -37,7 +37,6 @@ enum Decision {
 }
 
 impl Intake<'_> {
-    /// Asks the ingress policy about a verified view.
     pub(super) fn admit(
         &mut self,
         received: &Received,
@@ -49,7 +48,7 @@ impl Intake<'_> {
         let origin = object.record.origin;
         object.record.stored = self.ingest.log.now();
         if origin == self.ingest.me {
-            // An own view that another hub kept: it was decided on when it was published.
+            // This hub's own view, recovered from another hub. Policy already ran when it was published.
             self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
             origin::remember(self.ingest, view.share())?;
             object.record.standing = ObjectStatus::Own;
@@ -84,7 +83,7 @@ impl Intake<'_> {
         let before = self.ingest.store.objects.object(&object.record.object)?.map(|record| record.standing);
         // The object may arrive again after a repair; a person's earlier decision still applies.
         let decision = match (decision, before) {
-            (_, Some(ObjectStatus::Dropped)) => Decision::Refuse(NotTaken::Policy, "a person dropped it".to_owned()),
+            (_, Some(ObjectStatus::Dropped)) => Decision::Refuse(NotTaken::Policy, "a reviewer dropped it".to_owned()),
             (Decision::Hold(reason, _), Some(ObjectStatus::Admitted)) if reason.remedy().is_none() => Decision::Admit,
             (decision, _) => decision,
         };
@@ -134,7 +133,7 @@ pub fn contradiction(
     root: ObjectRoot,
 ) -> Result<Option<(NotTaken, &'static str)>, StoreError> {
     if ingest.store.logs.is_behind_fork(&object.log, object.index)? {
-        return Ok(Some((NotTaken::Fork, "its log signed two histories, and this is in one of them only")));
+        return Ok(Some((NotTaken::Fork, "its owner's log has forked, and the object is in only one branch")));
     }
     let versions = ownership::versions_taken(&ingest.store, &object.uuid)?;
     if versions.iter().any(|record| record.origin != origin) {
@@ -142,7 +141,7 @@ pub fn contradiction(
     }
     let same_version = versions.iter().find(|record| record.object.version == object.version);
     let has_other = same_version.is_some_and(|record| record.object_root != root);
-    Ok(has_other.then_some((NotTaken::OtherContent, "the same version has another content")))
+    Ok(has_other.then_some((NotTaken::OtherContent, "this version is already stored with different content")))
 }
 
 fn decide(ingest: &Ingest, origin: HubId, received: &Received, view: &VerifiedView) -> Result<Decision, ReceiveError> {
@@ -184,7 +183,7 @@ fn by_policy(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -
     let schema = ingest.catalog.formats.schema(&view.share().media_type);
     let situation = Situation {
         own_groups: snapshot.groups_of(own),
-        // Only a delivery is direct: an announced envelope is relayed, whatever its header says.
+        // Only a private leaf is delivered directly. An announced envelope is relayed, whatever its header says.
         direct: leaf.kind == LeafKind::Private,
         owner: true,
         own_hub: Some(ingest.me),
@@ -237,7 +236,6 @@ fn ask(
     answer
 }
 
-/// The checks that are not part of policy.
 fn check(ingest: &Ingest, share: &PublishShare, units: u64, format_fault: Option<String>) -> Decision {
     if let Some(fault) = checks::marking_fault(&share.marking, ingest.log.now()) {
         return Decision::Hold(NotTaken::Marking, fault.to_owned());
@@ -257,13 +255,13 @@ pub(super) fn refuse(
 ) -> Disposition {
     let code = reason.0.code();
     let words = &reason.1;
-    tracing::warn!(log = %received.log, index = %received.index, code, %words, "an object was not taken");
+    tracing::warn!(log = %received.log, index = %received.index, code, %words, "rejected a received object");
     ingest.not_taken.count(reason.0);
     reception.statement = Some(statement(ingest, received, outcome, Some(&reason)));
     Disposition::Refused
 }
 
-/// A statement for the next slot leaf.
+/// Encodes the receipt for an envelope, to be logged with the next slot leaf.
 fn statement(ingest: &Ingest, received: &Received, outcome: Outcome, reason: Option<&(NotTaken, String)>) -> Vec<u8> {
     let target = LeafRef { log: received.log, index: received.index, leaf: received.leaf.hash() };
     // Only the code: the text of a national rule is not shared.

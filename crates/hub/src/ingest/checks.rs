@@ -13,14 +13,14 @@ const CLOCK_SECONDS_MAX: u64 = 300;
 pub(super) fn marking_fault(marking: &Handling, now: UnixSeconds) -> Option<&'static str> {
     let is_held = marking.held.is_some_and(|held| held != HeldReason::Classified);
     match (marking.not_before, marking.destroy_by) {
-        _ if is_held => Some("its own hub holds such a label for review"),
+        _ if is_held => Some("its label requires a review at the owner's hub"),
         (Some(from), Some(until)) if from >= until => Some("it is to be destroyed before its embargo ends"),
         (Some(from), _) if from.0 > now.0.saturating_add(CLOCK_SECONDS_MAX) => Some("its embargo has not ended"),
         _ => None,
     }
 }
 
-/// Names only the authority of a classification mark: no text of the sender may be repeated.
+/// Describes a classification mark, if there is one. Names only its authority, because the sender's text must not be quoted.
 pub(super) fn classification(view: &VerifiedView) -> Option<String> {
     if let Err(DetectorError::Classified { authority, .. }) = refuse_classified(view.units()) {
         return Some(format!("{authority} classification mark"));
@@ -30,7 +30,7 @@ pub(super) fn classification(view: &VerifiedView) -> Option<String> {
     has_mark.then(|| "classification mark".to_owned())
 }
 
-/// Why none of these formats could give the object back.
+/// Why the object cannot be rebuilt in any of these formats, if it cannot.
 pub fn format_error(formats: &Formats, view: &VerifiedView) -> Option<String> {
     match formats.check(view) {
         Ok(()) => None,

@@ -1,4 +1,4 @@
-//! Why an envelope cannot be handled.
+//! Errors in receiving an envelope.
 
 use cresset_crypto::envelope::OpenError;
 use cresset_protocol::ids::{KeyPeriod, LogId};
@@ -9,34 +9,34 @@ use thiserror::Error;
 /// Why an envelope cannot be handled.
 #[derive(Debug, Error)]
 pub enum ReceiveError {
-    /// The log is in no roster that this hub knows.
-    #[error("log `{0}` is in no roster that this hub knows")]
+    /// No known roster lists the log.
+    #[error("no known roster lists log `{0}`")]
     UnknownLog(LogId),
     /// The body does not match its header.
-    #[error("the envelope is not the one that its header names")]
+    #[error("the envelope does not match its header")]
     Body,
     /// The leaf has no envelope.
     #[error("the leaf has no envelope header")]
     NoHeader,
-    /// Stanzas made against a roster that this hub has not seen.
+    /// The envelope's recipient stanzas refer to an unknown roster.
     #[error("the envelope names a roster that this hub does not know")]
     UnknownRoster,
     /// A stored audience key is damaged.
-    #[error("a stored audience key does not derive its identifier")]
+    #[error("a stored audience key does not match its identifier")]
     AudienceKey,
     /// An envelope in a leaf of a kind that cannot carry it.
-    #[error("an audience envelope in a {0} leaf")]
+    #[error("a {0} leaf cannot carry an audience envelope")]
     LeafKind(LeafKind),
     /// The roster lists a key for this hub that is not in its files.
     #[error("the encryption key of period {0} is not in this hub's files")]
     KeyNotHeld(KeyPeriod),
     /// Too many objects of that hub are held for review. The envelope is retried later.
-    #[error("too many objects of this hub wait for review")]
+    #[error("too many objects from the sending hub are waiting for review")]
     ReviewFull,
     /// Decryption failed.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

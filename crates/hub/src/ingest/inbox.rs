@@ -63,20 +63,20 @@ pub(crate) fn work_off(
                 Ok(Look::Damaged) => Awaits::Opening,
                 // An unreadable row must not block the others.
                 Err(error) => {
-                    tracing::error!(%log, %index, %error, "a leaf of the inbox cannot be dealt with");
+                    tracing::error!(%log, %index, %error, "cannot process an inbox entry");
                     Awaits::Opening
                 }
             };
-            // The pauses begin anew when a peer connects: an origin that has just started serves nothing for a moment.
+            // Reset the back-off when a peer connects, because an origin that has just started cannot serve envelopes at once.
             let is_woken = row.awaits == Awaits::Envelope && row.next_try == UnixSeconds(0);
             postpone.push((*log, *index, after(ingest, if is_woken { 0 } else { row.attempts }, awaits)));
         }
     }
-    // Stored first, because a grant among the stored envelopes wakes the rows that wait for its key.
+    // Write the postponed rows first: a key grant among the stored envelopes wakes the rows that wait for its key.
     if !postpone.is_empty() {
         let _intake = ingest.intake.lock();
         if ingest.intake.releases() != releases {
-            // Another thread may have finished a leaf. With its row back, it would be stored a second time.
+            // Another thread may have finished a leaf. Writing its row back would store its object twice.
             postpone.retain(|(log, index, _)| !matches!(ingest.store.queues.inbox_entry(log, *index), Ok(None)));
         }
         ingest.store.queues.put_inbox(&postpone)?;
@@ -85,10 +85,10 @@ pub(crate) fn work_off(
     Ok(more)
 }
 
-/// What has an envelope queue fetch this envelope; `None` if the roster does not have its log.
+/// The queue input that requests this envelope, or `None` if the roster does not list its log.
 pub(crate) fn wanted(ingest: &Ingest, leaf: LeafPosition, header: &EnvelopeHeader) -> Option<QueueInput> {
     let origin = ingest.membership.snapshot().roster.hub_by_log(&leaf.log)?.id;
-    // The header says how long the envelope is: no peer makes this hub buffer more.
+    // Limit the download to the length in the header, so that a peer cannot make this hub buffer more.
     let bytes = header.terms().layout().body_bytes().min(ENVELOPE_BYTES_MAX);
     let source = Source { origin, others: header.terms().relay != Relay::Nobody };
     Some(QueueInput::Wanted { envelope: WantedEnvelope { leaf, digest: header.digest(), bytes }, source })
@@ -96,7 +96,7 @@ pub(crate) fn wanted(ingest: &Ingest, leaf: LeafPosition, header: &EnvelopeHeade
 
 /// Makes every row that waits for an envelope due, because a new peer may have it.
 pub(crate) fn wake_missing(ingest: &Ingest) -> Result<(), StoreError> {
-    // Or the row of a leaf that is just being finished could be written back.
+    // Without the lock, the row of a leaf that is just being finished could be written back.
     let _intake = ingest.intake.lock();
     let logs = ingest.store.logs.logs()?;
     logs.iter().try_for_each(|log| ingest.store.queues.wake_inbox(&log.id, Awaits::Envelope, ROUND))
@@ -114,7 +114,6 @@ pub fn entries(ingest: &Ingest, log: &LogId, indexes: &[LeafIndex]) -> Vec<Optio
     indexes.iter().map(read).collect()
 }
 
-/// Handles stored envelopes, in batches of bounded size.
 fn take_stored(
     ingest: &Ingest,
     leaves: &[(LogId, LeafIndex)],
@@ -129,7 +128,7 @@ fn take_stored(
                 bytes += received.body.len();
                 batch.push(received);
             }
-            Err(error) => tracing::warn!(%log, %index, %error, "an envelope was not taken"),
+            Err(error) => tracing::warn!(%log, %index, %error, "cannot process an envelope"),
         }
         if bytes >= PENDING_BYTES_MAX {
             take(ingest, std::mem::take(&mut batch))?;
@@ -152,7 +151,7 @@ fn take(ingest: &Ingest, batch: Vec<Received>) -> Result<(), StoreError> {
     let leaves: Vec<_> = batch.iter().map(|received| (received.log, received.index)).collect();
     for ((log, index), disposition) in leaves.into_iter().zip(take_all(ingest, batch)?) {
         if let Err(error) = disposition {
-            tracing::warn!(%log, %index, %error, "an envelope was not taken");
+            tracing::warn!(%log, %index, %error, "cannot process an envelope");
         }
     }
     Ok(())
@@ -174,12 +173,12 @@ fn look(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: Entry) -> Result<
         if entry.header.is_some() {
             return defer(ingest, log, index, Retry::Inbox, "unknown envelope header").map(|()| Look::DealtWith);
         }
-        tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "an envelope was not taken");
+        tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "cannot process an envelope");
         return ingest.store.queues.remove_inbox(log, index).map(|()| Look::DealtWith);
     };
     let digest = HeaderDigest(entry.leaf.binding.0);
     match ingest.store.envelopes.status(&digest)?.map(|standing| standing.holding) {
-        // What a WITHDRAW or ERASE named is never fetched again.
+        // A withdrawn or erased envelope is never fetched again.
         Some(EnvelopeHolding::Erased) => return ingest.store.queues.remove_inbox(log, index).map(|()| Look::DealtWith),
         Some(_) => {}
         // The relay rule of a deferred leaf may not have been readable when it was mirrored.
@@ -203,7 +202,6 @@ fn look(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: Entry) -> Result<
     Ok(if ingest.store.envelopes.holds_envelope(&digest)? { Look::Stored } else { Look::Missing(Box::new(header)) })
 }
 
-/// The inbox row after one more failed attempt.
 pub(super) fn postponed(
     ingest: &Ingest,
     log: &LogId,

@@ -1,7 +1,7 @@
 //! Ingest: opens, checks, admits and stores envelopes whose leaves are under a verified checkpoint.
 //!
-//! Each step accepts only the type that the previous one produced. A refusal leaves a statement with its reason. The
-//! results of one batch are stored in one synced write.
+//! Each step accepts only the type that the previous step produced. A rejection is logged with its reason. The results of one batch
+//! are stored in one synced write.
 
 mod admit;
 mod checks;
@@ -58,7 +58,6 @@ const OPENED_AT_ONCE_BYTES_MAX: u64 = 16 << 20;
 pub struct Ingest {
     /// This hub.
     pub me: HubId,
-    /// The database.
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
@@ -66,13 +65,12 @@ pub struct Ingest {
     pub log: Arc<LocalLog>,
     /// The policy in force.
     pub policy: Arc<Policy>,
-    /// The stored objects.
     pub(crate) catalog: Arc<Catalog>,
     /// The review queue.
     pub review: Arc<ReviewQueue>,
-    /// Has the values that were erased here.
+    /// The suppression list, with the values erased at this hub.
     pub(crate) suppressions: Arc<Suppressions>,
-    /// How long envelopes of others are kept, in seconds.
+    /// How long relayed envelopes are kept, in seconds.
     pub(crate) relay_retention_s: u64,
     /// Held while received envelopes are decided on and stored.
     pub intake: Arc<CountedLock>,
@@ -90,21 +88,20 @@ pub struct Received {
     pub index: LeafIndex,
     /// The leaf.
     pub leaf: Leaf,
-    /// Its header.
+    /// The envelope's header.
     pub header: EnvelopeHeader,
     /// The envelope's bytes.
     pub body: Body,
-    /// How it got here.
     pub(crate) arrival: Arrival,
 }
 
 impl Received {
-    /// Digest of the header: the leaf binds it, and the entry was checked.
+    /// The header's digest, taken from the leaf. The two were compared when the entry was verified.
     pub fn digest(&self) -> HeaderDigest {
         HeaderDigest(self.leaf.binding.0)
     }
 
-    /// Whether it takes seconds to open.
+    /// Whether the envelope is too large to decrypt as part of a batch.
     fn is_large(&self) -> bool {
         self.body.len() > OPENED_AT_ONCE_BYTES_MAX
     }
@@ -141,10 +138,10 @@ impl From<Vec<u8>> for Body {
     }
 }
 
-/// How an envelope got here.
+/// How an envelope arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// Fetched, and not yet checked against the header. It is kept for other hubs, whether or not it opens here.
+    /// Fetched, and not yet checked against the header. It is kept for relaying, even if this hub cannot decrypt it.
     Fetched,
     /// Inline in a verified announcement; also kept for other hubs.
     Inline,
@@ -169,7 +166,7 @@ pub enum Disposition {
     KeyLearnt,
     /// The audience's grant is not here yet.
     AwaitsKey,
-    /// It came by transfer, and is tried again: its partner's roster is not here yet, or an earlier withdrawal not applied.
+    /// A transferred object that is retried later, because the partner's roster is missing or an earlier withdrawal is pending.
     Postponed,
     /// Stored for other hubs; it is opened next from the inbox.
     KeptFirst,
@@ -182,11 +179,11 @@ pub enum Disposition {
 /// One batch of envelopes. Its results are not durable before [`Intake::settle`].
 pub struct Intake<'a> {
     ingest: &'a Ingest,
-    /// One batch decides at a time, so that two hubs' objects with the same UUID see each other.
+    /// Serialises batches, so that a UUID conflict between two hubs' objects is detected.
     _turn: Guard<'a>,
     pending: Vec<Reception>,
     pending_bytes: u64,
-    /// Objects in `pending`: a second version of one is decided on only when the first is stored.
+    /// The objects in `pending`. A second version is admitted only after the first is stored.
     uuids: BTreeSet<ObjectUuid>,
     /// Whether a grant may have come since this batch was opened, so that envelopes without a key are worth retrying.
     learnt: bool,
@@ -197,7 +194,7 @@ pub struct Intake<'a> {
 }
 
 impl<'a> Intake<'a> {
-    /// Waits for the turn to store envelopes.
+    /// Acquires the ingest lock.
     pub fn new(ingest: &'a Ingest) -> Self {
         let _turn = ingest.intake.lock();
         Self {
@@ -219,7 +216,7 @@ impl<'a> Intake<'a> {
                 &open::AudienceKeys::of(self.ingest, std::slice::from_ref(&received)),
                 &received,
             ),
-            // The peer sent something else: the leaf still waits for its envelope.
+            // The peer sent the wrong bytes, so the leaf keeps waiting for its envelope.
             Err(error @ ReceiveError::Body) => return Err(error),
             opened => opened,
         };
@@ -237,7 +234,7 @@ impl<'a> Intake<'a> {
         };
         let is_doubtful = matches!(&outcome, Err(error) if error.is_of_bytes());
         if received.arrival == Arrival::Stored && matches!(outcome, Err(ReceiveError::Open(OpenError::Layout(_)))) {
-            // The inbox then finds it missing, and has it fetched again.
+            // The inbox will find the envelope missing and fetch it again.
             self.ingest.store.envelopes.drop_damaged_envelope(&received.digest())?;
         }
         if let Some(awaits) = awaits {
@@ -281,7 +278,7 @@ impl<'a> Intake<'a> {
                 let reason = (NotTaken::NotVerified, reason);
                 admit::refuse(self.ingest, received, Outcome::RefusedInvalid, reason, reception)
             }
-            // No statement: the owner is told what became of the object once it can be read.
+            // No receipt yet: the owner gets one when the object becomes readable.
             Opened::Unreadable(reason) => {
                 let retry = if received.arrival == Arrival::Delivered { Retry::Delivery } else { Retry::Inbox };
                 defer(self.ingest, &received.log, received.index, retry, &reason)?;
@@ -343,10 +340,10 @@ impl<'a> Intake<'a> {
             .filter(|reception| reception.audience_key.is_some())
             .map(|reception| reception.log)
             .collect();
-        // Before their objects: after a crash in between, the objects would count as known and the sightings be lost.
+        // Store sightings first. Otherwise a crash in between would lose them, because their objects would count as known.
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
         self.ingest.store.receive(pending)?;
-        // After a new key, every row of its log that waits for one is due.
+        // Retry all rows that wait for a key in a log that has just granted one.
         granting.iter().try_for_each(|log| self.ingest.store.queues.wake_inbox(log, Awaits::Key, inbox::ROUND))?;
         self.ingest.received.fetch_add(objects, Ordering::Relaxed);
         Ok(())

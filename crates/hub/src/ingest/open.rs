@@ -32,13 +32,12 @@ use crate::catalog::stored_view;
 use crate::publish::redaction::{Redacted, has_value};
 use crate::withdrawal;
 
-/// The result of opening an envelope.
 pub(super) enum Opened {
     /// A view of an object, verified against its share.
     View(Box<OpenedView>),
     /// It decrypts, but does not match its share.
     Invalid(String, Opening),
-    /// It holds something that this version does not know, and a later one may.
+    /// It uses a feature that this software version does not know.
     Unreadable(String),
     /// The validated contact card of the hub that sent it, with its time of issue.
     Contacts(UnixSeconds, Zeroizing<Vec<u8>>, Opening),
@@ -46,19 +45,18 @@ pub(super) enum Opened {
     Grant(NewAudienceKey, Opening),
     /// A grant that leaves this hub out.
     Outside(AudienceId),
-    /// For others.
+    /// Addressed to other hubs.
     NotForUs,
     /// For an audience whose grant is not here yet.
     AwaitsKey,
     /// Large: it is stored first, so that hubs which fetch it from here do not wait for the decryption.
     KeptFirst,
-    /// It was opened before.
     Known,
-    /// A WITHDRAW or ERASE named it.
+    /// It was withdrawn or erased.
     Erased,
 }
 
-/// A verified view with what proves it.
+/// A decrypted and verified view, ready for admission.
 pub(super) struct OpenedView {
     pub(super) view: VerifiedView,
     /// Indexed and ready for the store. Admission sets its status and time.
@@ -66,7 +64,7 @@ pub(super) struct OpenedView {
     pub(super) opening: Opening,
     /// Why the object cannot be rebuilt. Checked here because opening runs in parallel.
     pub(super) format_fault: Option<String>,
-    /// A classification mark in it.
+    /// A description of the classification mark, if the view has one.
     pub(super) classified: Option<String>,
     pub(super) erased: ErasedValues,
 }
@@ -75,9 +73,9 @@ pub(super) struct OpenedView {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ErasedValues {
     Absent,
-    /// The view has them, and the object for the store does not.
+    /// The erased values were removed from the copy to be stored.
     Removed,
-    /// Nothing is left without them, so the object must not be stored.
+    /// The erased values cannot be removed, so the object must not be stored.
     Inseparable,
 }
 
@@ -97,7 +95,6 @@ impl AudienceKeys {
     }
 }
 
-/// Opens an envelope if it is for this hub.
 pub(super) fn open(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
     let opened = open_or_skip(ingest, keys, received);
     // Decrypting a view begins with the same check, so its body is not hashed again.
@@ -116,7 +113,7 @@ pub(super) fn handled(ingest: &Ingest, received: &Received) -> Result<Option<Ope
     if let Some(opening) = ingest.store.logs.opening(&received.log, received.index)? {
         let is_dealt_with = match received.log == ingest.log.id {
             true => is_held(ingest, received.index, &received.header, &opening),
-            // A repair puts a leaf back into the inbox when something that came out of it is gone.
+            // A repair requeues a leaf whose object or key was lost.
             false => ingest.store.queues.inbox_entry(&received.log, received.index)?.is_none(),
         };
         if is_dealt_with {
@@ -145,7 +142,7 @@ fn open_or_skip(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Re
     }
 }
 
-/// Other hubs do not know what was erased here, and may send it again. It must not get into the index or the change feed.
+/// Removes values that were erased here. Other hubs may send them again, and they must not reach the index or the change feed.
 fn remove_erased_values(
     ingest: &Ingest,
     keys: &AudienceKeys,
@@ -154,12 +151,12 @@ fn remove_erased_values(
 ) -> Result<Opened, ReceiveError> {
     let needle = ingest.suppressions.erased_values();
     let formats = &ingest.catalog.formats;
-    // An own version is erased by a withdrawal, which a restored hub finds in its log.
+    // This hub's own objects are erased by a withdrawal, which a restored hub finds in its log.
     let is_foreign = opened.object.as_ref().is_ok_and(|object| object.record.origin != ingest.me);
     if !is_foreign || !has_value(formats, &opened.view, &needle) {
         return Ok(Opened::View(opened));
     }
-    // Payloads are streamed. Decrypting this one again spares keeping all others in memory.
+    // Payloads are streamed. Decrypt this one again, rather than buffer every payload for this rare case.
     drop(opened);
     let mut payload = Vec::new();
     let mut opened = match open_addressed(ingest, keys, received, &mut payload)? {
@@ -176,7 +173,7 @@ fn remove_erased_values(
     Ok(Opened::View(opened))
 }
 
-/// The payload of a view is also written to `tee`.
+/// Decrypts an envelope according to its addressing. A view's payload is also written to `tee`.
 fn open_addressed(
     ingest: &Ingest,
     keys: &AudienceKeys,
@@ -202,14 +199,13 @@ fn open_addressed(
     }
 }
 
-/// Whether a WITHDRAW or ERASE named it.
 pub(super) fn is_erased(ingest: &Ingest, received: &Received) -> Result<bool, StoreError> {
     let is_erased = ingest.store.envelopes.is_erased(&received.digest())?;
     // After a mass withdrawal the envelope is still here.
     Ok(is_erased || withdrawal::is_withdrawn(&ingest.store, &received.log, received.index)?)
 }
 
-/// Whether the content of an own leaf is stored. Its opening alone may have come from a backup or survived damage.
+/// Whether the content of a leaf in the local log is stored. The opening alone may have come from a backup or survived damage.
 pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader, opening: &Opening) -> bool {
     let held = match &header.terms().addressing {
         Addressing::Grant { audience, .. } => {
@@ -218,11 +214,11 @@ pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader
         }
         _ => own_object(ingest, index, opening),
     };
-    // What cannot be read is stored again.
+    // Treat unreadable content as missing, so that it is stored again.
     held.unwrap_or(false)
 }
 
-/// The complete object, or this view of it.
+/// Whether the store has the complete object, or the view at this leaf.
 fn own_object(ingest: &Ingest, index: LeafIndex, opening: &Opening) -> Result<bool, StoreError> {
     let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(false) };
     for record in ingest.store.catalog.object_records(&share.uuid)? {
@@ -235,7 +231,6 @@ fn own_object(ingest: &Ingest, index: LeafIndex, opening: &Opening) -> Result<bo
     Ok(false)
 }
 
-/// Whether the body is the one that the header names.
 fn is_whole(ingest: &Ingest, received: &Received) -> Result<bool, ReceiveError> {
     let mut digester = received.header.terms().layout().digester();
     io::copy(&mut received.body.reader(ingest)?, &mut digester).map_err(StoreError::of_stream)?;
@@ -372,7 +367,7 @@ fn direct(
     let roster = roster_of(ingest, stanzas)?;
     let Some(pair) = own_key(ingest, &roster, received.leaf.time)? else { return Ok(Opened::NotForUs) };
     let hubs = active_ids(&roster);
-    // An announced envelope has one stanza per hub; only a delivery goes to named keys, whose order tells nothing.
+    // An announced envelope has one stanza per hub, in roster order. The stanzas of a direct delivery must be searched.
     let choice = match received.leaf.kind {
         LeafKind::Private => StanzaChoice::Search,
         _ => StanzaChoice::Roster { hubs: &hubs, me: &ingest.me },
@@ -385,12 +380,12 @@ fn direct(
     }
 }
 
-/// Only behind a PRIVATE leaf: any other leaf would announce and relay the card.
+/// A contact card is accepted only with a PRIVATE leaf, because any other leaf would announce and relay it.
 fn is_contacts(leaf: &Leaf, opening: &Opening) -> bool {
     leaf.kind == LeafKind::Private && RecordKind::of_share(&opening.share) == Some(RecordKind::Contacts)
 }
 
-/// Errors never quote the card.
+/// Parses a contact card. Errors never quote its content.
 fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
     if opened.payload.len() > CONTACTS_BYTES_MAX as u64 {
         return Ok(Opened::Invalid(format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"), opened.opening));
@@ -435,7 +430,7 @@ fn active_ids(roster: &VerifiedRoster) -> Vec<HubId> {
     ids
 }
 
-/// The own key that was in force at a time under a roster; none if this hub was not in it.
+/// This hub's encryption key at the given time, or `None` if the roster lists none.
 fn own_key(
     ingest: &Ingest,
     roster: &VerifiedRoster,

@@ -1,4 +1,4 @@
-//! What admission adds for an object that came by transfer.
+//! Verifies the origin of an object that came by transfer from a partner consortium.
 
 use cresset_federation::OriginProof;
 use cresset_protocol::object::publish_share::PublishShare;
@@ -10,18 +10,17 @@ use crate::catalog::OriginFault;
 use crate::catalog::ownership::Import;
 use crate::withdrawal;
 
-/// Attempts, of some two minutes together, in which the own roster may still come to name a partner.
+/// Attempts (about two minutes in total) to wait for this consortium's roster to list the partner.
 const ATTEMPTS_FOR_PARTNER: u32 = 6;
-/// Attempts, of about a day together, in which the partner's roster may still arrive.
+/// Attempts (about a day in total) to wait for the partner's roster.
 const ATTEMPTS_FOR_ROSTER: u32 = 300;
 
-/// What to do with an object that policy admits.
+/// The result of checking the origin of an object that policy admits.
 pub(super) enum Checked {
-    /// Store it.
     Verified,
-    /// Try again: what is missing is on its way. Unlike the review queue, the inbox needs no person and has room for a whole import.
+    /// Retry from the inbox. Unlike the review queue, the inbox needs no person and has room for a whole import.
     Waits,
-    /// Hold it, for this reason.
+    /// Hold the object for review, with this reason.
     Failed(String),
 }
 
@@ -43,7 +42,7 @@ pub(super) fn check(ingest: &Ingest, record: &ObjectRecord, share: &PublishShare
     Ok(if made < allowed { Checked::Waits } else { Checked::Failed(fault.to_string()) })
 }
 
-/// Notes again that this hub has imported an object, when its own view comes back from another hub.
+/// Restores the import record of an object when this hub recovers its own view from another hub.
 pub(super) fn remember(ingest: &Ingest, share: &PublishShare) -> Result<(), StoreError> {
     let Ok(Some(proof)) = OriginProof::of_share(share) else { return Ok(()) };
     if ingest.catalog.is_imported(&share.uuid)? {

@@ -1,5 +1,5 @@
-//! Takes envelopes in slices. Each is opened outside the ingest lock and stored under it, so that an urgent envelope
-//! waits for one write at most.
+//! Processes envelopes in slices. Each slice is decrypted outside the ingest lock and stored under it, so that an urgent envelope
+//! waits for at most one write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,13 +11,11 @@ use super::{Disposition, Ingest, Intake, ReceiveError, Received};
 use crate::parallel;
 use crate::suppression::Needle;
 
-/// Envelopes per write.
 const SLICE_ENVELOPES: usize = 128;
 /// Memory for views that are opened in parallel; the rest of a slice is opened one by one. A short envelope can hold a
 /// large view.
 const OPENED_BYTES_MAX: u64 = 48 << 20;
 
-/// What became of each envelope, in order.
 type Taken = Vec<Result<Disposition, ReceiveError>>;
 
 /// Handles envelopes in order, durably. Idempotent. A failed envelope is retried later unless it can never succeed.
@@ -30,10 +28,10 @@ pub(crate) fn take_all(ingest: &Ingest, batch: Vec<Received>) -> Result<Taken, S
     Ok(taken)
 }
 
-/// Envelopes that are opened, and not yet decided on.
+/// Envelopes that are decrypted but not yet admitted.
 pub(super) struct Slice<'a> {
     ingest: &'a Ingest,
-    /// Of the ingest lock, before anything was read.
+    /// The ingest lock's release count before anything was read.
     releases: u64,
     /// The erased values, before anything was opened.
     erased: Arc<Needle>,
@@ -61,7 +59,7 @@ impl<'a> Slice<'a> {
     pub(super) fn store(self) -> Result<Taken, StoreError> {
         let Self { ingest, releases, erased, keys, envelopes } = self;
         let mut intake = Intake::new(ingest);
-        // A leaving hub declares that it holds nothing of others.
+        // A leaving hub declares that it holds no data of other hubs, so it must store none.
         if ingest.log.leaving.is_ordered() {
             return Ok(envelopes.iter().map(|_| Ok(Disposition::NotForUs)).collect());
         }

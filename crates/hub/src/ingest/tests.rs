@@ -1,4 +1,4 @@
-//! Receiving with a whole node: what another hub published is made here, byte for byte.
+//! Tests ingest on a whole node, with hand-built envelopes of another hub.
 
 use std::io::Read;
 
@@ -21,7 +21,7 @@ fn published(ingest: &Ingest, index: u64, title: &str) -> Received {
     published_with(ingest, index, title, |_, _| ())
 }
 
-/// The same, after `change` has edited its share and payload.
+/// Like `published`, but `change` edits the share and payload first.
 pub(super) fn published_with(
     ingest: &Ingest,
     index: u64,
@@ -88,7 +88,7 @@ async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what
     assert_eq!(ingest.received.load(Ordering::Relaxed), 3);
 }
 
-/// Neither stored, nor kept for others to fetch, nor taken when it comes again; and what is written down repeats nothing.
+/// A classified object is not stored, relayed or accepted later, and the record of its rejection quotes none of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn of_something_classified_only_the_refusal_stays() {
     let alone = TestHub::start(|_| ()).await;

@@ -17,12 +17,10 @@ use tokio::task::{block_in_place, yield_now};
 use super::Ingest;
 use super::open::is_excluded;
 
-/// Cursor that says that [`revisit_refusals`] is done.
+/// Cursor that is set once [`revisit_refusals`] has finished.
 const REVISITED: &str = "receive/refusals-revisited";
-/// Rows handled at a time.
 const PAGE: usize = 1_024;
 
-/// Sets a leaf aside whose envelope this version cannot read.
 pub(crate) fn defer(
     ingest: &Ingest,
     log: &LogId,
@@ -56,7 +54,7 @@ pub(crate) async fn revisit_refusals(ingest: Arc<Ingest>) {
 }
 
 async fn revisit(ingest: &Ingest) -> Result<(), StoreError> {
-    // First those that no slot leaf has taken yet: one that moves into a slot meanwhile is found there.
+    // Read the queued statements first, so that one which moves into a slot leaf meanwhile is still found there.
     block_in_place(|| {
         let queued = ingest.store.queues.statements(usize::MAX)?;
         let mut queued = queued.iter().filter_map(|(_, bytes)| codec::decode(bytes, SLOT_AUDIT_BYTES_MAX).ok());
@@ -90,7 +88,7 @@ fn revisit_slot(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<(), St
     slot.iter().flat_map(|slot| &slot.statements).try_for_each(|statement| reopen_if_invalid(ingest, statement))
 }
 
-/// An unknown unit kind or marking field was refused as invalid. What policy or a person refused stays refused.
+/// Requeues an object rejected as invalid, perhaps for an unknown unit kind or marking field. Other rejections are final.
 fn reopen_if_invalid(ingest: &Ingest, statement: &Statement) -> Result<(), StoreError> {
     let Statement::Receive { target, outcome: Outcome::RefusedInvalid, .. } = statement else { return Ok(()) };
     // A direct delivery has no header in the log and cannot be fetched again.
@@ -102,7 +100,7 @@ fn reopen_if_invalid(ingest: &Ingest, statement: &Statement) -> Result<(), Store
     }
 }
 
-/// An unknown header or suite left no trace at all.
+/// Requeues an envelope that was never opened. Earlier releases kept no record of an unknown header or suite.
 fn queue_if_unopened(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: &Entry) -> Result<(), StoreError> {
     let Some(wire) = &entry.header else { return Ok(()) };
     let store = &ingest.store;

@@ -10,8 +10,7 @@ use thiserror::Error;
 
 use super::Lifecycle;
 
-/// The longest prefix of the first `size` leaves that a peer does not contradict. Leaves that it lacks are no
-/// contradiction.
+/// The longest prefix of the first `size` leaves that a peer does not contradict. Leaves that the peer lacks count as agreed.
 pub(crate) async fn common_with(
     lifecycle: &Arc<Lifecycle>,
     hub: HubId,
@@ -56,9 +55,9 @@ pub(super) async fn agrees(
 #[derive(Debug, Error)]
 pub enum CommonPrefixError {
     /// The peer gives no proof.
-    #[error("hub `{0}` does not say how much of this log it shares")]
+    #[error("hub `{0}` did not prove how much of this log matches its copy")]
     NoAnswer(HubId),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

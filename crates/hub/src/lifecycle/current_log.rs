@@ -15,7 +15,6 @@ use super::Lifecycle;
 use crate::membership::Membership;
 use crate::state::data_dir::{DataDir, DataDirError};
 
-/// How often peers are polled.
 const LOOK_PERIOD: Duration = Duration::from_millis(500);
 
 /// Asks peers until one answers, and stores the manifest for the next start. The log must not be open.
@@ -33,7 +32,7 @@ pub async fn find(
                 return data_dir.mark_log_begun(&known.value().origin);
             }
             if let Some(manifest) = manifest(network, peer.hub, &membership.snapshot().consortium(), log).await {
-                // Its first leaf is published, so the log is not new, whatever this disk holds.
+                // A peer has the log's first leaf, so the log is not new, even if this disk is empty.
                 data_dir.mark_log_begun(&manifest.value().origin)?;
                 return data_dir.add_next_manifest(&manifest);
             }
@@ -42,13 +41,12 @@ pub async fn find(
     }
 }
 
-/// Returns when a roster lists another log for this hub than the one that this node writes.
+/// Completes when a roster lists a different log for this hub than the one this node writes.
 pub async fn superseded(lifecycle: &Lifecycle) {
     let mut changes = lifecycle.membership.changes();
     while lifecycle.membership.own_log().is_none_or(|log| log == lifecycle.log.id) {
         changes.mark_unchanged();
         if changes.changed().await.is_err() {
-            // The node is stopping.
             std::future::pending::<()>().await;
         }
     }
@@ -66,7 +64,7 @@ async fn listed(membership: &Membership, network: &NetworkHandle, peer: HubId, c
             Ok(true) => continue,
             Ok(false) => return membership.own_log(),
             Err(error) => {
-                tracing::warn!(hub = %peer, %error, "a peer's roster is refused");
+                tracing::warn!(hub = %peer, %error, "rejected a peer's roster");
                 return None;
             }
         }

@@ -1,7 +1,6 @@
-//! Leaving the consortium: destroys what this hub holds of others, logs that, and ends the log with CLOSE.
+//! Leaving the consortium: destroys the data received from other hubs, logs the destruction, and ends the log with CLOSE.
 //!
-//! The order is stored first and every step is idempotent, so after a crash it starts again without duplicate
-//! statements.
+//! The request is stored first and every step is idempotent, so the process resumes after a crash without duplicate statements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,14 +27,12 @@ use crate::state::data_dir::DataDirError;
 use crate::state::orders::LeavingOrder;
 use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 
-/// Pause before a failed step is retried.
 const RETRY: Duration = Duration::from_secs(2);
-/// Statements deleted per read once the log is closed.
 const STATEMENTS_PER_READ: usize = 1_024;
 /// Cursor that records that the legal holds were logged.
 const STATED: &str = "leaving/stated";
 
-/// Waits for an order and carries it out.
+/// Waits for a request to leave, and carries it out.
 pub async fn run(lifecycle: Arc<Lifecycle>) {
     let Some(order) = lifecycle.log.leaving.ordered().await else { return };
     loop {
@@ -50,7 +47,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "leaving stopped unexpectedly".to_owned(),
         };
-        tracing::warn!(trouble, "leaving waits, and is tried again");
+        tracing::warn!(trouble, "cannot finish leaving yet; retrying");
         lifecycle.log.leaving.note(Some(trouble));
         tokio::time::sleep(RETRY).await;
     }
@@ -77,7 +74,7 @@ fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), Leavi
     if closed_at(lifecycle)?.is_some() {
         return Ok(drop_statements(lifecycle)?);
     }
-    // While the gate is closed nothing is signed, and this disk may lack the end of its log.
+    // Until the start-up check passes, nothing is signed, and this disk may lack the end of the log.
     if !lifecycle.log.writer.status().gate_open {
         return Err(LeavingError::GateClosed);
     }
@@ -88,13 +85,13 @@ fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), Leavi
     closed_at(lifecycle)?.map(drop).ok_or(LeavingError::Unsigned)
 }
 
-/// Writes slot leaves until every statement is in one.
+/// Writes slot leaves until all queued statements are logged.
 fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
     let pulse = HeartbeatWriter::resume(lifecycle.sync.clone());
     let next = || Ok::<_, StoreError>(lifecycle.store.queues.statements(1)?.first().map(|(number, _)| *number));
     while let Some(waiting) = next()? {
         pulse.slot(UnixSeconds(lifecycle.log.now().0 / SLOT_S * SLOT_S))?;
-        // The leaf is queued and takes its statements when it is written; another would duplicate them.
+        // The leaf is only queued, and consumes its statements when written. A second leaf would duplicate them.
         if next()? == Some(waiting) {
             return Err(LeavingError::Unwritten);
         }
@@ -102,7 +99,7 @@ fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
     Ok(())
 }
 
-/// Destroys what is held of other hubs, keys last.
+/// Destroys the data received from other hubs, and then the keys.
 fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction, LeavingError> {
     let at = lifecycle.log.now();
     let mut destruction = Destruction::Complete;
@@ -142,7 +139,7 @@ fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction,
     Ok(destruction)
 }
 
-/// After a backup from before the CLOSE was restored: the data is destroyed again, and the log already says so.
+/// Discards the statements made after restoring a backup from before the CLOSE. The log already records the destruction.
 fn drop_statements(lifecycle: &Lifecycle) -> Result<(), StoreError> {
     loop {
         let queued = lifecycle.store.queues.statements(STATEMENTS_PER_READ)?;
@@ -171,16 +168,15 @@ fn close(lifecycle: &Lifecycle, destruction: Destruction) -> Result<(), LeavingE
     }
 }
 
-/// Why the hub has not left yet.
 #[derive(Debug, Error)]
 enum LeavingError {
-    #[error("the log's gate is closed; `cresset status` says why")]
+    #[error("the log has not passed its start-up check; `cresset status` says why")]
     GateClosed,
-    #[error("what became of each object waits to be written into the log")]
+    #[error("the destruction records are not written to the log yet")]
     Unwritten,
-    #[error("the end of the log waits for its signature")]
+    #[error("the log's last entry is not signed yet")]
     Unsigned,
-    #[error("the writer says {0}")]
+    #[error("the log writer returned {0}")]
     NotWritten(String),
     #[error(transparent)]
     Slot(#[from] HeartbeatError),

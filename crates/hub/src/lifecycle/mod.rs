@@ -17,7 +17,6 @@ use crate::sync::Replicator;
 pub struct Lifecycle {
     /// This hub.
     pub me: HubId,
-    /// The database.
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
@@ -25,11 +24,11 @@ pub struct Lifecycle {
     pub log: Arc<LocalLog>,
     /// The keys of this hub.
     pub keys: Arc<dyn KeyStore>,
-    /// The peers.
+    /// The connection to peers.
     pub network: NetworkHandle,
     /// Publishes objects of this hub.
     pub publisher: Arc<Publisher>,
-    /// Fetches from peers what was lost here.
+    /// Fetches lost data from peers.
     pub sync: Arc<Replicator>,
     /// The state of key renewal.
     pub renewal: Renewals,

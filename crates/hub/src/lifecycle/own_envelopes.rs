@@ -1,8 +1,8 @@
 //! Fetches this hub's own envelopes back from other hubs: after a restore for the recovered leaves, after a repair for
 //! whatever is missing.
 //!
-//! Grants precede their envelopes in the log, so audience keys are recovered first. What no hub keeps is lost: the log
-//! proves that it was published, not what it was.
+//! Grants precede their envelopes in the log, so audience keys are recovered first. An envelope that no hub has kept is lost: the
+//! log proves only that it was published.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -21,12 +21,9 @@ use crate::sync::envelopes::fetch_envelope;
 
 /// Cursor with the range of leaves still to be checked.
 const RANGE: &str = "own-log/envelopes";
-/// How often to check for a newly connected hub.
 const LOOK_PERIOD: Duration = Duration::from_secs(3);
-/// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 256;
 
-/// Requests the envelopes of recovered leaves.
 pub(crate) fn want(lifecycle: &Lifecycle, from: TreeSize, to: TreeSize) -> Result<(), StoreError> {
     note(&lifecycle.store, from.0..to.0)?;
     lifecycle.log.state.envelopes.notify_one();
@@ -61,8 +58,8 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
             Ok(Some((first, end))) if first < end => {
                 asked.extend(connected);
                 if let Err(error) = pass(&lifecycle, first..end, &asked).await {
-                    tracing::error!(%error, "published objects cannot be taken back yet");
-                    // A gap among the leaves is filled meanwhile.
+                    tracing::error!(%error, "cannot recover published objects from peers yet");
+                    // Ask all hubs again: a gap in the leaves may be filled by then.
                     asked.clear();
                 }
             }
@@ -104,7 +101,7 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
                     missing.push(index);
                 }
                 Err(error) => {
-                    tracing::warn!(%index, %error, "an envelope of this log does not open here");
+                    tracing::warn!(%index, %error, "cannot decrypt an envelope of this log");
                     back += 1;
                 }
                 Ok(_) => back += 1,
@@ -115,16 +112,16 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
     let others_may_have_it =
         lifecycle.membership.snapshot().active().iter().any(|hub| hub.id != lifecycle.me && !asked.contains(&hub.id));
     let next = missing.first().filter(|_| others_may_have_it).map_or(leaves.end, |index| index.0);
-    // More may have been asked for meanwhile.
+    // The range may have grown meanwhile.
     let end = range(&lifecycle.store)?.map_or(leaves.end, |(_, end)| end.max(leaves.end));
     let found = Envelopes { back, missing: missing.len() as u64 };
-    tracing::info!(?found, "envelopes of recovered leaves were looked for");
+    tracing::info!(?found, "finished searching for the envelopes of recovered leaves");
     // Set before the range, so that a reader who sees an empty range finds the result.
     *lifecycle.log.state.found.lock() = Some(found);
     set_range(&lifecycle.store, next, end)
 }
 
-/// Whether everything that belongs to a leaf is here: envelope, opening, and the object or key that came out of it.
+/// Whether a leaf's envelope, opening, and object or key are all stored.
 fn is_whole(lifecycle: &Lifecycle, index: LeafIndex, header: &EnvelopeHeader) -> Result<bool, StoreError> {
     let digest = header.digest();
     match lifecycle.store.envelopes.status(&digest)?.map(|standing| standing.holding) {
@@ -158,8 +155,8 @@ async fn take_back(lifecycle: &Arc<Lifecycle>, header: &EnvelopeHeader) -> Resul
                     Err(error) => Err(error),
                 };
             }
-            Ok(None) => tracing::warn!(hub = %peer.hub, "a hub gave another envelope than it was asked for"),
-            Err(error) => tracing::debug!(hub = %peer.hub, %error, "an envelope was not given"),
+            Ok(None) => tracing::warn!(hub = %peer.hub, "a hub sent the wrong envelope"),
+            Err(error) => tracing::debug!(hub = %peer.hub, %error, "cannot fetch an envelope"),
         }
     }
     Ok(false)

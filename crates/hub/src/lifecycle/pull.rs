@@ -28,7 +28,6 @@ use crate::sync::gate;
 
 /// After this time the next hub is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
-/// Pause after an attempt that did not complete the log.
 const RETRY: Duration = Duration::from_secs(3);
 /// Tolerated clock skew when deciding whether a head was signed while this node ran.
 const CLOCK_SKEW_S: u64 = 5;
@@ -43,7 +42,7 @@ pub fn is_wanted(lifecycle: &Lifecycle) -> Result<bool, StoreError> {
     Ok(is_lost(lifecycle)? || lifecycle.store.is_incomplete(&lifecycle.log.id)?)
 }
 
-/// Recovers the log each time the gate finds a peer ahead.
+/// Recovers the log whenever the start-up check finds that a peer has more of it.
 pub async fn run(lifecycle: Arc<Lifecycle>) {
     loop {
         lifecycle.log.state.behind.notified().await;
@@ -51,7 +50,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
         if !recover(&lifecycle).await {
             return;
         }
-        // Several peers may have reported the same; the new writer asks them all again.
+        // Discard duplicate notifications. The new writer asks all peers again.
         let _ = tokio::time::timeout(Duration::ZERO, lifecycle.log.state.behind.notified()).await;
         match lifecycle.log.data_dir.awaits_next_generation() {
             Ok(false) => {}
@@ -60,14 +59,14 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
                 continue;
             }
             Err(error) => {
-                tracing::error!(%error, "it cannot be told whether this log has ended; nothing is signed");
+                tracing::error!(%error, "cannot determine whether this log has ended; signing stays stopped");
                 continue;
             }
         }
         match tokio::task::block_in_place(|| lifecycle.log.writer.resume()) {
             Ok(()) => lifecycle.log.state.set(LogStatus::Writer),
             Err(error) => {
-                tracing::error!(%error, "the log is back, but its writer does not start; trying again");
+                tracing::error!(%error, "the log is recovered, but its writer does not start; retrying");
                 tokio::time::sleep(RETRY).await;
                 lifecycle.log.state.behind.notify_one();
             }
@@ -105,7 +104,7 @@ async fn recover(lifecycle: &Arc<Lifecycle>) -> bool {
 async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
     let aside = tokio::task::block_in_place(|| lifecycle.store.set_aside_unsigned(&lifecycle.log.id))?;
     if aside > 0 {
-        tracing::info!(leaves = aside, "what was never signed is queued again");
+        tracing::info!(leaves = aside, "requeued the unsigned leaves");
     }
     let first = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     erasures::look_again_from(&lifecycle.log, first)?;
@@ -183,7 +182,7 @@ async fn heads(lifecycle: &Arc<Lifecycle>) -> (usize, Vec<(HubId, SignedCheckpoi
                 answers += 1;
                 heads.extend(head.map(|head| (peer.hub, head)));
             }
-            Err(error) => tracing::debug!(hub = %peer.hub, %error, "a peer did not tell its head of this log"),
+            Err(error) => tracing::debug!(hub = %peer.hub, %error, "cannot get a peer's checkpoint of this log"),
         }
     }
     // Newest keys first: a head signed with old keys must not outrank them.
@@ -196,7 +195,7 @@ async fn heads(lifecycle: &Arc<Lifecycle>) -> (usize, Vec<(HubId, SignedCheckpoi
     (answers, heads)
 }
 
-/// Fetches everything that a peer has beyond this disk.
+/// Fetches the leaves that a peer has and this disk lacks.
 async fn fetch(lifecycle: &Arc<Lifecycle>, hub: HubId, head: &SignedCheckpoint) -> Result<(), PullError> {
     loop {
         let from = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
@@ -230,7 +229,7 @@ fn commit(lifecycle: &Lifecycle, hub: HubId, head: &SignedCheckpoint, bytes: &[u
     let frontier = lifecycle.store.logs.frontier(&lifecycle.log.id)?;
     let package = Package::decode(bytes)?;
     let verified = match package.verify(&lifecycle.log.consortium, &lifecycle.log.id, &frontier, &head.checkpoint) {
-        // The leaves do not lead to the signed head: either they or the local ones are not the log's.
+        // The leaves do not hash to the signed head, so either the fetched or the local leaves belong to another history.
         Err(PackageError::Merkle(_)) => return Err(PullError::Diverged { hub, size: head.checkpoint.size }),
         verified => verified?,
     };
@@ -249,24 +248,23 @@ fn progress(lifecycle: &Lifecycle, trouble: Option<String>) {
     lifecycle.log.state.set(LogStatus::PullingBack { held, of: known(lifecycle).max(held), trouble });
 }
 
-/// Why the log is not complete yet.
 #[derive(Debug, Error)]
 enum PullError {
-    #[error("hub `{0}` gives leaves too slowly")]
+    #[error("hub `{0}` sends leaves too slowly")]
     Slow(HubId),
     #[error("no connected hub holds the missing leaves")]
     NobodyAhead,
-    #[error("{answers} of {needed} hubs have said how large it was")]
+    #[error("{answers} of {needed} hubs have reported the log's size")]
     TooFewAnswers { answers: usize, needed: usize },
-    #[error("no hub has any of it; it needs a new generation")]
+    #[error("no hub has a copy of the log; it needs a new generation")]
     Gone,
-    #[error("hub `{0}` gave no leaves")]
+    #[error("hub `{0}` sent no leaves")]
     GaveNothing(HubId),
     #[error("hub `{hub}` holds another history at size {size}")]
     Diverged { hub: HubId, size: TreeSize },
     #[error("another node signed size {0} while this one ran")]
     SecondNode(TreeSize),
-    #[error("a package of this log is refused")]
+    #[error("received an invalid package of this log's leaves")]
     Package(#[from] PackageError),
     #[error(transparent)]
     Shared(#[from] CommonPrefixError),

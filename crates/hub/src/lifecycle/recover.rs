@@ -20,9 +20,7 @@ use crate::log::status::{self, Envelopes};
 use crate::log::{erasures, opening_backup};
 use crate::policy::PolicyError;
 
-/// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
-/// How often progress is polled.
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
 
 /// Which openings of a log were recovered.
@@ -32,9 +30,9 @@ pub struct Openings {
     pub backups: u64,
     /// Leaves whose opening is private.
     pub private: u64,
-    /// Those of them whose opening is here.
+    /// How many private openings are available.
     pub held: u64,
-    /// The others, as ranges of indexes, first and last.
+    /// The leaves whose opening is missing, as inclusive index ranges.
     pub missing: Vec<(u64, u64)>,
 }
 
@@ -43,13 +41,13 @@ pub struct Openings {
 pub struct Recovered {
     /// Origin of the log.
     pub origin: String,
-    /// Its leaves.
+    /// The number of leaves.
     pub leaves: u64,
     /// Private openings.
     pub openings: Openings,
     /// Envelopes of published views.
     pub envelopes: Envelopes,
-    /// Restrictions that did not come back, and what to do about them.
+    /// Restrictions that were not recovered, and what to do about them.
     pub warnings: Vec<String>,
 }
 
@@ -89,7 +87,7 @@ pub async fn run(
     Ok(Recovered { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
 }
 
-/// A PRIVATE leaf that may bind a backup; only the hubs that keep it know.
+/// A PRIVATE leaf that may refer to a backup. Only the hubs that store the backup can tell.
 struct Candidate {
     index: LeafIndex,
     leaf: Leaf,
@@ -106,7 +104,7 @@ async fn openings(lifecycle: &Arc<Lifecycle>, recovery: &EncryptionKeyPair) -> R
             let rest = candidates.split_off(candidates.len().min(ENVELOPE_RANGES_PER_REQUEST_MAX));
             let asked = std::mem::replace(&mut candidates, rest);
             let kept = kept(lifecycle, peer.hub, &asked).await.unwrap_or_else(|error| {
-                tracing::warn!(hub = %peer.hub, %error, "a hub did not say which backups it keeps");
+                tracing::warn!(hub = %peer.hub, %error, "cannot find out which backups a hub stores");
                 vec![false; asked.len()]
             });
             for (candidate, kept) in asked.into_iter().zip(kept) {
@@ -136,7 +134,7 @@ fn candidates(lifecycle: &Lifecycle) -> Result<Vec<Candidate>, StoreError> {
     Ok(out)
 }
 
-/// Which of these a hub keeps, found by requesting one byte of each.
+/// Which candidates a hub stores, found by requesting one byte of each.
 async fn kept(lifecycle: &Lifecycle, hub: HubId, candidates: &[Candidate]) -> Result<Vec<bool>, RequestError> {
     let range = |candidate: &Candidate| EnvelopeRange { header: candidate.header, offset: 0, length: 1 };
     let answers = lifecycle.network.fetch_envelopes(hub, candidates.iter().map(range).collect()).await?;
@@ -153,18 +151,18 @@ async fn take(
     let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
     let mut kept = Vec::new();
     if let Err(error) = lifecycle.network.fetch_envelope(hub, candidate.header, bytes_max, &mut kept).await {
-        tracing::warn!(%hub, index = %candidate.index, %error, "a hub did not give a backup that it keeps");
+        tracing::warn!(%hub, index = %candidate.index, %error, "cannot fetch a backup from the hub that stores it");
         return Ok(false);
     }
     let Some((header, body)) = opening_backup::from_kept(&lifecycle.log, &candidate.header, &kept) else {
-        tracing::warn!(%hub, index = %candidate.index, "a hub gave something else than the backup");
+        tracing::warn!(%hub, index = %candidate.index, "a hub sent data that is not the requested backup");
         return Ok(false);
     };
     let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, recovery);
     let (opening, payload) = match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
         Ok(opened) => opened,
         Err(error) => {
-            tracing::warn!(index = %candidate.index, %error, "a backup does not open with this recovery key");
+            tracing::warn!(index = %candidate.index, %error, "cannot decrypt a backup with this recovery key");
             return Ok(false);
         }
     };
@@ -180,7 +178,7 @@ async fn take(
         let stands = lifecycle.store.logs.entry(&lifecycle.log.id, leaf.index).map(|entry| entry.leaf);
         match stands {
             Ok(stands) if fits(lifecycle, &stands, &leaf) => leaves.push(leaf),
-            _ => tracing::warn!(index = %leaf.index, "an opening in a backup is not its leaf's"),
+            _ => tracing::warn!(index = %leaf.index, "an opening in a backup does not match its leaf"),
         }
     }
     leaves.push(BackedUpLeaf { index: candidate.index, opening, audit: None });

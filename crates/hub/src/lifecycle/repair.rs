@@ -28,7 +28,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
         if lifecycle.store.trouble() == Some(DiskTrouble::Full) {
             match tokio::task::block_in_place(|| lifecycle.store.try_writing()) {
                 Ok(()) => tracing::info!("there is room on the disk again"),
-                Err(error) => tracing::error!(%error, "the disk takes no writes"),
+                Err(error) => tracing::error!(%error, "cannot write to the disk"),
             }
         }
         match tokio::task::block_in_place(|| lifecycle.store.logs.gaps()) {
@@ -37,13 +37,12 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
                     fill(&lifecycle, log, range).await;
                 }
             }
-            Err(error) => tracing::error!(%error, "gaps cannot be looked for"),
+            Err(error) => tracing::error!(%error, "cannot check the logs for gaps"),
         }
     }
 }
 
-/// Returns, after `pause` at the earliest, when the disk works again after a fatal database error. The database must
-/// then be reopened.
+/// Waits for a fatal database error, then at least `pause`, then until the disk works again. The database must then be reopened.
 pub async fn disk_is_back(lifecycle: &Lifecycle, pause: Duration) {
     let refused = || matches!(lifecycle.store.trouble(), Some(DiskTrouble::Refused { .. }));
     let mut tick = tokio::time::interval(PERIOD);
@@ -56,7 +55,7 @@ pub async fn disk_is_back(lifecycle: &Lifecycle, pause: Duration) {
         if refused() {
             match tokio::task::block_in_place(|| lifecycle.store.try_disk()) {
                 Ok(()) => return,
-                Err(error) => tracing::error!(error = error.with_causes(), "the disk takes no writes"),
+                Err(error) => tracing::error!(error = error.with_causes(), "cannot write to the disk"),
             }
         }
     }
@@ -67,8 +66,10 @@ async fn fill(lifecycle: &Lifecycle, log: LogId, range: Range<u64>) {
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         let filled = tokio::time::timeout(FILL_TIMEOUT, fill_from(lifecycle, peer.hub, log, range.clone())).await;
         match filled.unwrap_or(Err(RepairError::Slow)) {
-            Ok(()) => return tracing::info!(%log, ?range, hub = %peer.hub, "damaged leaves came back"),
-            Err(error) => tracing::debug!(%log, ?range, hub = %peer.hub, %error, "damaged leaves were not given back"),
+            Ok(()) => return tracing::info!(%log, ?range, hub = %peer.hub, "recovered damaged leaves from a peer"),
+            Err(error) => {
+                tracing::debug!(%log, ?range, hub = %peer.hub, %error, "cannot recover damaged leaves from a peer")
+            }
         }
     }
 }
@@ -92,13 +93,12 @@ async fn fill_from(lifecycle: &Lifecycle, hub: HubId, log: LogId, range: Range<u
     }
     tokio::task::block_in_place(|| {
         lifecycle.store.logs.fill_gap(&log, range, &entries)?;
-        // A WITHDRAW or ERASE may have been among them.
+        // The recovered leaves may include a WITHDRAW or ERASE.
         if log == lifecycle.log.id { erasures::apply(&lifecycle.log) } else { Ok(()) }
     })?;
     Ok(())
 }
 
-/// Why a hub's response did not fill a gap.
 #[derive(Debug, Error)]
 enum RepairError {
     #[error(transparent)]
@@ -109,7 +109,7 @@ enum RepairError {
     Entry(#[from] EntryError),
     #[error("the hub took too long")]
     Slow,
-    #[error("the hub sent another range")]
+    #[error("the hub sent the wrong range")]
     OtherRange,
     #[error(transparent)]
     Store(#[from] StoreError),

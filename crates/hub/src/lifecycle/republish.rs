@@ -1,4 +1,4 @@
-//! Repeats publishes that a closed generation did not keep, or that a restored disk decided under an old policy.
+//! Repeats publishes that were cut off when a log generation ended, or that a restored hub decided under an outdated policy.
 //!
 //! Their leaves are bound to the old log or policy. Each object is decided again under the current roster and policy,
 //! with the same idempotency keys.
@@ -19,9 +19,7 @@ use crate::order::PublishOrder;
 use crate::publish::imported::{self, ForeignView};
 use crate::publish::{self, InputError, InputFault, Outcome, Planned, PublishError};
 
-/// How often the gate is polled.
 const GATE_PERIOD: Duration = Duration::from_secs(1);
-/// Pause before a refused publish is retried.
 const RETRY: Duration = Duration::from_secs(10);
 
 /// Repeats such publishes whenever there are any.
@@ -32,14 +30,13 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
         let pause = if matches!(waiting, Ok(0)) { GATE_PERIOD } else { RETRY };
         match waiting {
             Ok(0) => {}
-            Ok(left) => tracing::warn!(left, "publishes wait to be made again"),
-            Err(error) => tracing::error!(%error, "the publishes to be made again cannot be read"),
+            Ok(left) => tracing::warn!(left, "some objects are still waiting to be republished"),
+            Err(error) => tracing::error!(%error, "cannot read the objects to republish"),
         }
         tokio::time::sleep(pause).await;
     }
 }
 
-/// Why a publish was not made again.
 enum Refused {
     /// Permanent: a newer version was published, or the object is damaged.
     ForGood(String),
@@ -47,7 +44,7 @@ enum Refused {
     ForNow(String),
 }
 
-/// Tries each of them once; returns how many are left.
+/// Tries each pending publish once, and returns how many are left.
 fn pass(lifecycle: &Lifecycle) -> Result<usize, StoreError> {
     let mut left = 0;
     for number in lifecycle.store.closed_publishes()? {
@@ -58,10 +55,10 @@ fn pass(lifecycle: &Lifecycle) -> Result<usize, StoreError> {
         match closed.and_then(|closed| again(lifecycle, &closed)) {
             Ok(()) => {}
             Err(Refused::ForGood(reason)) => {
-                tracing::error!(%reason, "a publish is not made again");
+                tracing::error!(%reason, "giving up on republishing an object");
             }
             Err(Refused::ForNow(reason)) => {
-                tracing::info!(%reason, "a publish waits to be made again");
+                tracing::info!(%reason, "cannot republish an object yet");
                 left += 1;
                 continue;
             }
@@ -105,10 +102,10 @@ fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
 fn execute(lifecycle: &Lifecycle, plans: Vec<Planned>, order: &PublishOrder) -> Result<(), Refused> {
     match publish::execute(&lifecycle.publisher, plans, order).into_iter().next() {
         Some(Outcome::Published(published)) if is_kept(&published.answer) => Ok(()),
-        Some(Outcome::Published(_)) => Err(Refused::ForNow("the log takes nothing more at the moment".to_owned())),
+        Some(Outcome::Published(_)) => Err(Refused::ForNow("the log does not accept entries at the moment".to_owned())),
         Some(Outcome::Refused(_, error)) => Err(refused(error)),
         Some(Outcome::Unreleased(_)) | None => {
-            Err(Refused::ForNow("nobody may have it under the roster and policy in force".to_owned()))
+            Err(Refused::ForNow("the current roster and policy allow no recipient".to_owned()))
         }
     }
 }

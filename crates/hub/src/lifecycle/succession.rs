@@ -21,13 +21,13 @@ use crate::log::status::LogStatus;
 use crate::state::data_dir::{DataDir, DataDirError};
 use crate::sync::gate;
 
-/// A request for the officers, and what it says.
+/// A request to the officers for a new log generation.
 pub struct NextGeneration {
     /// Bytes of the request file.
     pub request: Vec<u8>,
     /// The new log.
     pub manifest: Canonical<LogManifest>,
-    /// Where the current one ends.
+    /// Where the current log ends.
     pub before: Prologue,
 }
 
@@ -96,7 +96,6 @@ pub async fn listed(lifecycle: &Lifecycle) {
             Err(error) => tracing::error!(%error, "the next generation's manifest cannot be read"),
         }
         if changes.changed().await.is_err() {
-            // The node is stopping.
             std::future::pending::<()>().await;
         }
     }
@@ -126,7 +125,9 @@ async fn last_common(lifecycle: &Arc<Lifecycle>) -> Result<(TreeSize, NodeHash),
             match common_prefix::common_with(lifecycle, peer.hub, &head, size).await {
                 Ok(common) => size = common,
                 // Treat it as not connected: one hub must not be able to block another.
-                Err(error @ CommonPrefixError::NoAnswer(_)) => tracing::warn!(%error, "its word does not count"),
+                Err(error @ CommonPrefixError::NoAnswer(_)) => {
+                    tracing::warn!(%error, "ignoring this hub's copy of the log")
+                }
                 Err(error) => return Err(error.into()),
             }
         }
@@ -134,22 +135,22 @@ async fn last_common(lifecycle: &Arc<Lifecycle>) -> Result<(TreeSize, NodeHash),
     Ok((size, lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?.root()))
 }
 
-/// Why there is no request.
+/// Why a new generation cannot be requested.
 #[derive(Debug, Error)]
 pub enum SuccessionError {
-    /// A peer contradicts this log without proving from where.
+    /// A peer contradicts this log without proving where the histories diverge.
     #[error(transparent)]
     Shared(#[from] CommonPrefixError),
     /// The generation numbers are used up.
     #[error("this log has no further generation")]
     Generations,
-    /// The token.
+    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
-    /// The hub's files.
+    /// A data directory error.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

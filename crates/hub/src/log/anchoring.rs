@@ -13,7 +13,7 @@ use crate::membership::Snapshot;
 const MAJORITY_STATES_MIN: usize = 3;
 
 crate::states! {
-    /// How firmly a leaf is anchored, as clients read it.
+    /// A leaf's anchoring level, as reported to clients.
     Level {
         /// Not signed yet.
         Pending = "pending",
@@ -21,7 +21,7 @@ crate::states! {
         Signed = "signed",
         /// Another Member State confirms it.
         Confirmed = "confirmed",
-        /// Behind a fork.
+        /// After a fork, and so not trusted.
         Held = "held",
     }
 }
@@ -31,7 +31,7 @@ crate::states! {
 pub struct Confirmations {
     /// Active Member States other than the owner's.
     pub others: usize,
-    /// The largest size of the log that each of them has confirmed in a HEADS leaf.
+    /// The largest log size that each other Member State has confirmed in a HEADS leaf.
     confirmed: BTreeMap<Country, u64>,
     signed: u64,
     frozen_at: Option<u64>,
@@ -43,7 +43,7 @@ impl Confirmations {
         let owner = membership.roster.hub_by_log(log).map(|hub| hub.country);
         let others: BTreeSet<Country> =
             membership.active().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
-        // A head confirms only if it is a head of the history that this hub holds.
+        // A confirmation counts only if its head matches this hub's copy of the log.
         let tree = store.logs.tree(log)?;
         let agrees = |head: &Head| {
             head.size <= tree.size() && tree.frontier_at(head.size).is_ok_and(|frontier| frontier.root() == head.root)
@@ -74,7 +74,7 @@ impl Confirmations {
         (self.others >= MAJORITY_STATES_MIN).then_some(self.others / 2 + 1)
     }
 
-    /// The largest size of the log that at least so many Member States confirm. Nothing behind a fork counts.
+    /// The largest log size that at least `states` Member States confirm. Leaves after a fork do not count.
     pub fn size_confirmed_by(&self, states: usize) -> u64 {
         let mut sizes: Vec<u64> = self.confirmed.values().copied().collect();
         sizes.sort_unstable_by_key(|size| std::cmp::Reverse(*size));
@@ -82,7 +82,7 @@ impl Confirmations {
         self.frozen_at.map_or(size, |frozen| size.min(frozen))
     }
 
-    /// The level of a leaf as clients read it.
+    /// The anchoring level of a leaf, as reported to clients.
     pub fn client_level(&self, index: LeafIndex) -> Level {
         match self.level(index) {
             None => Level::Held,

@@ -1,4 +1,4 @@
-//! Audience keys: which key opens for which set of hubs, and when a new one is granted.
+//! Audience keys, each shared by one set of recipient hubs, and the grants that distribute them.
 //!
 //! A key serves one set of members under one roster version, for one day. After a restart its secret is still in the
 //! store, but the set is not: a new grant is made, so a restored hub never resumes an old key.
@@ -123,7 +123,7 @@ impl Audiences {
         state.open.values_mut().filter(|open| open.key.id() == key.id()).for_each(|open| open.logged = true);
     }
 
-    /// Forgets an audience whose grant did not reach the log, and does not count it.
+    /// Forgets an audience whose grant was not logged, so that it does not count towards the hourly limit.
     pub fn forget(&self, key: &AudienceKey) {
         let mut state = self.state.lock();
         state.grants.pop();
@@ -187,7 +187,7 @@ pub(crate) fn named_keys(
     Ok((period, all.into_iter().filter(|recipient| recipient.member).map(|recipient| recipient.key.clone()).collect()))
 }
 
-/// The roster against which stanzas are made.
+/// Identifies the roster and key period for which an envelope's stanzas are encrypted.
 pub(crate) fn roster_terms(snapshot: &Snapshot, period: KeyPeriod) -> RosterTerms {
     RosterTerms { version: snapshot.roster.version(), digest: snapshot.roster.digest(), period }
 }
@@ -211,7 +211,7 @@ fn grant_leaf(
         replaces: None,
     };
     let record = record(codec::encode(&share), Vec::new())?;
-    // A grant names nobody and holds no view, so every member may carry it.
+    // A grant reveals no recipient and holds no content, so every member may relay it.
     let draft = maker.draft(Relay::Members, &record.opening, b"");
     let mut body = Vec::new();
     let header = encrypt_grant(&draft, &roster_terms(snapshot, period), &recipients, key, &mut body)?;
@@ -227,16 +227,16 @@ pub enum AudienceError {
     /// A hub without a key in force.
     #[error("the roster holds no encryption key in force for hub `{0}`")]
     NoKey(HubId),
-    /// Encryption.
+    /// Encryption failed.
     #[error(transparent)]
     Encrypt(#[from] EncryptError),
-    /// Key derivation.
+    /// Key derivation failed.
     #[error(transparent)]
     Derivation(#[from] KeyDerivationError),
-    /// No randomness.
+    /// The random number generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

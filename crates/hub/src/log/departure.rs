@@ -1,4 +1,4 @@
-//! Whether this hub is leaving the consortium. From then on its log takes no releases.
+//! Whether this hub is leaving the consortium. A leaving hub logs no more releases.
 
 use std::sync::Arc;
 
@@ -16,12 +16,11 @@ pub struct Leaving {
 }
 
 impl Leaving {
-    /// Resumes an order from before a restart.
     pub(crate) fn resume(order: Option<LeavingOrder>) -> Self {
         Self { order: watch::Sender::new(order.map(Arc::new)), trouble: Mutex::default() }
     }
 
-    /// The order, if there is one.
+    /// The request to leave, if there is one.
     pub fn order(&self) -> Option<Arc<LeavingOrder>> {
         self.order.borrow().clone()
     }
@@ -31,7 +30,7 @@ impl Leaving {
         self.order.borrow().is_some()
     }
 
-    /// Starts leaving. The order must be on disk already.
+    /// Starts leaving. The request must already be on disk.
     pub fn begin(&self, order: LeavingOrder) {
         self.order.send_replace(Some(Arc::new(order)));
     }
@@ -49,7 +48,7 @@ impl Leaving {
         }
     }
 
-    /// Waits until leaving is ordered.
+    /// Waits for a request to leave.
     pub async fn ordered(&self) -> Option<Arc<LeavingOrder>> {
         self.order.subscribe().wait_for(Option::is_some).await.ok()?.clone()
     }

@@ -16,7 +16,6 @@ use super::{LocalLog, mark, set_mark};
 const DONE: &str = "own-log/erasures";
 /// Cursor with the size up to which a log's withdrawals are applied; one for each log.
 pub(crate) const FOLLOWED: &str = "withdrawal/followed";
-/// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
 
 /// Applies the leaves since the last call.
@@ -106,7 +105,7 @@ fn is_later_release(local: &LocalLog, record: &ObjectRecord, target: LeafIndex) 
     if record.object.index <= target {
         return Ok(false);
     }
-    // A copy without an envelope stands at its RELEASE.
+    // A copy without an envelope is indexed by its RELEASE leaf.
     if record.header.is_none() {
         return Ok(true);
     }

@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use super::LocalLog;
 
-/// Why this hub releases nothing.
+/// Why this hub must not release anything.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Halt {
     /// The emergency stop, with who ordered it and why.
@@ -21,7 +21,7 @@ pub enum Halt {
     /// The roster lists it as suspended.
     #[error("this hub is suspended by the quorum of officers")]
     SuspendedByQuorum,
-    /// One officer or a conflict of rosters has suspended it, as the text says.
+    /// Suspended by one officer or by conflicting rosters. The text says which.
     #[error("this hub is {0}")]
     SuspendedTemporarily(String),
 }
@@ -59,7 +59,7 @@ impl LocalLog {
         }
     }
 
-    /// Whether a release may be logged now. During a temporary suspension it may, and leaves the hub when that ends.
+    /// Whether a release may be logged now. A temporary suspension allows logging, and only delays delivery.
     pub(crate) fn may_log_release(&self) -> Result<(), Halt> {
         match self.may_release() {
             Err(Halt::SuspendedTemporarily(_)) => Ok(()),

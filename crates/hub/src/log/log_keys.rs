@@ -37,7 +37,6 @@ pub fn make(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<LogKeys, KeyStor
     Ok(LogKeys { p384: p384(keys, &names.p384)?, ml_dsa_65: ml_dsa(keys, &names.ml_dsa_65)? })
 }
 
-/// The P-384 key of this name, which is generated if it is missing.
 pub(crate) fn p384(keys: &dyn KeyStore, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
     match keys.p384(name) {
         Err(KeyStoreError::NotFound { .. }) => keys.generate_p384(name),
@@ -53,7 +52,6 @@ pub(crate) fn ml_dsa(keys: &dyn KeyStore, name: &KeyName) -> Result<MlDsa65Publi
     }
 }
 
-/// Signs a message with both log keys.
 pub(crate) fn sign(keys: &dyn KeyStore, names: &LogKeyNames, message: &[u8]) -> Result<LogSignatures, KeyStoreError> {
     let p384 = keys.sign_p384(&names.p384, message)?;
     Ok(LogSignatures { p384, ml_dsa_65: keys.sign_ml_dsa_65(&names.ml_dsa_65, message)? })

@@ -1,4 +1,4 @@
-//! The log that this hub writes: its writer, its status, and what makes leaves for it.
+//! The local log: its writer, its status, and the builders of its leaves.
 
 pub mod anchoring;
 pub mod audiences;
@@ -45,23 +45,21 @@ pub struct LocalLog {
     pub origin: Origin,
     /// The wall clock.
     pub clock: Clock,
-    /// The database.
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
-    /// The small files of the hub.
+    /// The data directory.
     pub data_dir: DataDir,
     /// Appends and signs.
     pub writer: LogWriter,
-    /// The audience keys in use.
     pub(crate) audiences: Audiences,
-    /// What keeps the log from growing, if anything.
+    /// The recovery state, which may prevent signing.
     pub state: LogState,
     /// Whether this hub is leaving.
     pub leaving: Leaving,
     /// Notified when a direct delivery is queued.
     pub outbox: Notify,
-    /// Tells bulk transfers of urgent work.
+    /// Pauses bulk transfers during urgent work.
     pub urgency: Urgency,
 }
 
@@ -82,7 +80,7 @@ impl LocalLog {
         &self.store
     }
 
-    /// Makes leaves of this log that carry the current time.
+    /// A builder for leaves of this log, with the current time.
     pub fn maker(&self, urgent: bool) -> LeafMaker<'_> {
         LeafMaker { consortium: &self.consortium, log: &self.id, time: self.now(), urgent }
     }
@@ -93,7 +91,7 @@ pub fn mark(local: &LocalLog, name: &str) -> Result<u64, StoreError> {
     Ok(local.store.cursors.number(&format!("{name}/{}", local.id))?.unwrap_or(0))
 }
 
-/// Sets one.
+/// Sets a progress mark of the current log.
 pub fn set_mark(local: &LocalLog, name: &str, value: u64) -> Result<(), StoreError> {
     local.store.cursors.set_cursor(&format!("{name}/{}", local.id), &value.to_be_bytes())
 }
@@ -103,7 +101,6 @@ pub fn is_kept(answer: &AppendAnswer) -> bool {
     is_durable(answer) || matches!(answer, AppendAnswer::Repeated { .. })
 }
 
-/// Whether the writer stored the append durably.
 pub(crate) fn is_durable(answer: &AppendAnswer) -> bool {
     matches!(answer, AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued)
 }

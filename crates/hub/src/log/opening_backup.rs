@@ -17,18 +17,16 @@ use crate::membership::is_eea;
 
 /// Cursor with the log size up to which openings are backed up.
 const DONE: &str = "own-log/backed-up";
-/// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
 /// Room for the slot leaf's share and the frames around share and leaves.
 const FRAMING_BYTES: usize = 1 << 10;
 
 /// The next backup, encrypted for a slot leaf.
 pub struct NextBackup {
-    /// Header of its envelope: the digest is X of the slot leaf.
+    /// The envelope's header. The slot leaf binds its digest.
     pub header: EnvelopeHeader,
     /// Body of its envelope.
     pub body: Vec<u8>,
-    /// Who keeps it.
     pub(crate) keepers: Vec<HubId>,
     /// The log size that it covers.
     to: TreeSize,
@@ -36,8 +34,8 @@ pub struct NextBackup {
     pub more: bool,
 }
 
-/// Collects what was opened since the last backup and encrypts it to the recovery key, and to the auditors of the roster. `slot` is the opening of the slot
-/// leaf that will carry it.
+/// Encrypts the private openings since the last backup to the recovery key and the roster's auditors. `slot` is the opening of the
+/// slot leaf that will carry the backup.
 pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBackupError> {
     let snapshot = local.membership.snapshot();
     let own = snapshot.roster.hub(&local.me).ok_or(OpeningBackupError::NotListed)?;
@@ -134,19 +132,19 @@ pub fn backed_up(local: &LocalLog) -> Result<TreeSize, StoreError> {
     mark(local, DONE).map(TreeSize)
 }
 
-/// Why there is no backup.
+/// Why a backup cannot be created.
 #[derive(Debug, Error)]
 pub enum OpeningBackupError {
     /// The roster names no recovery key for this hub.
     #[error("the roster does not list this hub")]
     NotListed,
-    /// It cannot be framed.
+    /// The backup cannot be encoded.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// It cannot be encrypted.
+    /// The backup cannot be encrypted.
     #[error(transparent)]
     Encrypt(#[from] EncryptError),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

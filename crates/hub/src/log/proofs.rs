@@ -1,4 +1,4 @@
-//! Leaves as a transfer shows them to another consortium: opened, and under a signed checkpoint.
+//! Proves leaves to another consortium in a transfer, with their openings and a signed checkpoint.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use super::LocalLog;
 use super::records::record;
 use crate::error::ServiceError;
 
-/// One checkpoint for each log, which covers all leaves that were proven of it.
+/// Collects one checkpoint per log, covering all leaves proven from that log.
 pub struct Checkpoints<'a> {
     local: &'a LocalLog,
     heads: BTreeMap<LogId, StoredHead>,
 }
 
 impl<'a> Checkpoints<'a> {
-    /// None yet.
+    /// Creates an empty collection.
     pub fn new(local: &'a LocalLog) -> Self {
         Self { local, heads: BTreeMap::new() }
     }
@@ -31,8 +31,8 @@ impl<'a> Checkpoints<'a> {
         &self.heads
     }
 
-    /// A leaf with its opening. `None` while this hub cannot prove it: a direct delivery can arrive before its leaf, and a mirror can
-    /// be behind its checkpoint.
+    /// Returns a leaf with its opening, and adds a checkpoint that covers it. `None` if that is not possible yet: a direct delivery
+    /// can arrive before its leaf, and a mirror can lag behind its checkpoint.
     pub fn cover(&mut self, log: LogId, index: LeafIndex, opening: Opening) -> Result<Option<Logged>, StoreError> {
         let leaf = match self.local.store.logs.entry(&log, index) {
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
@@ -48,13 +48,13 @@ impl<'a> Checkpoints<'a> {
         Ok(Some(Logged { log, index, leaf, opening }))
     }
 
-    /// Appends the Transfer records of one file to the own log, and waits until they are signed. After an error they may be logged all
-    /// the same.
+    /// Appends the transfer records of one file to the local log, and waits until they are signed. They may be logged despite an
+    /// error.
     pub fn log(&mut self, records: &[Record]) -> Result<Vec<Logged>, ServiceError> {
         let local = self.local;
         let mut leaves = Vec::new();
         let mut openings = Vec::new();
-        // An urgent flag would tell every member that something is crossing.
+        // An urgent flag would reveal the transfer to every member.
         let maker = local.maker(false);
         for Record { share, audit } in records {
             let record = record(share.clone(), audit.clone()).map_err(ServiceError::internal)?;
@@ -76,7 +76,7 @@ impl<'a> Checkpoints<'a> {
         Ok(logged)
     }
 
-    /// The newest checkpoint, or else the first one over a leaf, if the stored leaves lead to its root.
+    /// The newest checkpoint, or else the first that covers the leaf, provided that the stored leaves match its root.
     fn head_over(&self, log: &LogId, index: LeafIndex) -> Result<Option<StoredHead>, StoreError> {
         let logs = &self.local.store.logs;
         let newest = logs.head(log)?;

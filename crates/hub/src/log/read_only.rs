@@ -1,4 +1,4 @@
-//! What features may read of the logs. None of it reaches a stored object.
+//! Read-only access to the logs for features. It gives no access to stored objects.
 
 use std::ops::Range;
 
@@ -43,7 +43,7 @@ impl<'a> ReadOnlyLogs<'a> {
         self.0.logs.index_of(log, leaf)
     }
 
-    /// What other hubs hold of a log.
+    /// The heads of a log that other hubs have reported.
     pub fn observations(self, log: &LogId) -> Result<Vec<(HubId, Observation)>, StoreError> {
         self.0.logs.observations(log)
     }

@@ -41,7 +41,6 @@ pub fn record(share: Vec<u8>, audit: Vec<u8>) -> Result<Record, RandomnessError>
 }
 
 impl<'a> LeafMaker<'a> {
-    /// The contents of an envelope of this log, before encryption.
     pub(crate) fn draft(self, relay: Relay, opening: &'a Opening, payload: &'a dyn Payload) -> Draft<'a> {
         Draft { consortium: self.consortium, log: self.log, relay, opening, payload }
     }
@@ -72,7 +71,7 @@ impl<'a> LeafMaker<'a> {
         }
     }
 
-    /// A PRIVATE leaf; `binding` is the digest of a header that goes by direct delivery, or noise.
+    /// A PRIVATE leaf. `binding` is the header digest of a directly delivered envelope, or random bytes.
     pub fn private(&self, record: Record, binding: Binding) -> NewLeaf {
         let leaf = self.leaf(LeafKind::Private, &record.opening, binding, None);
         NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
@@ -86,7 +85,6 @@ impl<'a> LeafMaker<'a> {
         NewLeaf { envelope: Some(body.into()), deliveries: hubs.iter().map(delivery).collect(), ..leaf }
     }
 
-    /// The WITHDRAW leaf for an announced view.
     pub(crate) fn withdraw(&self, record: Record, target: NodeHash, reason: WithdrawReason) -> NewLeaf {
         let leaf = self.leaf(LeafKind::Withdraw, &record.opening, Binding(target.0), Some(reason));
         NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }

@@ -35,7 +35,6 @@ pub(crate) fn may_gossip(local: &LocalLog, relay: Relay) -> bool {
     }
 }
 
-/// Whether this hub may fetch an envelope at all.
 pub(crate) fn may_fetch(local: &LocalLog, relay: Relay) -> bool {
     let snapshot = local.membership.snapshot();
     let european = snapshot.roster.hub(&local.me).is_some_and(|hub| is_eea(hub.jurisdiction));

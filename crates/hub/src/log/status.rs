@@ -11,15 +11,15 @@ use tokio::sync::Notify;
 use super::LocalLog;
 use crate::log::two_person::TwoPersonRule;
 
-/// What stops the local log from growing, apart from the writer's own gate.
+/// What prevents appending to the local log, apart from the writer's start-up check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum LogStatus {
-    /// Nothing does.
+    /// Normal operation: the writer is in control.
     #[default]
     Writer,
     /// The disk was restored, and leaves are being fetched from peers.
     PullingBack {
-        /// Leaves here.
+        /// The number of leaves stored locally.
         held: TreeSize,
         /// The size of the newest known head.
         of: TreeSize,
@@ -28,12 +28,12 @@ pub enum LogStatus {
     },
     /// A peer holds another history than this disk has signed.
     Diverged {
-        /// Who.
+        /// The peer.
         hub: HubId,
         /// Size of its head.
         size: TreeSize,
     },
-    /// The fence names a head that neither the disk nor the peers that answered hold.
+    /// The fence records a head that neither this disk nor any responding peer has.
     Unaccounted {
         /// Its size.
         size: TreeSize,
@@ -61,18 +61,17 @@ pub struct LogState {
     pub envelopes: Notify,
     /// The result of the last such fetch.
     pub(crate) found: Mutex<Option<Envelopes>>,
-    /// A pending approval to open the gate manually.
+    /// A pending approval to override the start-up check.
     pub operators: TwoPersonRule,
     /// A pending approval of a roster that lacks the old quorum.
     pub consenting: TwoPersonRule,
-    /// Round-robin counter for asking peers.
     turn: AtomicUsize,
     /// Since when only this node may sign the log, in POSIX seconds.
     since: AtomicU64,
 }
 
 impl LogState {
-    /// The standing now.
+    /// The current status.
     pub fn standing(&self) -> LogStatus {
         self.standing.lock().clone()
     }
@@ -82,7 +81,7 @@ impl LogState {
         self.since.store(now.0, Ordering::Relaxed);
     }
 
-    /// Since when.
+    /// The time since which only this node may sign the log.
     pub fn since(&self) -> UnixSeconds {
         UnixSeconds(self.since.load(Ordering::Relaxed))
     }
@@ -92,17 +91,17 @@ impl LogState {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Notes a change.
+    /// Sets the status.
     pub fn set(&self, standing: LogStatus) {
         *self.standing.lock() = standing;
     }
 }
 
-/// Whether the local log is signed.
+/// Whether the local log is being signed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Signing {
-    /// It is.
+    /// Signing works normally.
     Open,
     /// Why publishes wait, and what to do.
     #[serde(untagged)]
@@ -137,10 +136,10 @@ pub fn signing(local: &LocalLog) -> Signing {
             domain(&hub)
         ),
         LogStatus::Ending => {
-            "closed: the next generation of this log was asked for, and begins once the officers list it".to_owned()
+            "closed: the next generation of this log was requested, and begins once the officers list it".to_owned()
         }
         LogStatus::Elsewhere => {
-            "closed: another node is connected with this hub's keys; this one goes on by itself when that is gone"
+            "closed: another node is connected with this hub's keys; this node resumes when the other one stops"
                 .to_owned()
         }
         LogStatus::SecondNode { size } => format!(
@@ -149,7 +148,7 @@ pub fn signing(local: &LocalLog) -> Signing {
         LogStatus::Unaccounted { size } => {
             let waiting = local.state.operators.waiting(local.now());
             let waiting =
-                waiting.map(|word| format!(" (user {} said so: {})", word.uid, word.reason)).unwrap_or_default();
+                waiting.map(|word| format!(" (user {} has confirmed: {})", word.uid, word.reason)).unwrap_or_default();
             format!(
                 "closed: a head of size {size} may have been signed, and no hub that answers holds it; connect the others, or \
                  let two users say with `cresset gate open` that it was never released{waiting}"
@@ -171,7 +170,7 @@ pub fn signing(local: &LocalLog) -> Signing {
     })
 }
 
-/// What a pass over recovered leaves found.
+/// The result of fetching the envelopes of recovered leaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Envelopes {
     /// Envelopes that are stored.

@@ -1,4 +1,4 @@
-//! The two-person rule: for opening the gate when the fence is lost and too few hubs answer, for accepting a roster
+//! The two-person rule: for overriding the start-up check when the fence is lost and too few hubs respond, for accepting a roster
 //! without the old quorum, and for a policy that drops a second-person rule.
 //!
 //! Signing from an old state forks the log permanently, so one person is not enough, and nobody can do it while a peer
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::config::SecondPerson;
 use crate::error::ServiceError;
 
-/// Set in the number under which records name a console account. Systems leave it clear in user ids.
+/// Marks a user number in a record as a console account. Unix user ids do not use this bit.
 pub const CONSOLE_USER_BIT: u32 = 1 << 31;
 
 /// Seconds within which the second approval must follow.
@@ -40,7 +40,7 @@ impl SecondPerson {
         self == Self::Any || matches!(method, SignInMethod::Certificate | SignInMethod::Oidc)
     }
 
-    /// Fails unless they [count](Self::counts).
+    /// Fails unless the sign-in method [counts](Self::counts).
     pub fn check(self, method: SignInMethod) -> Result<(), ServiceError> {
         let refusal = || {
             ServiceError::usage("the two-person rule counts only people who signed in by OIDC or certificate")
@@ -57,9 +57,9 @@ pub struct OperatorApproval {
     pub uid: u32,
     /// What is approved. Two approvals count together only if this is equal.
     pub about: String,
-    /// Why, for the record.
+    /// The operator's reason.
     pub reason: String,
-    /// When.
+    /// The time of the approval.
     pub at: UnixSeconds,
 }
 
@@ -68,7 +68,7 @@ pub struct OperatorApproval {
 pub enum Consent {
     /// Another operator must approve before a deadline.
     First {
-        /// Until when.
+        /// The deadline.
         until: UnixSeconds,
     },
     /// Two operators approved.
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(operators.waiting(UnixSeconds(700)), Some(word(1, 100)));
         assert_eq!(operators.say(word(2, 701)), Consent::First { until: UnixSeconds(1_301) });
         assert_eq!(operators.say(word(1, 1_301)), Consent::Both { first: word(2, 701) });
-        // One opening, one pair of words.
+        // A pair of approvals can be used only once.
         assert!(matches!(operators.say(word(2, 1_302)), Consent::First { .. }));
         let other = OperatorApproval { about: "something else".to_owned(), ..word(1, 1_303) };
         assert!(matches!(operators.say(other), Consent::First { .. }));

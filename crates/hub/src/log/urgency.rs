@@ -1,11 +1,11 @@
-//! Lets transfers of gigabytes stand aside for an alert. They share processor, disk and connection with it, so a priority is not enough.
+//! Pauses large transfers for urgent objects. They compete for CPU, disk and connection, so a priority alone is not enough.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// About what an alert needs from its sender to another hub's webhook.
+/// Roughly the time for an alert to travel from its sender to another hub's webhook.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// When this hub last handled urgent work.

@@ -15,11 +15,11 @@ pub type Blocks = BTreeMap<HubId, Block>;
 /// Why a hub is suspended or blocked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Block {
-    /// One officer's statement.
+    /// Suspended by one officer.
     Suspended(SuspensionBody),
     /// One of two conflicting rosters no longer lists it as active.
     Disputed,
-    /// An order of this hub's operators.
+    /// Blocked by this hub's operators.
     Blocked(Order),
 }
 
@@ -29,7 +29,9 @@ impl fmt::Display for Block {
             Self::Suspended(body) => {
                 write!(f, "suspended by `{}` until {}: {}", clean(&body.role), time(body.until.0), clean(&body.reason))
             }
-            Self::Disputed => f.write_str("suspended: the officers signed two rosters, and one of them takes it out"),
+            Self::Disputed => {
+                f.write_str("suspended: the officers signed two rosters, and one of them does not list it as active")
+            }
             Self::Blocked(order) => write!(f, "blocked here by {order}"),
         }
     }

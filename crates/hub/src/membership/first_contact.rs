@@ -1,5 +1,5 @@
-//! First contact: the roster that came with the welcome bundle may be an old one, with hubs in it that were removed since. Nothing is
-//! released under it until more than half of its own hubs have named it (`protocol-spec/05-membership.md` section 4).
+//! First contact: the roster in the welcome bundle may be outdated, and list hubs that were removed since. Nothing is released
+//! under it until more than half of its hubs have confirmed it (`protocol-spec/05-membership.md` section 4).
 
 use std::sync::Arc;
 
@@ -33,10 +33,11 @@ impl FirstContact {
         let agreeing = self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
         let named_by: Vec<HubId> = agreeing.chain([self.membership.me]).collect();
         self.membership.check_first_contact(&named_by, now).map_err(|error| {
-            ServiceError::not_yet(format!("the roster is not confirmed yet: {error}"))
-                .hint("the hub goes on by itself once it is connected with enough others; `cresset peers` shows them")
+            ServiceError::not_yet(format!("the roster is not confirmed yet: {error}")).hint(
+                "the hub continues automatically once enough other hubs are connected; `cresset peers` shows them",
+            )
         })?;
-        tracing::info!(hubs = named_by.len(), "a majority of the hubs names this roster");
+        tracing::info!(hubs = named_by.len(), "a majority of the hubs has confirmed the roster");
         self.membership.data_dir.end_first_contact().map_err(ServiceError::from)
     }
 }

@@ -1,7 +1,6 @@
 //! Membership: the roster chain, its newest snapshot, who is suspended or blocked, and the sharing groups that this hub can read.
 //!
-//! One place accepts rosters and officers' statements; everybody else reads an atomically swapped snapshot and is told of
-//! changes.
+//! `Membership` alone accepts rosters and suspensions. Other code reads an atomically swapped snapshot and subscribes to changes.
 
 mod block;
 pub mod first_contact;
@@ -46,11 +45,11 @@ pub(crate) fn is_eea(jurisdiction: Country) -> bool {
     EEA.contains(&jurisdiction.as_str())
 }
 
-/// A time after every other. Rosters and suspensions were checked against the clock when they were accepted; a clock
-/// that was set back since must neither stop this hub from starting nor reinstate anybody.
+/// The time for re-verifying stored rosters and suspensions, which were checked against the clock when accepted. A clock that was
+/// set back since must neither stop this hub from starting nor reinstate a suspended hub.
 const LATER: UnixSeconds = UnixSeconds(u64::MAX);
 
-/// The one place that accepts rosters.
+/// Verifies and stores rosters and suspensions, and publishes the resulting snapshot.
 pub struct Membership {
     me: HubId,
     data_dir: DataDir,
@@ -61,9 +60,8 @@ pub struct Membership {
     transport: watch::Sender<Arc<transport::Membership>>,
     /// Hubs that had the same membership state as this one at some time since the start.
     agreeing: Mutex<BTreeSet<HubId>>,
-    /// Wire version of a valid roster that was refused because this build does not speak it.
+    /// The wire version of a valid roster that was rejected because this build does not support that version.
     unsupported: Mutex<Option<u16>>,
-    /// Held while a revocation list is imported.
     importing: Mutex<()>,
 }
 
@@ -81,8 +79,7 @@ impl Membership {
         let keys: EncryptionKeys = keys.into_iter().map(|(period, pair)| (period, Arc::new(pair))).collect();
         let chain = data_dir.chain(LATER, &Verifier)?;
         let roster = chain.effective();
-        // Even if a conflicting roster lists it: no peer would connect, so nobody could tell whether its log is newer
-        // than this disk.
+        // Fail even if a conflicting roster lists this hub: no peer would connect, so the start-up check could not run.
         if roster.hub(&me).is_none() {
             return Err(MembershipError::NotListed(roster.version()));
         }
@@ -121,7 +118,6 @@ impl Membership {
         RosterStanding { version: snapshot.roster.version(), digest: snapshot.roster.digest(), kept_out }
     }
 
-    /// Records that a hub has the same membership state.
     pub(crate) fn note_agreement(&self, hub: HubId) {
         self.agreeing.lock().insert(hub);
     }
@@ -147,12 +143,11 @@ impl Membership {
         self.snapshot.subscribe()
     }
 
-    /// What the transport reads.
+    /// Subscribes to the transport's view of the membership.
     pub fn transport(&self) -> watch::Receiver<Arc<transport::Membership>> {
         self.transport.subscribe()
     }
 
-    /// What the issuing CA has revoked.
     pub(crate) fn revocations(&self) -> Arc<transport::Revocations> {
         self.transport.borrow().revocations().clone()
     }
@@ -170,12 +165,10 @@ impl Membership {
         chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&is_it)).map(|roster| roster.version())
     }
 
-    /// Whether two rosters of the newest version conflict.
     pub(crate) fn has_twins(&self) -> bool {
         self.state.lock().chain.is_disputed()
     }
 
-    /// The encryption key pair of a period.
     pub(crate) fn encryption_key(&self, period: KeyPeriod) -> Option<Arc<EncryptionKeyPair>> {
         self.keys.read().get(&period).cloned()
     }
@@ -242,7 +235,6 @@ impl Membership {
         state.chain.in_force().into_iter().find_map(|roster| roster.hub(hub).cloned())
     }
 
-    /// A roster by digest.
     pub(crate) fn by_digest(&self, digest: &RosterDigest) -> Option<Arc<VerifiedRoster>> {
         self.state.lock().chain.by_digest(digest).cloned()
     }
@@ -341,7 +333,7 @@ impl Membership {
         refused.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Applies an operator's order, even if it cannot be stored: an emergency does not wait for the disk.
+    /// Changes the operators' restrictions. The change applies even if it cannot be stored, because it may be an emergency.
     pub fn order<T>(&self, now: UnixSeconds, order: impl FnOnce(&mut Restrictions) -> T) -> Result<T, MembershipError> {
         let mut state = self.state.lock();
         let mut next = state.clone();
@@ -365,11 +357,10 @@ impl Membership {
         let same = state.clone();
         match self.views(&same, now) {
             Ok(views) => self.put(&mut state, same, views),
-            Err(error) => tracing::error!(%error, "the end of a suspension cannot be put in force"),
+            Err(error) => tracing::error!(%error, "cannot apply the expiry of a suspension"),
         }
     }
 
-    /// Derives the snapshot and the transport's view from a state.
     fn views(&self, next: &State, now: UnixSeconds) -> Result<(Snapshot, transport::Membership), MembershipError> {
         let known = self.snapshot().groups.clone();
         let snapshot = read(&self.me, &self.encryption_keys(), &known, next, now);
@@ -377,7 +368,6 @@ impl Membership {
         Ok((snapshot, transport))
     }
 
-    /// Publishes a new state.
     fn put(&self, state: &mut State, next: State, (snapshot, transport): (Snapshot, transport::Membership)) {
         *state = next;
         self.snapshot.send_replace(Arc::new(snapshot));
@@ -391,13 +381,12 @@ pub fn suspensions_on_disk(data_dir: &DataDir, chain: &RosterChain) -> Result<Su
     for statement in data_dir.suspensions()? {
         let verified = statement.verify(chain, LATER, &Verifier);
         if let Err(error) = verified.and_then(|suspension| suspensions.accept(suspension)) {
-            tracing::info!(%error, "a suspension does not count any more");
+            tracing::info!(%error, "ignoring a stored suspension that no longer verifies");
         }
     }
     Ok(suspensions)
 }
 
-/// The digests of a chain, in order.
 fn digests(chain: &RosterChain) -> impl Iterator<Item = RosterDigest> {
     chain.iter().map(|roster| roster.digest())
 }
@@ -432,19 +421,19 @@ pub enum MembershipError {
     /// The newest roster does not list this hub.
     #[error("roster version {0} does not list this hub\nhint: import the roster that enrols it")]
     NotListed(RosterVersion),
-    /// The hub's files.
+    /// A data directory error.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// A roster breaks a rule.
     #[error(transparent)]
     Roster(#[from] RosterError),
-    /// In force, but not stored: a restart loses it.
-    #[error("it is in force, but the disk does not keep it: repeat it before this node restarts")]
+    /// The change is in force but not stored, so a restart loses it.
+    #[error("the change is in force, but cannot be saved to disk: repeat it before this node restarts")]
     NotKept(#[source] DataDirError),
     /// A suspension breaks a rule.
     #[error(transparent)]
     Suspension(#[from] SuspensionError),
-    /// The transport cannot use it.
+    /// The transport cannot use the roster.
     #[error(transparent)]
     Transport(#[from] transport::MembershipError),
 }

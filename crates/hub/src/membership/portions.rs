@@ -4,7 +4,6 @@ use cresset_protocol::codec;
 use cresset_protocol::limits::{ROSTER_FRAME_BYTES_MAX, ROSTERS_PER_MESSAGE_MAX};
 use cresset_protocol::membership::roster::SignedRoster;
 
-/// Framing overhead of one message.
 const FRAME_BYTES: usize = 64;
 
 /// Splits a chain into messages, in order, each with at least one roster.
@@ -29,7 +28,7 @@ pub fn portions(rosters: Vec<SignedRoster>) -> Vec<Vec<SignedRoster>> {
 mod tests {
     use super::*;
 
-    /// Thieves may pad twins until both together fit no frame.
+    /// An attacker with stolen keys could pad two conflicting rosters until they no longer fit in one frame.
     #[test]
     fn large_rosters_travel_one_by_one_and_small_ones_together() {
         let roster = |bytes| SignedRoster { body: vec![0; bytes], signatures: Vec::new(), rescue: None };

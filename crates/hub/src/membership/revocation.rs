@@ -17,10 +17,9 @@ use x509_cert::der::{DecodePem, Encode as _};
 use crate::membership::Membership;
 use crate::state::data_dir::{DataDir, DataDirError};
 
-/// The list, and a row of at most 32 bytes for each certificate that was ever on one.
+/// Room for the list, and for a row of at most 32 bytes per certificate that was ever revoked.
 const KEPT_BYTES_MAX: usize = 2 * REVOCATION_LIST_BYTES_MAX;
 
-/// The stored form.
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct Kept {
@@ -117,21 +116,19 @@ fn read(data_dir: &DataDir, der: &[u8], now: UnixSeconds) -> Result<RevocationLi
     Ok(RevocationList::read(der, &CertificateDer::from(issuing.as_slice()), SIGNATURES, now)?)
 }
 
-/// Why a list is not taken in.
+/// Why a revocation list cannot be imported.
 #[derive(Debug, Error)]
 pub enum RevocationError {
-    /// Against the profile.
+    /// The list is invalid or violates the CRL profile.
     #[error(transparent)]
     List(#[from] ListError),
     /// Its number is below that of the stored list.
     #[error("this hub has a newer revocation list")]
     Older,
     /// Too many entries.
-    #[error(
-        "the issuing CA has revoked more certificates than this hub remembers; ask the officers what happened to it"
-    )]
+    #[error("the issuing CA has revoked more certificates than this hub can store; ask the officers to check the CA")]
     TooMany,
-    /// The hub's files.
+    /// A data directory error.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// The stored file is damaged.

@@ -1,4 +1,4 @@
-//! What the hub and its transport read of the membership, and how that follows from the stored state.
+//! The membership snapshots for the hub and its transport, derived from the stored state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use rustls::pki_types::CertificateDer;
 use super::block::{Block, Blocks};
 use crate::state::orders::{Order, Restrictions};
 
-/// Everything that the node reads of one roster version.
+/// An immutable view of the membership under one roster version.
 pub struct Snapshot {
     /// The roster.
     pub roster: Arc<VerifiedRoster>,
@@ -30,22 +30,20 @@ pub struct Snapshot {
     pub groups: BTreeMap<GroupId, GroupDocument>,
     /// Members without a log, unless a conflicting roster removes them.
     pub associates: Vec<Associate>,
-    /// Hubs that get nothing, whatever the roster says.
+    /// Suspended or blocked hubs, which receive nothing even if the roster lists them as active.
     pub barred: Blocks,
     /// The emergency stop, if releases are stopped.
     pub stopped: Option<Order>,
     /// Officers' statements that other hubs may still need.
     pub suspensions: Vec<SignedSuspension>,
-    /// Hubs that any version has named for a partner. Their imports are still shown as imports.
+    /// Hubs that any roster version has named as a partner's importer. Their imports are still shown as imports.
     pub(crate) importers: BTreeSet<HubId>,
     /// While rosters conflict: the hubs that one of them removes.
     pub(crate) taken_out: Option<Vec<HubId>>,
 }
 
-/// The hub's encryption keys by period.
 pub(super) type EncryptionKeys = BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>>;
 
-/// The stored state that determines membership.
 #[derive(Clone)]
 pub(super) struct State {
     pub(super) chain: RosterChain,
@@ -107,7 +105,7 @@ impl Snapshot {
         self.groups.values().filter(|group| group.has_member(hub)).map(|group| group.id).collect()
     }
 
-    /// Groups that list a hub and refuse it for the place of its post-quantum keys.
+    /// Groups that list a hub but exclude it because of where it keeps its post-quantum keys.
     pub(crate) fn groups_refusing(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
         let refuses = |group: &&GroupDocument| group.members.contains(&hub.id) && group.refuses(hub);
         self.groups.values().filter(refuses).map(|group| group.id).collect()

@@ -1,4 +1,4 @@
-//! Who is kept out although the roster lists them, and for how long: with real signatures, on a real disk.
+//! Tests suspensions, blocks and conflicting rosters, with real signatures and a real disk.
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_network::transport::fixture::{Consortium, NOW};
@@ -174,7 +174,7 @@ impl Scene {
     }
 }
 
-/// How a hub stands for what is released, and for connections.
+/// A hub's effective status for releases, and for connections.
 fn standing(membership: &Membership, hub: &HubId) -> (HubStatus, HubStatus) {
     let snapshot = membership.snapshot();
     let entry = snapshot.roster.hub(hub).unwrap();
@@ -216,7 +216,7 @@ fn the_officer_lifts_it_and_an_old_copy_brings_nothing_back() {
     assert_eq!(standing(&membership, &scene.other), ACTIVE);
 }
 
-/// One of them is signed by nobody's officer; the other counts all the same.
+/// One suspension is signed by an unknown key. The other still applies.
 #[test]
 fn a_refused_suspension_keeps_back_no_other() {
     let scene = scene();
@@ -234,7 +234,7 @@ fn sign_by_stranger(scene: &Scene) -> OfficerSignatures {
     sign(&scene.next_officer, &scene.suspension(scene.me).signing_bytes())
 }
 
-/// It must not believe itself connected: the others give it nothing, and would look silent.
+/// A suspended hub must not count itself as connected: its peers send it nothing, and would appear unresponsive.
 #[test]
 fn a_suspended_hub_has_limited_sessions_with_everybody() {
     let scene = scene();
@@ -284,7 +284,7 @@ fn what_operators_stop_stays_so_after_a_restart() {
     assert_eq!(standing(&scene.open(NOW), &scene.other), ACTIVE);
 }
 
-/// The version after one, otherwise equal to it.
+/// An otherwise identical roster with the next version number.
 fn after(body: &RosterBody) -> RosterBody {
     RosterBody {
         version: RosterVersion(body.version.0 + 1),
@@ -312,7 +312,7 @@ fn whoever_asks_for_rosters_gets_the_next_message_and_not_the_whole_chain() {
     assert!(all.len() > ROSTERS_PER_MESSAGE_MAX && membership.next_rosters(RosterVersion(0)) == all[..all.len() - 1]);
 }
 
-/// The other side of a split passes on its whole history: the twin counts although what follows it is refused.
+/// After a network split, the other side sends its whole chain. The conflicting roster counts although its successor is rejected.
 #[test]
 fn a_twin_is_kept_though_its_successor_is_refused() {
     let scene = scene();
@@ -330,7 +330,7 @@ fn a_twin_is_kept_though_its_successor_is_refused() {
     }
 }
 
-/// Hubs compare this instead of everything that they know.
+/// Hubs compare a digest instead of their whole membership state.
 #[test]
 fn a_standing_tells_who_knows_more() {
     let scene = scene();
@@ -346,7 +346,7 @@ fn a_standing_tells_who_knows_more() {
     assert_eq!((ours.standing().kept_out, ours.standing()), (None, scene.open(later).standing()));
 }
 
-/// Both have the same version in force, and only one has heard of twins, one of which removes a hub.
+/// Both hubs have the same version in force, but only one knows of two conflicting rosters, one of which removes a hub.
 #[test]
 fn a_standing_tells_of_twins() {
     let scene = scene();
@@ -361,7 +361,7 @@ fn a_standing_tells_of_twins() {
     assert_eq!((ours.standing(), standing(&theirs, &scene.other)), (theirs.standing(), SUSPENDED));
 }
 
-/// A hub that knows one twin only has to be met with the keys that both know, or it never hears of the resolution.
+/// The handshake with a hub that knows only one of two conflicting rosters must use keys that both know, or it never gets the fix.
 #[test]
 fn a_twin_that_was_set_aside_changes_no_key_of_the_hello() {
     let scene = scene();

@@ -36,7 +36,7 @@ pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
     loop {
         let roster_is_new = tokio::time::timeout(LOOK_PERIOD, rosters.changed()).await.is_ok();
         let gate_is_open = policy.log.writer.status().gate_open;
-        // While the gate was closed the log may have been pulled back from peers.
+        // The log may have been recovered from peers during the start-up check.
         if roster_is_new || gate_is_open != gate_was_open || policy.fault().is_some() {
             let settled = tokio::task::block_in_place(|| settle(&policy));
             let may_ask = roster_is_new || asked.is_none_or(|asked| asked.elapsed() >= ASK_PERIOD);
@@ -71,7 +71,7 @@ pub(super) fn settle_alone(policy: &Policy, alone: &Alone<'_>) -> Result<(), Pol
     if let Err(fault) = &settled {
         let known = policy.in_force.write().fault.replace(fault.clone());
         if known.is_none_or(|known| known.to_string() != fault.to_string()) {
-            tracing::warn!(%fault, "the policy that should be in force is not");
+            tracing::warn!(%fault, "cannot apply the required policy");
         }
     }
     settled
@@ -104,7 +104,7 @@ pub(super) fn log_and_enact(
     }
     let answer = append(policy, &engine, at).map_err(|_| PolicyError::NotLogged)?;
     if !is_durable(&answer) {
-        tracing::warn!(?answer, "a change of the policy is not in the log");
+        tracing::warn!(?answer, "cannot log a policy change");
         if !matches!(answer, AppendAnswer::Unavailable) {
             return Err(PolicyError::NotLogged);
         }
@@ -112,7 +112,7 @@ pub(super) fn log_and_enact(
         policy.in_force.write().fault = Some(PolicyError::Unsure);
         return Err(PolicyError::Unsure);
     }
-    tracing::info!(bundles = ?engine.bundles(), "another policy is in force");
+    tracing::info!(bundles = ?engine.bundles(), "applied a new policy");
     enact(policy, selection, engine);
     Ok(())
 }
@@ -121,7 +121,7 @@ fn enact(policy: &Policy, selection: &Selection, engine: Arc<Engine>) {
     *policy.in_force.write() = InForce { engine, consortium: selection.consortium(), fault: None };
 }
 
-/// A barrier: after every earlier decision and before every later one, in any lane.
+/// Appends the POLICY leaf as a barrier: after every earlier decision and before every later one, in any lane.
 fn append(policy: &Policy, engine: &Engine, at: UnixSeconds) -> Result<AppendAnswer, RandomnessError> {
     let maker = LeafMaker { consortium: &policy.log.consortium, log: &policy.log.id, time: at, urgent: false };
     let leaf = maker.public(&PublicShare::Policy(share(engine)), Binding([0; 32]))?;

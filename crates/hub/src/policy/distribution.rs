@@ -16,11 +16,11 @@ pub(super) async fn fetch(policy: &Policy, network: &NetworkHandle, digest: &Pol
         match network.roster(peer.hub, RosterRequest::Policy(*digest)).await {
             Ok(RosterResponse::Policy(bytes)) => match take(&policy.store, digest, &bytes) {
                 Ok(true) => {
-                    tracing::info!(%digest, hub = %peer.hub, "the consortium's policy bundle has come");
+                    tracing::info!(%digest, hub = %peer.hub, "received the consortium's policy bundle");
                     return true;
                 }
-                Ok(false) => tracing::warn!(%digest, hub = %peer.hub, "a hub gave another policy bundle"),
-                Err(error) => tracing::error!(%error, "a policy bundle cannot be kept"),
+                Ok(false) => tracing::warn!(%digest, hub = %peer.hub, "a hub sent the wrong policy bundle"),
+                Err(error) => tracing::error!(%error, "cannot store a policy bundle"),
             },
             answer => tracing::debug!(%digest, hub = %peer.hub, ?answer, "a hub does not have the policy bundle"),
         }
@@ -63,12 +63,12 @@ pub fn import(policy: &Policy, bundle: &PolicyBundle) -> Result<PolicyDigest, Im
 #[derive(Debug, thiserror::Error)]
 #[error("{}", self.problem())]
 pub enum ImportError {
-    /// Not the officers'.
+    /// The bundle is not of the consortium layer.
     Layer,
-    /// It does not load.
+    /// The bundle does not load.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -77,7 +77,7 @@ impl Diagnostic for ImportError {
     fn problem(&self) -> Problem {
         match self {
             Self::Layer => {
-                Problem::hinted("this is not a consortium bundle", "`cresset policy adopt` takes national policies")
+                Problem::hinted("this is not a consortium bundle", "use `cresset policy adopt` for a national policy")
             }
             Self::Engine(error) => error.problem(),
             Self::Store(error) => error.problem(),

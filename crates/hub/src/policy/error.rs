@@ -1,4 +1,4 @@
-//! Why nothing can be released: the policy that should be in force is not.
+//! Errors that block all releases because the required policy is not in force.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use crate::error::{ErrorKind, ServiceError};
 
-/// What is wrong with the policy, with what to do.
+/// Why the required policy is not in force.
 #[derive(Clone, Debug, Error)]
 #[error("{}", self.problem())]
 pub enum PolicyError {
@@ -60,17 +60,17 @@ impl Diagnostic for PolicyError {
                 "nothing is released without it; is this program up to date?",
             ),
             Self::Changing => {
-                Problem::hinted("another policy is coming into force", "nothing was released; try again in a second")
+                Problem::hinted("the policy is being changed", "nothing was released; try again in a second")
             }
             Self::NotLogged => Problem::hinted(
-                "the policy in force must be logged first, and this log takes no leaf now",
+                "the policy in force must be logged first, and the log does not accept entries now",
                 "nothing was released; `cresset status` says why",
             ),
             Self::Unsure => Problem::hinted(
-                "the disk was too slow for a change of the policy",
-                "nothing was released; it goes on by itself when the disk answers",
+                "timed out writing a policy change to disk",
+                "nothing was released; the hub continues automatically when the disk responds",
             ),
-            Self::Unreadable(error) => error.problem().context("this hub's log does not say which policy was in force"),
+            Self::Unreadable(error) => error.problem().context("cannot read the policy history from this hub's log"),
         }
     }
 }

@@ -12,27 +12,25 @@ use minicbor::{Decode, Encode};
 
 use super::Policy;
 
-/// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
-/// How many of the newest changes are kept.
 const CHANGES_MAX: usize = 1_024;
-/// Digests of three layers, a name and a few numbers each.
+/// Each change has three digests, a name and a few numbers.
 const HISTORY_BYTES_MAX: usize = CHANGES_MAX * 512;
 
-/// A POLICY leaf.
+/// A policy change, as recorded in a POLICY leaf.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Change {
     /// The leaf index; absent while the leaf is queued.
     #[n(0)]
     pub index: Option<LeafIndex>,
-    /// When.
+    /// The time of the change.
     #[n(1)]
     pub at: UnixSeconds,
-    /// In force from then on, baseline first.
+    /// The bundles in force from then on, baseline first.
     #[n(2)]
     pub bundles: Vec<PolicyDigest>,
-    /// What evaluates them.
+    /// The version of the policy engine.
     #[n(3)]
     pub engine: String,
 }
@@ -54,7 +52,7 @@ impl Change {
         self.bundles.get(1..)?.last()
     }
 
-    /// The national bundle, if any. The bundle's own layer decides, or a roster could lift a national policy by naming
+    /// The national bundle, if any. The bundle's own layer decides; otherwise a roster could disable a national policy by naming
     /// it. Rosters are consulted only if this disk lost the bundle.
     pub(super) fn national(&self, policy: &Policy) -> Result<Option<PolicyDigest>, StoreError> {
         let Some(highest) = self.highest() else { return Ok(None) };
@@ -113,7 +111,6 @@ pub(super) fn changed_since(
     Ok((size, false))
 }
 
-/// The logs that this hub has written.
 pub(super) struct Generations {
     /// The newest first.
     pub(super) logs: Vec<LogId>,
@@ -122,7 +119,6 @@ pub(super) struct Generations {
 }
 
 impl Generations {
-    /// All generations up to the current one.
     pub(super) fn until(store: &Store, newest: &LogId) -> Result<Self, StoreError> {
         let mut logs = vec![*newest];
         let mut manifest = store.logs.log(newest)?.manifest;

@@ -1,4 +1,4 @@
-//! The policy of a whole node whose roster or disk changes under it.
+//! Tests the policy of a running node when its roster changes or its disk is restored.
 
 use cresset_policy::{Engine, Layer, PolicyBundle};
 use cresset_protocol::ids::{Binding, LeafIndex};
@@ -49,7 +49,7 @@ async fn no_roster_lifts_a_national_policy() {
     for (named, number) in [(Some(ours), 2), (None, 3)] {
         let body = alone.services.policy.membership.snapshot().roster.body().clone();
         alone.adopt_roster(&alone.roster_with_policy(&body, named)).unwrap();
-        // A fault is kept, and tells the same.
+        // The error is stored, and a publish reports it.
         let _ = settle(&alone.services.policy);
         match named {
             Some(_) => assert!(publish(hub, number).await.unwrap_err().message.contains("not a consortium's")),
@@ -58,7 +58,7 @@ async fn no_roster_lifts_a_national_policy() {
     }
 }
 
-/// The disk is restored: it knows no national policy, and takes a publish before the log comes back with one.
+/// A restored hub accepts a publish before it recovers the part of its log that has a national policy.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
     let alone = TestHub::start(|_| ()).await;

@@ -1,10 +1,9 @@
 //! The policy that this hub decides under, replaced as a whole while it runs.
 //!
-//! Three layers: the baseline of this program, the consortium's bundle that the roster names, and a national one that operators
-//! adopt. The last POLICY leaf of the hub's own log says which of them are in force, for the next start as for an auditor: nothing
-//! is released under any others.
+//! There are three layers: the built-in baseline, the consortium's bundle that the roster names, and a national bundle that
+//! operators adopt. The last POLICY leaf of the local log records which are in force. Nothing is released under any others.
 //!
-//! Whoever decides takes one engine and uses it to the end, so that a decision table names exactly what it was decided with.
+//! Each decision uses one engine from start to finish, so that its decision table names exactly the policy that was applied.
 
 mod change;
 mod distribution;
@@ -75,7 +74,7 @@ impl Policy {
             Ok(InForce { engine: Arc::new(engine), consortium: selection.consortium(), fault })
         };
         let in_force = wanted().or_else(|fault: PolicyError| {
-            tracing::error!(%fault, "the policy that should be in force is not");
+            tracing::error!(%fault, "cannot apply the required policy");
             let (engine, consortium) = selection::last_usable(store, log)?;
             Ok::<_, EngineError>(InForce { engine: Arc::new(engine), consortium, fault: Some(fault) })
         })?;
@@ -92,7 +91,7 @@ impl Policy {
         })
     }
 
-    /// Takes up the policy that the writer has put in force, in a process that only reads. After an error nothing may be served.
+    /// In a read-only process, loads the policy that the writer has put in force. After an error nothing may be served.
     pub fn reload(&self) -> Result<(), PolicyError> {
         let mut reloaded = self.reloaded.lock();
         let (size, has_changed) = history::changed_since(&self.store, &self.log.id, reloaded.take())?;
@@ -147,7 +146,6 @@ impl Policy {
     }
 }
 
-/// Exclusive guard for a policy change.
 type Alone<'a> = RwLockWriteGuard<'a, ()>;
 
 /// Shared guard that keeps the policy unchanged.

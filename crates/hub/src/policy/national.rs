@@ -25,11 +25,11 @@ pub struct Proposal {
     pub policies: String,
 }
 
-/// The result of an operator's order.
+/// The result of a policy change that may need two operators.
 pub enum Ordered<T> {
-    /// Done.
+    /// The change was applied.
     Done(T),
-    /// Another operator must give the same order before this time.
+    /// A second operator must request the same change before this time.
     SecondWord(UnixSeconds),
 }
 
@@ -65,7 +65,7 @@ pub fn adopt(
     if let Some(until) = second_word(policy, &engine, word)? {
         return Ok(Ordered::SecondWord(until));
     }
-    // Store it before the log names it.
+    // Store the bundle before the log refers to it.
     selection::store_national(&policy.store, &bundle.digest(), &bytes)?;
     log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), word.at)?;
     Ok(Ordered::Done(bundle))
@@ -143,14 +143,14 @@ pub enum AdoptionError {
         newest: u64,
     },
     /// These policies are already in force.
-    #[error("just these policies are in force")]
+    #[error("these policies are already in force")]
     Same,
     /// The bundle is too large.
-    #[error("the policies make a bundle of {0} bytes, where {BUNDLE_BYTES_MAX} are allowed")]
+    #[error("the policy bundle has {0} bytes; the limit is {BUNDLE_BYTES_MAX}")]
     TooLarge(usize),
     /// It lifts a second-person rule, and the configuration does not let Unix users approve that.
     UnixUsersDoNotCount,
-    /// There is none.
+    /// There is no national bundle to roll back.
     #[error("no national policy is in force")]
     NothingToTakeBack,
     /// The lower layers or the log are unusable.
@@ -159,7 +159,7 @@ pub enum AdoptionError {
     /// The bundle does not load.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -169,7 +169,7 @@ impl Diagnostic for AdoptionError {
         match self {
             Self::Old { version, newest } => Problem::hinted(
                 format!("version {version} is not newer than {newest}, which was in force"),
-                "`cresset policy rollback` goes back by one",
+                "`cresset policy rollback` restores the previous version",
             ),
             Self::UnixUsersDoNotCount => Problem::hinted(
                 "this drops or changes a rule that requires a second person, and Unix users do not count as \

@@ -8,8 +8,7 @@ use cresset_provenance::{Store, StoreError};
 use super::history::{self, Change};
 use super::{Policy, change};
 
-/// Removes queued publishes that would not follow the POLICY leaf of their decision, so that they are decided again. No
-/// writer may run.
+/// Dequeues publishes that were decided under another policy than the log's, to decide them again. The writer must be paused.
 pub fn take_back(store: &Store, log: &LogId) -> Result<(), StoreError> {
     let mut in_force = history::logged(store, log)?.pop().map(|change| change.bundles);
     let taken = store.take_back_publishes(|entry, table| {
@@ -21,7 +20,10 @@ pub fn take_back(store: &Store, log: &LogId) -> Result<(), StoreError> {
         decided.is_none_or(|decided| in_force.as_ref() == Some(&decided.bundles))
     })?;
     if taken > 0 {
-        tracing::warn!(publishes = taken, "decided under another policy than the log's: they are decided on anew");
+        tracing::warn!(
+            publishes = taken,
+            "some queued publishes were decided under an outdated policy; deciding them again"
+        );
     }
     Ok(())
 }

@@ -28,23 +28,20 @@ impl Selection {
         std::iter::once(PolicyBundle::baseline()).chain(above).collect()
     }
 
-    /// Whether these are the digests of its bundles.
     pub(super) fn is(&self, digests: &[PolicyDigest]) -> bool {
         self.bundles().iter().map(PolicyBundle::digest).eq(digests.iter().copied())
     }
 
-    /// Builds the engine.
     pub(super) fn engine(&self) -> Result<Engine, EngineError> {
         Engine::with_bundles(&self.bundles())
     }
 
-    /// The digest of the consortium's bundle.
     pub(super) fn consortium(&self) -> Option<PolicyDigest> {
         self.consortium.as_ref().map(PolicyBundle::digest)
     }
 }
 
-/// The consortium's bundle as the roster names it, the national one as the log does.
+/// The required bundles: the consortium's from the roster, and the national one from the log.
 pub(super) fn wanted(store: &Store, log: &LogId, membership: &Membership) -> Result<Selection, PolicyError> {
     Ok(Selection { consortium: consortium(store, membership)?, national: national(store, log, membership)? })
 }
@@ -56,7 +53,6 @@ pub(super) fn is_logged(store: &Store, log: &LogId, engine: &Engine) -> Result<b
     Ok(changes.last().is_some_and(is_it))
 }
 
-/// The bundle that the roster names.
 pub(super) fn consortium(store: &Store, membership: &Membership) -> Result<Option<PolicyBundle>, PolicyError> {
     let Some(digest) = membership.snapshot().roster.body().policy else { return Ok(None) };
     match stored(store, &digest)? {
@@ -72,7 +68,7 @@ fn national(store: &Store, log: &LogId, membership: &Membership) -> Result<Optio
     let Some(highest) = change.as_ref().and_then(Change::highest) else { return Ok(None) };
     match stored(store, highest)? {
         Some(bundle) => Ok(Some(bundle).filter(|bundle| bundle.layer == Layer::National)),
-        // Other hubs have it if it is the consortium's, but being named by a roster does not prove that.
+        // A roster names the bundle, so try to fetch it from peers. That alone does not prove that it is not national.
         None if membership.names_policy(highest) => Err(PolicyError::ConsortiumMissing(*highest)),
         None => Err(PolicyError::NationalMissing(*highest)),
     }
@@ -115,7 +111,7 @@ pub(super) fn store_national(store: &Store, digest: &PolicyDigest, bytes: &[u8])
     store.policies.put_policy(digest, bytes)
 }
 
-/// Stores the national bundles that have come back from the journal.
+/// Stores the national bundles that were restored from the journal.
 pub(crate) fn reinstate_bundles(store: &Store) -> Result<(), StoreError> {
     for (_, bytes) in store.cursors.cursors_from(NATIONAL, "", usize::MAX)? {
         if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {

@@ -50,7 +50,7 @@ fn leaf(log: &LogId, version: u64) -> NewLeaf {
     maker.public(&PublicShare::Policy(share(&engine)), Binding([0; 32])).unwrap()
 }
 
-/// A hub whose log does not grow yet must not go back, after a restart, to the policy before the one that waits.
+/// A restart must not revert a policy change that is queued but not yet logged.
 #[test]
 fn the_history_has_what_waits_for_the_writer_and_what_is_logged() {
     let directory = tempfile::tempdir().unwrap();
@@ -68,7 +68,7 @@ fn the_history_has_what_waits_for_the_writer_and_what_is_logged() {
     assert_eq!(seen(), [(Some(0), 1), (Some(1), 2)]);
 }
 
-/// The next generation of a log begins on a disk that has the one before, has a part of it, or has lost it.
+/// A new log generation starts on a disk that has all, part or none of the previous generation.
 #[test]
 fn a_new_generation_goes_on_with_the_national_policy_and_never_silently_without() {
     let directory = tempfile::tempdir().unwrap();
@@ -120,7 +120,7 @@ fn paused_log(directory: &std::path::Path) -> (Arc<Store>, LogId, LogWriter) {
         log,
         origin,
         keys: vec![SigningPeriod { period: LogKeyPeriod::from_the_start(log_keys), names }],
-        // Alone it needs nobody's word to sign.
+        // A single hub signs without waiting for peers.
         active_hubs: 1,
         pace: Pace { normal_interval_ms: 1, ..Pace::default() },
         fence_dir: directory.join("fence"),

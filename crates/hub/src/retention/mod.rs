@@ -26,11 +26,10 @@ use crate::withdrawal::{Class, Destruction, Order, Withdrawals};
 
 /// Names of the schedule's rows: this prefix, the time in 20 digits, a slash and the UUID.
 const DUE: &str = "retention/due/";
-/// Objects that are destroyed together.
 const BATCH: usize = 256;
 /// Pause before an object is tried again, because of a legal hold or an error.
 const RETRY_S: u64 = 60;
-/// How often new versions and the schedule are looked at. With nothing to do, that reads three rows.
+/// How often new versions and the schedule are checked. An idle check reads three rows.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Enforces destroy-by times.
@@ -38,18 +37,16 @@ pub struct Retention {
     publisher: Arc<Publisher>,
     withdrawals: Arc<Withdrawals>,
     follower: Follower,
-    /// When objects under review, which are not in the change feed, were last looked at.
+    /// When the objects under review were last checked. They are not in the change feed.
     reviewed: parking_lot::Mutex<Option<UnixSeconds>>,
 }
 
 impl Retention {
-    /// Builds the service from its dependencies.
     pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
         let follower = Follower::new(publisher.catalog.clone(), "retention");
         Self { publisher, withdrawals, follower, reviewed: parking_lot::Mutex::default() }
     }
 
-    /// Runs until it is dropped.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
             match tokio::task::block_in_place(|| self.pass()) {
@@ -83,7 +80,7 @@ impl Retention {
             objects
         });
         for uuid in again {
-            // Spread out, so that one object that always fails does not keep the same others waiting.
+            // Add jitter, so that an object that always fails does not keep blocking the same batch.
             let spread = uuid.0.last().map_or(0, |byte| u64::from(*byte) % 16);
             self.schedule(&uuid, UnixSeconds(now.0 + RETRY_S - spread))?;
         }
@@ -145,7 +142,7 @@ impl Retention {
             });
             expired.extend(records);
         }
-        // First, because an own copy is destroyed only once the log has taken that.
+        // Hide first, because this hub's own copy is destroyed only after the destruction is logged.
         expired.iter().try_for_each(|record| self.withdrawals.hide(record))?;
         let outcomes = self.withdrawals.destroy(&expired, EraseCause::Retention)?;
         let held = expired.iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, Destruction::Held(_)));
@@ -153,17 +150,18 @@ impl Retention {
         Ok(again)
     }
 
-    /// What the owner does when the current version of its object expires. Returns whether its earlier versions go too.
+    /// Handles the expiry of the current version of this hub's own object. Returns whether earlier versions must be destroyed too.
     ///
-    /// If only some units have expired, the rest is published again. Earlier versions with a later time, or none, are withdrawn:
-    /// holders destroy a version only by its own marking, or one empty version could wipe an object without the limit on withdrawals.
+    /// If only some units have expired, the rest is republished. Earlier versions with a later or no expiry are withdrawn
+    /// explicitly: holders destroy a version only by its own marking, or else one expired version could bypass the limit on
+    /// withdrawals.
     fn end_own(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
         let publisher = &*self.publisher;
         let current = publisher.catalog.current(uuid)?.live();
         let Some(current) = current.filter(|record| record.origin == publisher.me && is_expired(record, now)) else {
             return Ok(false);
         };
-        // It goes as a whole, like a received one. Its origin publishes the rest.
+        // An imported object is destroyed whole, like a received one. Its origin republishes the rest.
         if publisher.catalog.is_imported(uuid)? {
             return Ok(false);
         }
@@ -175,7 +173,7 @@ impl Retention {
                 false => Edit::Keep,
             });
             if let Err(error) = rest.and_then(|rest| rest.publish(publisher, None)) {
-                // It is the only copy of the rest, and policy hides the expired units meanwhile.
+                // Keep the object and retry: it is the only copy of the rest, and policy hides the expired units meanwhile.
                 if error.kind != ErrorKind::Invalid {
                     return Err(error);
                 }

@@ -1,4 +1,4 @@
-//! The task runs in the test hub, whose clock the tests move.
+//! Tests the retention task in a test hub with a manual clock.
 
 use serde_json::{Value, json};
 

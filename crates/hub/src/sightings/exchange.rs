@@ -1,8 +1,8 @@
-//! Between hubs: whoever has an attribute learns that it was seen, and nobody else hears of it.
+//! Forwards a sighting to the hubs that hold the sighted attribute, and to no others.
 //!
-//! Only its owner knows who got which attribute of an event. So a hub tells the owner, and nobody else, what was seen of another's event;
-//! and the owner tells those who have the attribute, without naming who saw it. What goes out is an object like any other: release
-//! policy decides on each sighting under the marking of its attribute. TLP:AMBER+STRICT and TLP:RED stay where they are.
+//! Only an event's owner knows who received which attribute. So a hub reports sightings to the owner alone, who forwards them
+//! without naming the reporter. Sightings travel as an ordinary object, and release policy decides on each under its attribute's
+//! marking. Sightings of TLP:AMBER+STRICT and TLP:RED attributes are never sent.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -28,9 +28,7 @@ use crate::order::PublishOrder;
 use crate::publish::history::Published;
 use crate::publish::{self, Outcome};
 
-/// How long sightings are batched.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Sightings per batch.
 const DUE_MAX: usize = 10_000;
 /// Distinct audiences for sightings per hour. Each may cost an audience key, and most of those are reserved for alerts.
 const CIRCLES_MAX: usize = 16;
@@ -48,8 +46,8 @@ pub async fn run(service: Arc<Sightings>) {
         let told = move || tell(&work, &mut circles.lock());
         match tokio::task::spawn_blocking(told).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "sightings wait, and are tried again"),
-            Err(_) => tracing::error!("telling other hubs of sightings stopped unexpectedly"),
+            Ok(Err(error)) => tracing::warn!(%error, "cannot forward sightings; retrying later"),
+            Err(_) => tracing::error!("forwarding sightings stopped unexpectedly"),
         }
     }
 }
@@ -71,7 +69,6 @@ impl RecentAudiences {
     }
 }
 
-/// The recipients of a batch of sightings.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Audience {
     hubs: BTreeSet<HubId>,
@@ -131,7 +128,7 @@ fn send(service: &Sightings, audience: &Audience, all: &[(SightingName, MarkedSi
         match outcome {
             Outcome::Published(published) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
             Outcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
-            Outcome::Refused(_, error) => tracing::warn!(%error, "sightings stay at this hub"),
+            Outcome::Refused(_, error) => tracing::warn!(%error, "cannot release sightings; they stay at this hub"),
             Outcome::Published(_) | Outcome::Unreleased(_) => {}
         }
     }
@@ -157,14 +154,14 @@ impl Reach {
         };
         match reach {
             Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Integrity) => {
-                tracing::warn!(event = %event.hyphenated(), %error, "other hubs do not hear of sightings of this event");
+                tracing::warn!(event = %event.hyphenated(), %error, "cannot forward the sightings of this event");
                 Ok(Self::default())
             }
             reach => reach,
         }
     }
 
-    /// Every hub that was given an attribute is told.
+    /// For this hub's own event, sightings go to every hub that received the attribute.
     fn of_own(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
         let published = Published::find(&service.publisher, event)?;
         let given: Vec<(HubId, BTreeSet<u32>)> = published
@@ -179,7 +176,7 @@ impl Reach {
         Ok(Self { is_own: true, attributes: attributes(&published.units, with) })
     }
 
-    /// Only the owner is told: this hub does not know who else has the attribute.
+    /// For another hub's event, sightings go only to the owner: this hub does not know who else has the attribute.
     fn of_others(service: &Sightings, record: &ObjectRecord) -> Result<Self, ServiceError> {
         let view =
             stored_view::open(&service.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the event"))?;

@@ -29,17 +29,15 @@ pub use summary::Sighted;
 pub(crate) use summary::compact;
 pub use visible::VisibleSighting;
 
-/// Forwards sightings to the hubs that hold what was seen.
+/// Stores and reads sightings, and forwards them to the hubs that hold the sighted attributes.
 pub struct Sightings {
     /// This hub.
     pub me: HubId,
-    /// The database.
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
     /// The local log.
     pub log: Arc<LocalLog>,
-    /// The stored objects.
     pub(crate) catalog: Arc<Catalog>,
     /// Publishes objects of this hub.
     pub publisher: Arc<Publisher>,
@@ -47,7 +45,6 @@ pub struct Sightings {
 }
 
 impl Sightings {
-    /// Builds the service from its dependencies.
     pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, publisher: Arc<Publisher>) -> Self {
         let store = log.store.clone();
         let membership = log.membership.clone();
@@ -74,7 +71,7 @@ pub fn find(store: &Store, name: &SightingName) -> Result<Option<Reported>, Stor
     store.sightings.sighting(name)?.map(|row| Reported::from_row(&row)).transpose()
 }
 
-/// The sightings in an object of another hub; none if it is something else.
+/// Extracts the sightings from a received object. Empty if it is not a batch of sightings.
 pub fn received(hub: HubId, now: UnixSeconds, view: &VerifiedView) -> Vec<Reported> {
     let marked = sightings::read(view).unwrap_or_default();
     let reported = marked.into_iter().map(|marked| Reported {

@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 
 use crate::access::AccountId;
 
-/// Encoded sighting: its marking is the largest part.
+/// The size limit of an encoded sighting. Its marking is the largest part.
 const ROW_BYTES_MAX: usize = 1 << 20;
 
 /// A sighting and where it comes from.
@@ -18,19 +18,19 @@ const ROW_BYTES_MAX: usize = 1 << 20;
 pub struct Reported {
     /// The sighting.
     pub sighting: Sighting,
-    /// When it came here.
+    /// When it was stored at this hub.
     pub stored: UnixSeconds,
     /// Who reported it.
     pub reporter: Reporter,
-    /// For whom it decides if it reports a false positive or an expiry.
+    /// Whom it applies to, if it reports a false positive or an expiry.
     pub authority: Authority,
 }
 
-/// For whom a false-positive or expiry sighting takes a value out of detection.
+/// The accounts for which a false-positive or expiry sighting excludes a value from detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Authority {
-    /// Nobody: it comes from another hub, or a server has passed it on for whoever uses that.
+    /// Nobody: the sighting comes from another hub, or was relayed by a server for its users.
     #[n(0)]
     None,
     /// The reporter's organisation.
@@ -54,7 +54,7 @@ pub enum Reporter {
         /// Its organisation.
         #[n(1)]
         organisation: ObjectUuid,
-        /// What saw it, in the organisation's own words. Never leaves this hub: nobody marked it.
+        /// The organisation's name for the sensor or source. It has no marking, so it never leaves this hub.
         #[n(2)]
         source: String,
     },
@@ -64,10 +64,10 @@ pub enum Reporter {
         /// The hub.
         #[n(0)]
         hub: HubId,
-        /// What it said about handling.
+        /// The marking that the hub gave the sighting.
         #[n(1)]
         marking: Marking,
-        /// Whether it passed on what yet another hub reported.
+        /// Whether the hub forwarded a third hub's report.
         #[n(2)]
         is_passed_on: bool,
     },
@@ -111,7 +111,7 @@ impl Reported {
             authority: Some(self.authority),
         };
         let reporter = match &self.reporter {
-            // A quota of their own, or an organisation's sensors would push out the false positives that it has reported.
+            // False positives and expiries get a separate quota, so that an organisation's sensors cannot evict them.
             Reporter::Account { organisation, .. } if kind != SightingKind::Seen => organisation.0.map(|byte| !byte),
             Reporter::Account { organisation, .. } => organisation.0,
             Reporter::Hub { hub, .. } => hub.0,
@@ -119,7 +119,6 @@ impl Reported {
         NewSighting { name: self.name(), reporter, seen, sighting: codec::encode(&row) }
     }
 
-    /// Decodes a stored row.
     pub(super) fn from_row(bytes: &[u8]) -> Result<Self, StoreError> {
         let row = codec::decode::<Row>(bytes, ROW_BYTES_MAX).ok();
         let sighting = row.and_then(|Row { uuid, event, attribute, seen, kind, stored, reporter, authority }| {

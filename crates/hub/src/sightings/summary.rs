@@ -1,4 +1,4 @@
-//! What the sightings of an attribute add up to, for the decision whether it is fit for detection.
+//! Summarises an attribute's sightings, to decide whether it is fit for detection.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,9 +12,9 @@ use crate::access::{ObjectHandle, Principal, Reader};
 /// The sightings of one attribute that count for one reader: the newest of each kind in POSIX seconds, or 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sighted {
-    /// By anybody whose sighting the reader may see.
+    /// The newest sighting that the reader may see.
     pub(crate) seen: u32,
-    /// This and the following are by the reader's organisation or the hub's own.
+    /// Like `expired`, counts only reports by the reader's organisation or the hub's own.
     pub(crate) false_positive: u32,
     pub(crate) expired: u32,
 }
@@ -27,7 +27,7 @@ pub(super) struct Disputed {
     objects: BTreeSet<ObjectUuid>,
 }
 
-/// A time in the four bytes that a cached entry has for it, which last until 2106.
+/// Converts a time to 32 bits for caching. Saturates in 2106.
 pub(crate) fn compact(seconds: u64) -> u32 {
     seconds.try_into().unwrap_or(u32::MAX)
 }
@@ -55,7 +55,7 @@ impl Sightings {
         for reported in &all {
             let stated = reported.sighting.seen;
             let is_binding = binds(reported, reader.principal());
-            // Only an expiry can lie ahead: any other date in the future would outrank all later sightings.
+            // Only an expiry may be dated in the future. Any other future date would outrank all later sightings.
             let past = compact(stated.min(reported.stored).0).max(1);
             let mut one = Sighted::default();
             match reported.sighting.kind {
@@ -103,13 +103,11 @@ impl Sighted {
         self.expired = self.expired.max(other.expired);
     }
 
-    /// Whether it can take a value out of detection.
     pub(crate) fn is_dispute(self) -> bool {
         self.false_positive > 0 || self.expired > 0
     }
 }
 
-/// Whether a false-positive or expiry sighting of this reporter decides for a principal.
 fn binds(reported: &Reported, principal: &Principal) -> bool {
     match (reported.authority, &reported.reporter) {
         (Authority::Hub, Reporter::Account { .. }) => true,

@@ -1,4 +1,4 @@
-//! Who hears of a sighting, with a whole node behind it.
+//! Tests which hubs receive a sighting, on a whole node.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +57,7 @@ fn by_account() -> Reporter {
     Reporter::Account { account: AccountId::generate().unwrap(), organisation: ObjectUuid([9; 16]), source }
 }
 
-/// Tells other hubs; gives who heard of how many sightings.
+/// Forwards the due sightings, and returns how many each country received.
 fn told(service: &Sightings) -> BTreeSet<(String, usize)> {
     let is_batch = |record: &ObjectRecord| record.format == SIGHTINGS_MEDIA_TYPE;
     let batches = || -> BTreeSet<ObjectUuid> {
@@ -95,7 +95,7 @@ async fn hubs_hear_of_what_they_have() {
     assert_eq!(told(service), countries(&[("EE", 2), ("LU", 2)]));
     store(vec![seen(1, by_account())]);
     assert_eq!(told(service), countries(&[("LU", 1)]));
-    // Stricter content stays here, and so does what nobody has.
+    // Sightings of stricter or unknown attributes are not forwarded.
     store(vec![seen(2, by_account()), seen(3, by_account()), seen(9, by_account())]);
     assert_eq!(told(service), countries(&[]));
     assert_eq!(of_event(&service.store, &EVENT).unwrap().len(), 6);
@@ -109,16 +109,16 @@ async fn the_owner_passes_on_what_the_community_may_know() {
         |tlp| Reporter::Hub { hub: hub(service, "LU"), marking: Marking::new(tlp), is_passed_on: false };
     add(&service.store, &[seen(0, of_luxembourg(Tlp::Green)), seen(1, of_luxembourg(Tlp::Amber))]).unwrap();
     assert_eq!(told(service), countries(&[("EE", 1), ("LU", 1)]));
-    // Estonia never had what is TLP:AMBER, and can have seen nothing of it.
+    // Estonia never received the TLP:AMBER attribute, so its sighting is not forwarded.
     let estonia = Reporter::Hub { hub: hub(service, "EE"), marking: Marking::new(Tlp::Green), is_passed_on: false };
     add(&service.store, &[seen(1, estonia)]).unwrap();
     assert_eq!(told(service), countries(&[]));
-    // Not if its reporter said that it is for this hub alone.
+    // A sighting that its reporter marked TLP:AMBER is not forwarded.
     add(&service.store, &[seen(0, of_luxembourg(Tlp::Amber))]).unwrap();
     assert_eq!(told(service), countries(&[]));
 }
 
-/// Sightings leave most audience keys of an hour to alerts.
+/// Sightings must leave most of the hourly quota of audience keys for alerts.
 #[test]
 fn few_sets_of_hubs_hear_of_sightings_within_an_hour() {
     let mut circles = RecentAudiences::default();

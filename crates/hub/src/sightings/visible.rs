@@ -65,7 +65,7 @@ impl Sightings {
         self.store_as(principal, authority, seen)
     }
 
-    /// [`Self::report`] for sightings that a server passes on from organisations unknown here. They take nothing out of detection.
+    /// Like [`Self::report`], for sightings that a server relays from unknown organisations. They exclude nothing from detection.
     pub fn relay(&self, principal: &Principal, seen: Vec<(Sighting, String)>) -> Result<Vec<Reported>, StoreError> {
         self.store_as(principal, Authority::None, seen)
     }
@@ -91,8 +91,8 @@ impl Sightings {
         Ok(reported)
     }
 
-    /// Removes the first sighting of the principal's organisation among those from `from` on whose UUIDs `accepts`. Returns whether there
-    /// was one.
+    /// Scans from `from` while `accepts` holds, and removes the first sighting that the principal may remove. Returns whether it
+    /// did.
     pub fn remove_own(
         &self,
         principal: &Principal,
@@ -111,7 +111,7 @@ impl Sightings {
     }
 }
 
-/// A false positive that binds the whole hub may come from the control socket or a connector, which cannot delete it.
+/// The hub's own accounts may remove any hub-wide false positive: the control socket or connector that added it cannot.
 fn may_remove(principal: &Principal, reported: &Reported) -> bool {
     let binds_hub = reported.authority == Authority::Hub && reported.sighting.kind != SightingKind::Seen;
     is_own(principal, reported) || (binds_hub && principal.client.kind.is_own())

@@ -1,4 +1,4 @@
-//! Declares this country's sites to the other hubs, and keeps the guard current with theirs.
+//! Declares this country's sites to the other hubs so that they are never blocked, and loads the other hubs' declarations.
 
 #[cfg(test)]
 mod tests;
@@ -22,14 +22,13 @@ use crate::publish::history::Published;
 use crate::publish::{self, Outcome, PublishError, Publisher};
 use crate::suppression::Needle;
 
-/// One number stays free for the notice to hubs that do not get the later version.
+/// Leaves one version number free for the notice to hubs that do not get the later version.
 const VERSION_STEP: u64 = 2;
-/// Lets a burst of new objects cost one look for declarations.
+/// Coalesces a burst of new objects into one reload.
 const RELOAD_PAUSE: Duration = Duration::from_millis(500);
-/// How often to check whether other hubs should have this hub's declaration now.
 const RESEND_PERIOD: Duration = Duration::from_secs(30);
 
-/// This hub's declaration. Its methods block.
+/// Publishes this hub's site declaration. Its methods block.
 pub struct Sites {
     publisher: Arc<Publisher>,
     /// Held from reading the declaration until its next version is stored.
@@ -41,13 +40,13 @@ impl Sites {
         Self { publisher, changing: Mutex::new(()) }
     }
 
-    /// Adds sites; none if one of them is invalid. Returns the number of other hubs that get the declaration.
+    /// Adds sites, or fails without a change if one is invalid. Returns the number of hubs that receive the declaration.
     pub fn declare(&self, values: &[String]) -> Result<usize, ServiceError> {
         let added = canonical(values)?;
         self.change(|sites| Ok(sites | &added)).map(|recipients| recipients.len())
     }
 
-    /// Removes sites; none if one of them is not declared. Returns the number of other hubs that get the declaration.
+    /// Removes sites, or fails without a change if one is not declared. Returns the number of hubs that receive the declaration.
     pub fn retract(&self, values: &[String]) -> Result<usize, ServiceError> {
         let removed = canonical(values)?;
         self.change(|sites| match removed.difference(sites).next() {
@@ -134,7 +133,7 @@ impl Sites {
             if let Err(error) = block_in_place(|| self.publisher.benign.reload_declarations()) {
                 tracing::warn!(%error, "cannot read the declared sites");
             }
-            // The catalog, which sends, lives as long as this service.
+            // The sender is the catalog, which lives as long as this service.
             let _ = changes.changed().await;
             tokio::time::sleep(RELOAD_PAUSE).await;
         }

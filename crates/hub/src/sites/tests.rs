@@ -26,12 +26,12 @@ fn values(text: &str) -> Vec<String> {
 }
 
 fn deliver(from: &Services, to: &Services) {
-    // Twice, because a view waits for the withdrawals before it.
+    // Replicate twice, because a view is not admitted until earlier withdrawals are applied.
     (0..2).for_each(|_| replicate(from, to));
     to.publisher.benign.reload().unwrap();
 }
 
-/// Those of the values that the hub guards.
+/// The subset of `values` that the hub treats as benign.
 fn guarded(hub: &Services, values: &str) -> String {
     let guard = hub.publisher.benign.guard();
     Vec::from_iter(values.split_whitespace().filter(|value| guard.check(&Observable::read(value)).is_some())).join(" ")

@@ -15,7 +15,6 @@ use crate::lifecycle::renewal::connection_keys;
 use crate::membership::Membership;
 use crate::state::data_dir::{DataDir, wrapping_key};
 
-/// What identifies this hub to others.
 pub(super) struct Credentials {
     pub(super) me: HubId,
     pub(super) data_dir: DataDir,
@@ -34,7 +33,6 @@ impl Credentials {
         Ok(Self { me, data_dir, membership: Arc::new(membership), chain })
     }
 
-    /// Listens and dials.
     pub(super) fn connect(
         &self,
         config: &HubConfig,

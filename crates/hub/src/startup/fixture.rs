@@ -1,4 +1,4 @@
-//! A whole node for tests: real files, keys in files, a roster of three hubs of which no other runs, and a clock that tests move.
+//! A whole node for tests, with real files, a file key store, a roster of three hubs, and a manual clock.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -108,12 +108,12 @@ impl TestConsortium {
         self.now.fetch_add(seconds, Ordering::SeqCst);
     }
 
-    /// The file of the roster that officers make after this one, otherwise equal to it.
+    /// The signed file of an otherwise identical roster with the next version number.
     pub fn roster_after(&self, body: &RosterBody) -> Vec<u8> {
         self.roster_with_policy(body, body.policy)
     }
 
-    /// The same, with another policy bundle of the consortium.
+    /// Like [`Self::roster_after`], with another consortium policy bundle.
     pub(crate) fn roster_with_policy(&self, body: &RosterBody, policy: Option<PolicyDigest>) -> Vec<u8> {
         let next = RosterBody {
             version: RosterVersion(body.version.0 + 1),
@@ -145,7 +145,7 @@ impl TestConsortium {
         RosterFile { rosters: vec![sign(&self.officer, &self.founding, body)] }.to_bytes()
     }
 
-    /// The same with these partners.
+    /// Like [`Self::signed_roster`], with these partners.
     pub fn signed_roster_with_partners(&self, body: &RosterBody, partners: &Partners) -> Vec<u8> {
         let bytes = partners.append_to(&codec::encode(body)).unwrap();
         RosterFile { rosters: vec![sign_bytes(&self.officer, &self.founding, body.version, bytes)] }.to_bytes()
@@ -165,7 +165,7 @@ impl TestHub {
         Self::run(TestConsortium::found(configure), Formats::default()).await
     }
 
-    /// The same with these formats.
+    /// Like [`Self::start`], with these formats.
     pub async fn start_with(formats: Formats) -> Self {
         Self::run(TestConsortium::found(|_| ()), formats).await
     }
@@ -177,7 +177,7 @@ impl TestHub {
         hub
     }
 
-    /// The same with a change to its files in between. It does not wait for the log, which may need peers then.
+    /// Restarts the hub, calling `change` while it is stopped. Does not wait for the log, which may then need peers.
     pub async fn restart_after(self, change: impl FnOnce()) -> Self {
         let formats = self.services.catalog.formats.clone();
         self.services.stop().await;
@@ -232,12 +232,12 @@ impl Drafts for NoDrafts {
     }
 }
 
-/// Hands a hub the grants and views of another one's log, as replication does. Gives what became of those with an object.
+/// Delivers one hub's grants and views to another, as replication does. Returns the outcome for each view.
 pub fn replicate(from: &Services, to: &Services) -> Vec<Disposition> {
     replicate_since(from, to, 0)
 }
 
-/// The same for the leaves from an index on.
+/// Like [`replicate`], starting at leaf `first`.
 pub fn replicate_since(from: &Services, to: &Services, first: u64) -> Vec<Disposition> {
     let log = from.log.id;
     let store = &from.log.store;
@@ -255,14 +255,14 @@ pub fn replicate_since(from: &Services, to: &Services, first: u64) -> Vec<Dispos
     dispositions
 }
 
-/// Waits until the log has its first signature and takes leaves.
+/// Waits until the log has its first signature and accepts leaves.
 pub async fn until_signed(log: &LocalLog) {
     let begins = async {
         while !log.writer.status().gate_open || log.writer.status().signed.is_none() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), begins).await.expect("its log does not begin");
+    tokio::time::timeout(Duration::from_secs(30), begins).await.expect("the log was not signed in time");
 }
 
 fn config(directory: &std::path::Path, country: &str) -> HubConfig {
@@ -274,7 +274,7 @@ fn config(directory: &std::path::Path, country: &str) -> HubConfig {
     config
 }
 
-/// Makes a hub's files, and its certificate for the one that will run.
+/// Creates a hub's files and certificate.
 fn enrol(
     own: &HubConfig,
     directory: &std::path::Path,
@@ -331,7 +331,7 @@ fn sign_bytes(officer: &FileKeyStore, founding: &RosterBody, version: RosterVers
     SignedRoster::new(bytes, vec![RosterSignature { role: "officer-1".into(), signatures }])
 }
 
-/// An event as its owner sees it, whole: share and payload.
+/// The share and payload of a complete MISP event.
 pub fn view_of(event: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let object = MispFormat.parse(event).unwrap();
     let tree = AttributeTree::build(&object, AttributeSeed::new([7; 32])).unwrap();
@@ -341,7 +341,7 @@ pub fn view_of(event: &[u8]) -> (Vec<u8>, Vec<u8>) {
     (share, tree.full_view().to_bytes())
 }
 
-/// The same as the store keeps it.
+/// A complete MISP event in its stored form.
 pub fn stored_view_of(event: &[u8]) -> Zeroizing<Vec<u8>> {
     let (share, payload) = view_of(event);
     let mut stored = Vec::new();
@@ -352,7 +352,7 @@ pub fn stored_view_of(event: &[u8]) -> Zeroizing<Vec<u8>> {
 
 /// The catalog's counters once the background tasks have read what was stored, so that a difference is the caller's own work.
 pub async fn settled_counters(catalog: &crate::catalog::Catalog) -> crate::catalog::Counters {
-    /// Longer than any of them lets changes gather.
+    /// Longer than any background task waits to batch changes.
     const QUIET: std::time::Duration = std::time::Duration::from_millis(2_500);
     loop {
         let before = catalog.counters();

@@ -1,4 +1,4 @@
-//! A format that the hub's code has never heard of goes all the way: from one hub's publisher to another hub's reader.
+//! Tests a format unknown to the hub's code end to end, from one hub's publisher to another hub's reader.
 
 mod answers;
 mod bulletin;
@@ -96,7 +96,7 @@ async fn a_second_format_is_published_redacted_received_searched_and_read() {
     publish(&origin, &document(1, "TLP:GREEN")).await;
     assert_eq!(replicate(&origin.services, &peer), [Disposition::Admitted]);
 
-    // Gone are the issuer, the field without a role, the TLP:AMBER finding and the remark that repeats it.
+    // The issuer, the field without a role, the TLP:AMBER finding and the remark that repeats it are removed.
     let expected = json!({
         "id": ID, "revision": 1, "headline": "Beacons in the energy sector", "handling": "TLP:GREEN", "anonymous": true,
         "findings": [
@@ -122,7 +122,7 @@ async fn a_second_format_is_published_redacted_received_searched_and_read() {
     assert_eq!(found(&at_peer, value(RESTRICTED_HOST)), 0);
     assert_eq!(found(&at_origin, value(RESTRICTED_HOST)), 1);
 
-    // A stricter version takes it away again.
+    // A stricter version revokes the peer's access.
     publish(&origin, &document(3, "TLP:AMBER")).await;
     assert_eq!(replicate(&origin.services, &peer), [Disposition::Known, Disposition::Admitted]);
     assert_eq!(read(&at_peer, &formats), Some(json!({})));

@@ -72,16 +72,15 @@ const WRITER_EVENTS_MAX: usize = 1_024;
 const SEEN_NOTES_MAX: usize = 64;
 /// How long the start waits for the data key check; in a large store it continues in the background.
 const KEY_CHECK_WAIT: Duration = Duration::from_secs(2);
-/// How often envelopes past their retention and expired audience keys are looked for.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
 const EXPIRED_PER_ROUND: usize = 4_096;
-/// How long a stopping node waits for its database to close, and how often it looks.
+/// How long a stopping node waits for its database to close.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 const CLOSE_LOOK_PERIOD: Duration = Duration::from_millis(20);
 
-/// What the node prepares for the hub, besides its configuration.
+/// The dependencies that the node passes to the hub, besides its configuration.
 pub struct Setup {
-    /// Where its state is.
+    /// The storage back end.
     pub backend: Backend,
     /// The keys of the hub.
     pub keys: Arc<dyn KeyStore>,
@@ -89,21 +88,21 @@ pub struct Setup {
     pub clock: Clock,
     /// The formats that the hub reads and writes.
     pub formats: Formats,
-    /// What is looked for in objects before they are decided on.
+    /// The detectors that scan objects before policy decides.
     pub detectors: Detectors,
     /// Quality checks before a release.
     pub checks: Checks,
-    /// What accounts of the gateways are working on.
+    /// The unpublished drafts of gateway accounts.
     pub drafts: Arc<dyn Drafts>,
 }
 
 /// The services of a running hub. Only the code that wires them holds this value; everything else gets the services that it needs.
 pub struct Services {
-    /// Where the hub's state is.
+    /// The storage back end.
     pub backend: Backend,
-    /// The database, past all policy: for the node and the control API, and never for a feature.
+    /// Direct database access that bypasses policy. For the node and the control API, never for a feature.
     pub store: Arc<Store>,
-    /// The folder of the accounts. The journal sees only what is written through this value.
+    /// The directory of the accounts. The journal sees only what is written through this value.
     pub accounts_folder: Folder,
     /// The local log.
     pub log: Arc<LocalLog>,
@@ -117,7 +116,7 @@ pub struct Services {
     pub publisher: Arc<Publisher>,
     /// Withdrawals, destruction and legal holds.
     pub withdrawals: Arc<Withdrawals>,
-    /// What came by transfer.
+    /// Imports from partner consortia.
     pub imports: Arc<Imports>,
     /// Requests of data subjects.
     pub subjects: Arc<Subjects>,
@@ -131,7 +130,7 @@ pub struct Services {
     pub sync: Arc<Replicator>,
     /// Key rotation, recovery and leaving.
     pub lifecycle: Arc<Lifecycle>,
-    /// How far replication is.
+    /// The progress of replication.
     pub replication: watch::Receiver<ReplicationStatus>,
     /// Microseconds that the last signature pair took.
     pub sign_us: Arc<AtomicU64>,
@@ -139,7 +138,6 @@ pub struct Services {
     pub tasks: Supervisor,
 }
 
-/// The ends of the services' channels that belong to background tasks.
 struct Channels {
     writer_events: mpsc::Receiver<WriterEvent>,
     seen_notes: mpsc::Receiver<SeenNote>,
@@ -168,7 +166,7 @@ impl Services {
         let secret = data_dir.pseudonym_key(&*keys)?;
         if Journal::new(&config.fence_dir(), &secret, folders.into(), setup.clock.clone())?.attach(&store)? {
             hold::stop_restored(&store)?;
-            // Blocks and revocations may have come back.
+            // The journal may have restored blocks and revocations.
             credentials = Credentials::read(data_dir, &*keys, &setup.clock)?;
         }
         policy::reinstate_bundles(&store)?;
@@ -253,7 +251,7 @@ impl Services {
             let clock = log.clock.clone();
             tasks.essential("software keys", async move { shared_keys.run(clock).await });
         }
-        // The first response should already know what is unreadable.
+        // Wait briefly, so that even the first response can report unreadable objects.
         let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
         catch_up::before_serving(sync, Duration::from_secs(config.withdrawal.start_wait)).await;
         Ok(Self { accounts_folder, tasks, ..services })
@@ -429,7 +427,7 @@ pub async fn find_log(config: &HubConfig, backend: &Backend, keys: Arc<dyn KeySt
     let network = credentials.connect(config, &keys, &clock, Arc::new(StoreServer::default()))?;
     let found = current_log::find(&credentials.data_dir, &credentials.membership, &network.handle, &clock).await;
     network.task.abort();
-    // Its port is free again when it has ended.
+    // Wait for the task to end, which frees its port.
     let _ = network.task.await;
     Ok(found?)
 }
@@ -444,7 +442,7 @@ async fn housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {
         });
         match expired {
             Ok(0) => {}
-            Ok(count) => tracing::info!(count, "envelopes of others are past their retention"),
+            Ok(count) => tracing::info!(count, "deleted expired relayed envelopes"),
             Err(error) => tracing::error!(%error, "old envelopes cannot be dropped"),
         }
     }
@@ -456,28 +454,28 @@ pub enum StartError {
     /// A cryptographic self-test failed.
     #[error(transparent)]
     SelfTest(#[from] SelfTestError),
-    /// The hub's files.
+    /// A data directory error.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The journal.
+    /// The journal cannot be read or written.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The token.
+    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
-    /// Membership.
+    /// The membership cannot be loaded.
     #[error(transparent)]
     Membership(#[from] MembershipError),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The network.
+    /// The network cannot be started.
     #[error(transparent)]
     Network(#[from] NetworkError),
-    /// Policy.
+    /// The policy does not load.
     #[error(transparent)]
     Policy(#[from] EngineError),
-    /// No randomness.
+    /// The random number generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
     /// The roster does not name this log's keys.

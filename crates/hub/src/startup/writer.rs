@@ -27,7 +27,6 @@ use crate::log::status::LogStatus;
 use crate::membership::Membership;
 use crate::policy;
 
-/// A paused writer of the hub's log.
 #[allow(clippy::too_many_arguments, reason = "one call, at start")]
 pub(super) fn prepare(
     config: &HubConfig,
@@ -39,7 +38,7 @@ pub(super) fn prepare(
     events: mpsc::Sender<WriterEvent>,
 ) -> Result<LogWriter, StartError> {
     let snapshot = membership.snapshot();
-    // A hub that has left signs nothing more, and still shows its log and answers its auditor.
+    // A hub that has left has no current keys, but must still start to serve its log and its auditor.
     let is_over = store.logs.is_closed(&log)?;
     let listed = snapshot.roster.log(&log).map(|(_, log)| log).filter(|log| is_over || log.keys_at(clock()).is_some());
     let listed = listed.ok_or(StartError::LogNotListed)?;
@@ -97,14 +96,16 @@ pub(super) fn start(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) ->
 /// Closes the previous generation where the new one says, if this disk has it.
 fn close(lifecycle: &Lifecycle, before: &Prologue) -> Result<(), StartError> {
     match lifecycle.store.close_generation(&before.log, before.size) {
-        Ok(cut) => tracing::warn!(origin = %before.origin, size = %before.size, cut, "the log before is closed"),
+        Ok(cut) => {
+            tracing::warn!(origin = %before.origin, size = %before.size, cut, "closed the previous log generation")
+        }
         Err(StoreError::UnknownLog { .. }) => {}
         Err(error) => return Err(error.into()),
     }
     Ok(())
 }
 
-/// First leaves of a new log: GENESIS twice, in a later generation CONTINUES, then the policy, if it is known, and roster in force.
+/// Appends a new log's first leaves: GENESIS twice, CONTINUES (after the first generation), the policy if known, and the roster.
 fn open_log(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     let maker = lifecycle.log.maker(false);
     let suite = Suite::Hybrid2026;

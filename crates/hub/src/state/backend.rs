@@ -20,7 +20,7 @@ pub enum Backend {
 }
 
 impl Backend {
-    /// Roster chain, certificates, consortium id and operators' orders.
+    /// Roster chain, certificates, consortium id and operator actions.
     pub fn roster(&self, config: &HubConfig) -> Folder {
         self.folder("roster", config.data_dir.join("roster"))
     }

@@ -36,20 +36,19 @@ use crate::state::software_keys::SoftwareKeys;
 
 /// Certificates of a hub's own chain: leaf, issuing CA, root.
 const CERTIFICATES_BYTES_MAX: usize = 64 << 10;
-/// Every group document that a roster may have, and what encryption adds.
+/// Room for the maximum number of group documents, plus encryption overhead.
 const GROUPS_BYTES_MAX: usize = GROUPS_MAX * PLAINTEXT_BYTES + (4 << 10);
-/// One per officer and hub, the most that 30 days allow.
+/// Room for one suspension per officer and hub, the most allowed in 30 days.
 const SUSPENSIONS_BYTES_MAX: usize = OFFICERS_MAX * HUBS_MAX * STATEMENT_BYTES_MAX;
-/// An order against each hub, with its reason.
+/// Room for a block of every hub and the emergency stop, with their reasons.
 const BRAKE_BYTES_MAX: usize = (HUBS_MAX + 1) * (REASON_BYTES_MAX + 64);
-/// A wrapped key.
 const WRAPPED_BYTES_MAX: usize = 4 << 10;
-/// Objects kept on legal grounds, with their grounds.
+/// The most objects that a leaving hub can keep under a legal hold.
 pub const LEGAL_HOLDS_MAX: usize = 10_000;
 const LEAVING_BYTES_MAX: usize = (LEGAL_HOLDS_MAX + 1) * (REASON_BYTES_MAX + 64);
 /// File name prefix of manifests that wait for the officers; the log id follows.
 const NEXT_MANIFEST: &str = "next-manifest-";
-/// File of the log's manifest, in the folder of the keys. No hub starts without it.
+/// The file name of the log's manifest, in the key directory. No hub starts without it.
 pub const MANIFEST: &str = "manifest.cbor";
 const FIRST_CONTACT: &str = "unconfirmed";
 const SUSPENSIONS: &str = "suspensions.cbor";
@@ -103,12 +102,11 @@ impl DataDir {
         &self.fence_dir
     }
 
-    /// The folder of the roster and of operators' orders.
     pub(crate) const fn roster_folder(&self) -> &Folder {
         &self.roster
     }
 
-    /// Creates the folders, readable by the hub's user only.
+    /// Creates the directories, readable only by the hub's user.
     pub fn create(&self) -> Result<(), DataDirError> {
         [&self.roster, &self.keys].into_iter().try_for_each(|folder| create_private(folder.directory()))
     }
@@ -137,7 +135,6 @@ impl DataDir {
         Ok(RosterChain::verify_file(&self.consortium()?, &file, now, verifier)?)
     }
 
-    /// Replaces the roster chain.
     pub(crate) fn set_chain(&self, chain: &RosterChain) -> Result<(), DataDirError> {
         self.roster.write("chain.cbor", &chain.to_file().to_bytes())
     }
@@ -147,12 +144,10 @@ impl DataDir {
         self.roster.has(FIRST_CONTACT)
     }
 
-    /// Marks the first roster as unconfirmed.
     pub(crate) fn begin_first_contact(&self) -> Result<(), DataDirError> {
         self.roster.write(FIRST_CONTACT, b"")
     }
 
-    /// Marks it as confirmed.
     pub(crate) fn end_first_contact(&self) -> Result<(), DataDirError> {
         self.roster.remove(FIRST_CONTACT)
     }
@@ -162,7 +157,6 @@ impl DataDir {
         Ok(self.roster.decode(SUSPENSIONS, SUSPENSIONS_BYTES_MAX)?.unwrap_or_default())
     }
 
-    /// Replaces the suspensions.
     pub(crate) fn set_suspensions(&self, suspensions: &Vec<SignedSuspension>) -> Result<(), DataDirError> {
         self.roster.write(SUSPENSIONS, &codec::encode(suspensions))
     }
@@ -172,7 +166,7 @@ impl DataDir {
         Ok(self.roster.read_optional(PAST_SUSPENSIONS, bundle::SUSPENSIONS_BYTES_MAX)?.unwrap_or_default())
     }
 
-    /// Adds suspensions to those.
+    /// Appends to the suspension history for auditors.
     pub(crate) fn add_past_suspensions(&self, new: &[SignedSuspension]) -> Result<(), DataDirError> {
         let known = self.past_suspensions()?;
         let mut all: Vec<SignedSuspension> = match known.as_slice() {
@@ -190,17 +184,16 @@ impl DataDir {
         Ok(self.roster.decode(BRAKE, BRAKE_BYTES_MAX)?.unwrap_or_default())
     }
 
-    /// Replaces them.
     pub(crate) fn set_brake(&self, brake: &Restrictions) -> Result<(), DataDirError> {
         self.roster.write(BRAKE, &codec::encode(brake))
     }
 
-    /// The order to leave the consortium, if there is one.
+    /// The request to leave the consortium, if there is one.
     pub fn leaving(&self) -> Result<Option<LeavingOrder>, DataDirError> {
         self.roster.decode(LEAVING, LEAVING_BYTES_MAX)
     }
 
-    /// Stores the order to leave the consortium.
+    /// Stores the request to leave the consortium.
     pub fn set_leaving(&self, order: &LeavingOrder) -> Result<(), DataDirError> {
         self.roster.write(LEAVING, &codec::encode(order))
     }
@@ -221,12 +214,10 @@ impl DataDir {
         self.roster.write("certificates.cbor", &codec::encode(&certificates.to_vec()))
     }
 
-    /// What the issuing CA has revoked.
     pub(crate) fn revocations(&self, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
         self.roster.read_optional("revocations.cbor", bytes_max)
     }
 
-    /// Replaces it.
     pub(crate) fn set_revocations(&self, bytes: &[u8]) -> Result<(), DataDirError> {
         self.roster.write("revocations.cbor", bytes)
     }
@@ -271,7 +262,7 @@ impl DataDir {
             self.keys.write(&format!("manifest-{generation}.cbor"), before.bytes())?;
             self.set_manifest(next)?;
         }
-        // The others can no longer be listed. Delete the adopted one last, so that a crash repeats these steps.
+        // The other requests are obsolete. Delete the adopted one last, so that these steps are repeated after a crash.
         let adopted = next_manifest_name(&LogManifest::log_id(next));
         let others = self.next_manifest_names()?.into_iter().filter(|name| *name != adopted);
         others.chain([adopted.clone()]).try_for_each(|name| self.keys.remove(&name))
@@ -340,7 +331,6 @@ impl DataDir {
         self.keys.remove(&encryption_key_name(period))
     }
 
-    /// Destroys the group documents that are kept.
     pub(crate) fn remove_group_documents(&self) -> Result<(), DataDirError> {
         self.keys.remove(GROUPS)
     }
@@ -365,7 +355,7 @@ impl DataDir {
         self.keys.write(PSEUDONYMS, &keys.wrap(&wrapping_key()?, &pseudonyms_context(), key.secret_bytes())?)
     }
 
-    /// Group documents that were opened with keys which are destroyed by now.
+    /// The saved group documents, which stay readable after their encryption keys are destroyed.
     pub(crate) fn group_documents(&self, keys: &dyn KeyStore) -> Result<Vec<GroupDocument>, DataDirError> {
         let path = self.keys.path(GROUPS);
         let Some(stored) = self.keys.decode::<KeptGroups>(GROUPS, GROUPS_BYTES_MAX)? else { return Ok(Vec::new()) };
@@ -391,14 +381,13 @@ impl DataDir {
     }
 }
 
-/// Group documents at rest.
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct KeptGroups {
     /// Data key, wrapped by the token.
     #[cbor(n(0), with = "minicbor::bytes")]
     key: Vec<u8>,
-    /// The documents under it.
+    /// The documents, encrypted with the data key.
     #[cbor(n(1), with = "minicbor::bytes")]
     documents: Vec<u8>,
 }
@@ -408,7 +397,6 @@ pub fn wrapping_key() -> Result<KeyName, KeyStoreError> {
     KeyName::new("wrap")
 }
 
-/// Generates the wrapping key, unless the key store has it.
 pub(crate) fn ensure_wrapping_key(keys: &dyn KeyStore, name: &KeyName) -> Result<(), KeyStoreError> {
     match keys.generate_wrapping(name) {
         Err(KeyStoreError::AlreadyExists { .. }) => Ok(()),

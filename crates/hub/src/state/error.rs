@@ -1,4 +1,4 @@
-//! Faults of the hub's small files.
+//! Errors of the files in the data directory.
 
 use std::path::PathBuf;
 
@@ -34,15 +34,15 @@ pub enum DataDirError {
     /// The hub belongs to another consortium.
     #[error("this data directory belongs to consortium `{0}`")]
     OtherConsortium(ConsortiumId),
-    /// The disk refused.
+    /// An I/O error.
     #[error("cannot use `{}`", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// PostgreSQL refused.
+    /// A PostgreSQL error.
     #[error(transparent)]
     Postgres(#[from] PostgresError),
     /// A file is not in canonical form.
@@ -51,13 +51,13 @@ pub enum DataDirError {
     /// The roster chain does not verify.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// The token refused.
+    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
     /// A wrapped key is not an encryption key.
     #[error(transparent)]
     Hpke(#[from] HpkeError),
-    /// Something cannot be encrypted for the disk.
+    /// Encryption at rest failed.
     #[error(transparent)]
     AtRest(#[from] AtRestError),
 }

@@ -1,4 +1,4 @@
-//! Folders of small files, on this disk or in PostgreSQL. Every write is atomic and durable.
+//! Directories of small files, on this disk or in PostgreSQL. Every write is atomic and durable.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -19,7 +19,7 @@ const SECRET_ROWS: &str = "private/file/";
 
 type Observer = Box<dyn Fn(&str) + Send + Sync>;
 
-/// A folder of the data directory. State that another machine needs in order to take over must be kept through it.
+/// A subdirectory of the data directory, on disk or in PostgreSQL. State that a standby needs must be stored through this type.
 #[derive(Clone)]
 pub struct Folder {
     path: PathBuf,
@@ -56,7 +56,7 @@ impl Folder {
         self.shared.is_some()
     }
 
-    /// How messages name a file.
+    /// A file's path, as shown in messages.
     pub fn path(&self, name: &str) -> PathBuf {
         match &self.shared {
             Some((_, folder)) => format!("postgres:{folder}/{name}").into(),
@@ -64,13 +64,15 @@ impl Folder {
         }
     }
 
-    /// Reads a file, no further than its limit.
+    /// Reads a file, and fails if it exceeds `bytes_max`.
     pub fn read(&self, name: &str, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
         let path = self.path(name);
         let Some((files, folder)) = &self.shared else { return read(&path, bytes_max) };
         match files.get(&format!("{folder}/{name}"))? {
             None => Err(DataDirError::Missing { path }),
-            Some(bytes) if bytes.len() > bytes_max => Err(DataDirError::Damaged { path, what: "of a sane size" }),
+            Some(bytes) if bytes.len() > bytes_max => {
+                Err(DataDirError::Damaged { path, what: "data within the size limit" })
+            }
             Some(bytes) => Ok(bytes),
         }
     }
@@ -83,7 +85,6 @@ impl Folder {
         }
     }
 
-    /// Decodes a CBOR file, if it exists.
     pub(super) fn decode<T>(&self, name: &str, bytes_max: usize) -> Result<Option<T>, DataDirError>
     where
         T: Encode<()> + for<'b> Decode<'b, ()>,
@@ -99,7 +100,7 @@ impl Folder {
             (None, None) => (None, false),
             (content, _) => (content, true),
         };
-        // After a migration or an upgrade, it is not where this back end keeps it.
+        // After a migration or an upgrade, the secret may be in the wrong place for this back end.
         let must_move = is_file == self.is_shared() && self.store.as_ref().is_some_and(|store| !store.is_read_only());
         if let Some(secret) = secret.as_ref().filter(|_| must_move) {
             self.write_secret(name, secret)?;
@@ -107,7 +108,7 @@ impl Folder {
         Ok(secret)
     }
 
-    /// Writes a file that a dump must not reveal: as an encrypted row on PostgreSQL, else as it is.
+    /// Writes a file that a database dump must not reveal: as an encrypted row on PostgreSQL, otherwise as a plain file.
     pub fn write_secret(&self, name: &str, secret: &[u8]) -> Result<(), DataDirError> {
         let Some(store) = &self.store else { return self.write(name, secret) };
         let row = format!("{SECRET_ROWS}{name}");
@@ -180,7 +181,7 @@ impl fmt::Debug for Folder {
     }
 }
 
-/// Reads a small file, no further than its limit.
+/// Reads a file, and fails if it exceeds `bytes_max`.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
     let file = File::open(path).map_err(|error| match error.kind() {
         ErrorKind::NotFound => DataDirError::Missing { path: path.to_owned() },
@@ -189,12 +190,12 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
     let mut bytes = Vec::new();
     std::io::Read::read_to_end(&mut std::io::Read::take(file, bytes_max as u64 + 1), &mut bytes).map_err(at(path))?;
     if bytes.len() > bytes_max {
-        return Err(DataDirError::Damaged { path: path.to_owned(), what: "of a sane size" });
+        return Err(DataDirError::Damaged { path: path.to_owned(), what: "data within the size limit" });
     }
     Ok(bytes)
 }
 
-/// Creates a folder, readable by the hub's user only, if it is missing.
+/// Creates a directory, readable only by the hub's user, if it is missing.
 pub fn create_private(directory: &Path) -> Result<(), DataDirError> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(at(directory))
 }

@@ -1,4 +1,4 @@
-//! Orders of this hub's operators, which apply whatever the roster says: blocks, the emergency stop, and leaving.
+//! Operator actions that apply regardless of the roster: blocks, the emergency stop, and leaving.
 
 use std::fmt;
 
@@ -7,17 +7,17 @@ use minicbor::{Decode, Encode};
 
 use crate::text::{clean, time};
 
-/// Who ordered it, when and why.
+/// Who took an operator action, when and why.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Order {
     /// The Unix user at the other end of the control socket.
     #[n(0)]
     pub uid: u32,
-    /// When.
+    /// The time of the action.
     #[n(1)]
     pub at: UnixSeconds,
-    /// Why.
+    /// The operator's reason.
     #[n(2)]
     pub reason: String,
 }
@@ -29,7 +29,7 @@ pub struct Blocked {
     /// The hub.
     #[n(0)]
     pub hub: HubId,
-    /// By whose order.
+    /// Who blocked the hub, when and why.
     #[n(1)]
     pub order: Order,
 }
@@ -47,7 +47,7 @@ pub struct Restrictions {
 }
 
 impl Restrictions {
-    /// Blocks a hub, replacing any earlier order.
+    /// Blocks a hub, replacing any earlier block.
     pub fn block(&mut self, hub: HubId, order: Order) {
         self.unblock(&hub);
         self.blocked.push(Blocked { hub, order });
@@ -61,7 +61,7 @@ impl Restrictions {
     }
 }
 
-/// What the operators ordered.
+/// The operators' request to leave the consortium.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LeavingOrder {
@@ -73,11 +73,11 @@ pub struct LeavingOrder {
     pub holds: Vec<LegalHold>,
 }
 
-/// An object of another hub that the law makes this one keep.
+/// Another hub's object that this hub is legally required to keep.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LegalHold {
-    /// Every version of it.
+    /// The object. The hold covers all its versions.
     #[n(0)]
     pub object: ObjectUuid,
     /// The ground, as the log states it.

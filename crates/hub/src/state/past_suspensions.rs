@@ -4,8 +4,8 @@ use cresset_protocol::codec;
 use cresset_protocol::limits::{STATEMENT_BYTES_MAX, SUSPENSION_INTERVAL_SECONDS};
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 
-/// Adds what was newly accepted. Of one officer's statements about one hub within 30 days the first and the last stay: an officer may sign
-/// one end after the other, and a stolen key must not fill the disk.
+/// Adds newly accepted suspensions. Per officer and hub, only the first and last within 30 days are kept: an officer may change the
+/// end time repeatedly, and a stolen key must not fill the disk.
 pub(super) fn add(all: &mut Vec<SignedSuspension>, new: &[SignedSuspension]) {
     for one in new {
         let Some(body) = body(one).filter(|_| !all.contains(one)) else { continue };

@@ -17,7 +17,7 @@ use crate::config::HubConfig;
 
 const FILE: &str = "snapshot.cbor";
 const FILE_BYTES_MAX: usize = 4 << 20;
-/// A new key is of no use before it is certified or listed, which takes longer.
+/// How often the key files are checked. Certifying or listing a new key takes longer, so it is copied before its first use.
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// The key files of this machine, and their snapshot in the database.
@@ -34,13 +34,13 @@ impl SharedKeys {
         let local = SoftwareKeys::new(config);
         let folder = folder(backend, config);
         let stored = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?;
-        // Copying a stale file gives it a new time. Only a change of token or a restore can leave the database behind this disk.
+        // File times are unreliable, since copying renews them. Only after a token change or a restore can this disk be newer.
         let keep_newer = config.former_keys.is_some() || stamp.is_restored()?;
         stored.as_ref().map(|snapshot| local.apply(snapshot, keep_newer)).transpose()?;
         Ok(Some(Self { local, folder, stored: Mutex::new(stored) }))
     }
 
-    /// Deletes the snapshot where this disk may have newer keys, or will get some. If the snapshot is newer, its keys are taken first.
+    /// Deletes the snapshot because this disk has or will get newer keys. If the snapshot is newer, its keys are restored first.
     pub fn discard(backend: &Backend, config: &HubConfig) -> Result<(), DataDirError> {
         let Some(folder) = backend.lease().map(|_| folder(backend, config)) else { return Ok(()) };
         folder
@@ -50,7 +50,7 @@ impl SharedKeys {
         folder.remove(FILE)
     }
 
-    /// Replaces the snapshot if the files have changed. An empty directory is a fault of this machine, and replaces nothing.
+    /// Replaces the snapshot if the files have changed. An empty directory indicates a local failure, and is ignored.
     pub fn store(&self, now: UnixSeconds) -> Result<(), DataDirError> {
         let mut stored = self.stored.lock();
         let found = self.local.snapshot(stored.as_ref().map_or(now, |stored| stored.taken))?;
@@ -62,7 +62,6 @@ impl SharedKeys {
         Ok(())
     }
 
-    /// Follows renewals, until it is dropped.
     pub(crate) async fn run(&self, clock: Clock) {
         loop {
             tokio::time::sleep(PERIOD).await;

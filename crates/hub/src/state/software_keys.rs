@@ -1,4 +1,4 @@
-//! ML-DSA keys of a token without ML-DSA. They are files, wrapped by the token, so a lost disk takes them along: backups, the
+//! The ML-DSA keys of a token without ML-DSA. They are files wrapped by the token, and would be lost with the disk, so backups, the
 //! recovery file and its supplements each hold a snapshot.
 
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ pub struct KeySnapshot {
 }
 
 impl SoftwareKeys {
-    /// Key files of `kind = "file"` are not among them: those are not wrapped, and stand in for the token.
+    /// Finds the directories in a configuration. Key stores of `kind = "file"` are skipped, because their keys are not wrapped.
     pub fn new(config: &HubConfig) -> Self {
         let stores = FOLDERS.into_iter().zip([Some(&config.keys), config.former_keys.as_ref()]);
         let directory = |(name, store): (&'static str, Option<&KeyStoreConfig>)| match store? {
@@ -76,7 +76,7 @@ impl SoftwareKeys {
         self.apply(snapshot, true)
     }
 
-    /// As [`Self::restore`]; without `keep_newer`, the times of the files do not count.
+    /// Like [`Self::restore`], but ignores the files' times unless `keep_newer` is set.
     pub(super) fn apply(&self, snapshot: &KeySnapshot, keep_newer: bool) -> Result<usize, DataDirError> {
         let Some(taken) = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(snapshot.taken.0)) else {
             return Ok(0);

@@ -1,7 +1,7 @@
 //! Detects that PostgreSQL was restored from a backup.
 //!
-//! The writer raises a number in the database and then beside the fence, on its own disk. A database with a lower number has gone back.
-//! The epoch would not show that: a backup usually has the epoch of the last writer.
+//! The writer increments a counter in the database, and then in the fence directory on its own disk. A database with a lower
+//! counter was restored. The lease epoch cannot show that, because a backup usually has the last writer's epoch.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const FILE_BYTES_MAX: usize = 16;
 /// A restore that goes back less than this may be missed.
 const PERIOD: Duration = Duration::from_secs(10);
 
-/// The number in the database, and the last one that this machine wrote.
+/// A counter kept both in PostgreSQL and on this disk, to detect a restore.
 pub(crate) struct Stamp {
     database: Folder,
     disk: Folder,
@@ -36,7 +36,7 @@ impl Stamp {
         Ok(read(&self.database)? < read(&self.disk)?)
     }
 
-    /// Raises both. They follow the clock, so that a standby does not report a restore that another writer has handled.
+    /// Advances both counters. They follow the clock, so that a standby does not report a restore that another writer has handled.
     pub(crate) fn raise(&self, now: UnixSeconds) -> Result<(), DataDirError> {
         let next = read(&self.database)?.max(read(&self.disk)?).saturating_add(1).max(now.0);
         self.database.write(FILE, &codec::encode(&next))?;
@@ -44,7 +44,6 @@ impl Stamp {
         self.disk.write(FILE, &codec::encode(&next))
     }
 
-    /// Raises them until it is dropped.
     pub(crate) async fn run(&self, clock: Clock) {
         loop {
             tokio::time::sleep(PERIOD).await;

@@ -9,11 +9,10 @@ use crate::datasets::{Dataset, Declaration, PersonalData};
 use crate::error::ServiceError;
 use crate::suppression::RESTORED_VALUES;
 
-/// Rows that are read at a time.
 const PAGE: usize = 256;
 
 impl Subjects {
-    /// The datasets that their feature should search, and that no attached gateway does.
+    /// The datasets that are declared as searched by their feature, but that no attached gateway covers.
     pub fn unattached_datasets(&self) -> Vec<Dataset> {
         let is_attached = |dataset: &Dataset| self.features().any(|feature| feature.datasets().contains(dataset));
         declared_as(PersonalData::ErasedByFeature).filter(|dataset| !is_attached(dataset)).collect()
@@ -31,13 +30,12 @@ impl Subjects {
         Ok(store.cursors.remove_cursor(RESTORED_VALUES)?)
     }
 
-    /// Whether a legal hold keeps an item.
     pub(super) fn is_held(&self, item: &Item) -> Result<bool, StoreError> {
         let object = item.object.as_ref().and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
         Ok(object.map_or(Ok(None), |uuid| self.withdrawals.legal_hold(&uuid))?.is_some())
     }
 
-    /// Visits what has the value and can be erased.
+    /// Visits the erasable items that contain the value.
     pub(super) fn search_datasets(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
         self.features().try_for_each(|feature| feature.search(needle, visit))?;
         for Declaration { name, key, .. } in declared_as(PersonalData::RowsDeleted).map(Dataset::declaration) {

@@ -15,13 +15,11 @@ use crate::withdrawal::{Class, Order};
 
 /// How often work that failed, or that a legal hold keeps waiting, is tried again.
 const RETRY_PERIOD: Duration = Duration::from_secs(60);
-/// Lets a burst of arrivals gather.
+/// Coalesces a burst of new objects into one pass.
 const GATHER_PAUSE: Duration = Duration::from_millis(200);
-/// Changes that are read at a time.
 const CHANGES_PAGE: usize = 1_024;
 
 impl Subjects {
-    /// Runs until it is dropped.
     pub(crate) async fn enforce(self: Arc<Self>) {
         let arrivals = Follower::new(self.publisher.catalog.clone(), "erased-values");
         tokio::join!(
@@ -57,7 +55,7 @@ impl Subjects {
         Ok(())
     }
 
-    /// Admission removes the values that are listed by then. This is for objects that were stored before, such as those of a backup.
+    /// Erases listed values from objects that were admitted before the listing, such as those restored from a backup.
     fn erase_arrivals(&self, changes: &[Change]) -> Result<(), ServiceError> {
         let needle = self.publisher.suppressions.erased_values();
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored && !needle.is_empty());
@@ -65,7 +63,7 @@ impl Subjects {
             if let Some(outcome) = self.erase_copy(&record.object, &needle, false)? {
                 let object = record.object.uuid.hyphenated();
                 let is_whole = matches!(outcome, Outcome::Whole(_));
-                tracing::warn!(object, is_whole, "a received object has a value that was erased here, and loses it");
+                tracing::warn!(object, is_whole, "removed an erased value from a received object");
             }
         }
         Ok(())
@@ -74,13 +72,13 @@ impl Subjects {
     async fn follow_refusals(&self) {
         loop {
             if let Err(error) = tokio::task::block_in_place(|| self.withdraw_outdated()) {
-                tracing::warn!(%error, "a version that is too wide cannot be withdrawn yet");
+                tracing::warn!(%error, "cannot yet withdraw a version that was shared too widely");
             }
             let _ = tokio::time::timeout(RETRY_PERIOD, self.publisher.suppressions.outdated.notified()).await;
         }
     }
 
-    /// Withdraws the served versions of objects whose next version is stricter, and was refused for what it has.
+    /// Withdraws the served versions of objects whose next version is stricter, but was rejected for suppressed content.
     fn withdraw_outdated(&self) -> Result<(), ServiceError> {
         let store = &self.publisher.store;
         for (name, version) in store.cursors.cursors_from(OUTDATED, "", usize::MAX)? {

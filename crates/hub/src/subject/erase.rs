@@ -1,4 +1,4 @@
-//! Erases or corrects a value. An own version is signed as a whole, so it is destroyed as a whole, and the rest can be published again.
+//! Erases or corrects a value. This hub's own versions are signed whole, so they are destroyed whole; the rest can be republished.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,6 @@ use crate::publish::response::PublishedObject;
 use crate::publish::revise::{self, Revised};
 use crate::withdrawal::{Class, Destruction, Order};
 
-/// Longest replacement.
 const REPLACEMENT_BYTES_MAX: usize = 2_048;
 
 impl Rest {
@@ -42,7 +41,7 @@ impl Subjects {
         let mut erasure = Erasure::default();
         let is_correction = matches!(request.rest, Rest::Replace(_));
         if !is_correction {
-            // First, so that its source cannot send it again meanwhile.
+            // Suppress the value first, so that its source cannot send it again during the erasure.
             let _intake = self.intake.lock();
             self.publisher.suppressions.suppress_value(&request.value, true)?;
         }
@@ -94,7 +93,8 @@ impl Subjects {
         let (own, received): (Vec<ObjectRecord>, Vec<_>) =
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me);
         if let Some(newest) = own.iter().map(|record| record.object.version).max() {
-            // First, so that the rest is never lost, and no MISP server deletes the event for good in between.
+            // Republish before withdrawing, so that the rest is never lost and no MISP server permanently deletes the event in
+            // between.
             let republished =
                 if is_served { self.republish(uuid, needle, &request.rest, by, &mut erased) } else { Ok(()) };
             match republished {
@@ -103,7 +103,7 @@ impl Subjects {
                 Err(error) => return Err(error),
             }
             if erased.obstacle.is_some() && matches!(request.rest, Rest::Replace(_)) {
-                // Nobody asked for it to be lost.
+                // A failed correction must not destroy the object.
                 return Ok(erased);
             }
             let reason = request.reason.clone();
@@ -166,7 +166,7 @@ impl Subjects {
                 return Err(ServiceError::usage("it came by transfer, and only its origin can publish it again"));
             }
             let (_, view) = publisher.local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
-            let view = view.ok_or_else(|| ServiceError::usage("only a part of it came back after a restore"))?;
+            let view = view.ok_or_else(|| ServiceError::usage("only a part of it was recovered after a restore"))?;
             let schema = publisher.catalog.formats.schema(&view.share().media_type);
             let eraser = Eraser::new(schema, view.units(), needle, method);
             drop(view);
@@ -205,7 +205,7 @@ impl ErasedObject {
 
 fn check_reason(reason: &str, needle: &Needle) -> Result<(), ServiceError> {
     match needle.is_in(reason) {
-        true => Err(ServiceError::usage("the reason is recorded for good, and must not contain the value")
+        true => Err(ServiceError::usage("the reason is recorded permanently, and must not contain the value")
             .hint("give the number of the request instead")),
         false => Ok(()),
     }

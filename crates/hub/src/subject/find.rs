@@ -1,4 +1,4 @@
-//! Searches every stored version. The index cannot: it knows values, not names in prose, nor attachments.
+//! Scans every stored version for a value. The index is not enough, because it covers neither free text nor attachments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -14,9 +14,8 @@ use crate::publish::history::Release;
 
 /// A step ends after this time, so that the caller can show progress and stop.
 const STEP_TIME: Duration = Duration::from_secs(2);
-/// Entries of the access log that are read at a time.
 const ACCESS_PAGE: usize = 10_000;
-/// Attachments that the report names one by one.
+/// The most attachments that the report lists individually.
 const ATTACHMENTS_NAMED_MAX: usize = 20;
 
 const UNSEEN: [&str; 6] = [
@@ -28,7 +27,6 @@ const UNSEEN: [&str; 6] = [
     "the configuration, the service log, emergency contacts, reasons in the signed log, and requests that are under way",
 ];
 
-/// A stored copy of a version that has the value.
 pub(super) struct Hit {
     pub(super) record: ObjectRecord,
     /// Positions of the units that have it.
@@ -79,7 +77,7 @@ impl Subjects {
         Ok(findings)
     }
 
-    /// Names the attachments: only their manifests were searched.
+    /// Lists the attachments, of which only the manifests were searched.
     fn unsearched_attachments(&self) -> Result<Option<String>, ServiceError> {
         let records = self.publisher.manifests().all()?;
         let named = records.iter().take(ATTACHMENTS_NAMED_MAX).map(|record| record.object.uuid.hyphenated());
@@ -89,7 +87,7 @@ impl Subjects {
         Ok((count > 0).then(|| format!("the content of {count} attachment(s), which is not searched: {named}{rest}")))
     }
 
-    /// The copies of an object that have the value, whatever their standing.
+    /// The stored copies of an object that contain the value, in any status.
     pub(super) fn hits(
         &self,
         uuid: &ObjectUuid,
@@ -100,7 +98,7 @@ impl Subjects {
         for record in
             self.publisher.store.catalog.object_records(uuid)?.into_iter().filter(|one| one.data_key.is_some())
         {
-            // They hold nobody's values, and would have a short one by chance.
+            // Internal formats hold no personal data, but could match a short value by chance.
             if self.publisher.catalog.formats.category(&record.format) == Category::Internal {
                 continue;
             }
@@ -115,7 +113,6 @@ impl Subjects {
         Ok(hits)
     }
 
-    /// Whether the version that is being served is among the hits.
     pub(super) fn is_served(&self, uuid: &ObjectUuid, hits: &[Hit]) -> Result<bool, ServiceError> {
         let current = self.publisher.catalog.current(uuid)?.live();
         Ok(current.is_some_and(|current| hits.iter().any(|hit| hit.record.object == current.object)))
@@ -180,7 +177,7 @@ impl Subjects {
             let entries = self.publisher.store.policies.accesses(from, ACCESS_PAGE)?;
             next = entries.last().map(|(number, _)| number + 1);
             let records = entries.iter().filter_map(|(_, entry)| serde_json::from_slice::<AccessRecord>(entry).ok());
-            // Every other action gives the account something, including those that a later version adds.
+            // Every action except publishing discloses data to the account, including actions that a later version adds.
             for record in records.filter(|record| record.action != Action::Published.name()) {
                 if let Some(object) = by_uuid.get_mut(&record.object) {
                     object.accounts.insert(Recipient { name: record.account, how: record.action });

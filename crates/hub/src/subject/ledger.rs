@@ -1,7 +1,7 @@
 //! Other hubs' versions that were erased here for a data subject.
 //!
-//! Only a private statement records such an erasure, and peers cannot give that back after a restore. So the versions are also listed in
-//! a file beside the fence, which is in no backup and goes back with none. On PostgreSQL that file is in the database, so each writer
+//! Only a private statement records such an erasure, and peers cannot return that after a restore. So the versions are also listed
+//! in a file in the fence directory, which a restore does not touch. On PostgreSQL that file is in the database, so each writer
 //! keeps a copy on its own disk.
 
 use std::collections::BTreeSet;
@@ -23,11 +23,11 @@ const COPY: &str = "erased-objects.copy";
 /// Some 900,000 versions.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// The file, and those of its versions that are not known to be erased.
+/// The persistent list of erased versions, and those of them whose erasure is not yet confirmed.
 pub(crate) struct Ledger {
     folder: Folder,
     pending: Mutex<BTreeSet<ObjectRef>>,
-    /// Held while a copy is erased. True if an interrupted erasure may have left the rest of a copy in the stash.
+    /// Held while a copy is erased. True if an interrupted erasure may have left a redacted copy in the stash.
     pub(super) erasing: Mutex<bool>,
 }
 
@@ -49,7 +49,7 @@ impl Ledger {
         let mut pending = self.pending.lock();
         let mut all = read(&self.folder, FILE)?;
         if !all.insert(object) {
-            // An earlier erasure may have left the rest of it, which a legal hold can keep from being erased now.
+            // An earlier erasure may have left a redacted copy, and a legal hold may delay erasing that, so check it again.
             pending.insert(object);
             return Ok(());
         }
@@ -73,7 +73,7 @@ fn write_copy(folder: &Folder, bytes: &[u8]) -> Result<(), DataDirError> {
 fn read(folder: &Folder, name: &str) -> Result<BTreeSet<ObjectRef>, DataDirError> {
     let Some(bytes) = folder.read_optional(name, FILE_BYTES_MAX)? else { return Ok(BTreeSet::new()) };
     codec::decode(&bytes, FILE_BYTES_MAX)
-        .map_err(|_| DataDirError::Damaged { path: folder.path(name), what: "list of erased objects" })
+        .map_err(|_| DataDirError::Damaged { path: folder.path(name), what: "a list of erased objects" })
 }
 
 impl Subjects {
@@ -89,7 +89,7 @@ impl Subjects {
                 Ok(true) => drop(self.ledger.pending.lock().remove(&object)),
                 Ok(false) => {}
                 Err(error) => {
-                    tracing::warn!(object = object.uuid.hyphenated(), %error, "an erasure is not repeated yet")
+                    tracing::warn!(object = object.uuid.hyphenated(), %error, "cannot reapply an erasure yet")
                 }
             }
         }

@@ -37,20 +37,20 @@ use crate::withdrawal::Withdrawals;
 /// Searches that are remembered for the erasure that may follow.
 const SEARCHES_MAX: u64 = 1_024;
 
-/// Is shown each item that has the value, and says whether to erase it.
+/// A callback that receives each item containing the value, and returns whether to erase it.
 pub type Visit<'a> = &'a mut dyn FnMut(Item) -> Result<bool, ServiceError>;
 
-/// What a gateway keeps beside the stored objects. All calls block.
+/// Searches the data that a gateway stores besides objects. All calls block.
 pub trait GatewayData: Send + Sync {
     /// The datasets that [`Self::search`] covers.
     fn datasets(&self) -> &'static [Dataset] {
         &[]
     }
 
-    /// Visits everything that has the value.
+    /// Visits every item that contains the value.
     fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError>;
 
-    /// Who is recorded as having got an object through this gateway.
+    /// The recorded recipients of an object through this gateway.
     fn recipients(&self, _object: &ObjectUuid) -> Result<Vec<Recipient>, ServiceError> {
         Ok(Vec::new())
     }
@@ -64,14 +64,13 @@ pub struct Subjects {
     sites: Arc<Sites>,
     ledger: Arc<Ledger>,
     gateways: Vec<Arc<dyn GatewayData>>,
-    /// The ingest lock: no object that was screened without a value is stored after that value is listed.
+    /// The ingest lock. It ensures that an object screened before a value was suppressed is not stored afterwards.
     pub(crate) intake: Arc<CountedLock>,
     /// Where the change feed ended when a value was last searched for, by its keyed digest.
     searches: Cache<u64, Cursor>,
 }
 
 impl Subjects {
-    /// Builds the service from its dependencies.
     pub(crate) fn new(
         publisher: Arc<Publisher>,
         withdrawals: Arc<Withdrawals>,
@@ -82,7 +81,7 @@ impl Subjects {
         Self { publisher, withdrawals, sites, ledger, gateways: Vec::new(), intake: Arc::default(), searches }
     }
 
-    /// The same service, which also looks at what these gateways keep.
+    /// Returns a copy of the service that also searches these gateways' data.
     pub fn with_gateways(&self, gateways: Vec<Arc<dyn GatewayData>>) -> Self {
         Self { gateways, ..self.clone() }
     }

@@ -25,7 +25,7 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
         });
         let item = Item::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
         if visit(item.keeping_rest(rest.is_some()))? {
-            // First, so that a failure loses nothing. The suppression list keeps the original from going out.
+            // Requeue the redacted document first, so that a failure loses nothing. The suppression list blocks the original.
             rest.map_or(Ok(()), |(plan, rest)| requeue::hold(publisher, &held, &plan, rest))?;
             hold::undo(publisher, number)?;
         }
@@ -37,7 +37,7 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
         if document.is_none() && !needle.is_in(&case.title) {
             continue;
         }
-        // The rest of a stored version is published again, or not, as the operator says.
+        // If the version is already stored, the erasure request decides whether its remainder is republished.
         let is_stored =
             own_versions(&publisher.catalog, &case.uuid)?.iter().any(|it| it.object.version >= case.version);
         let media_type = case.order.media_type.as_deref();
@@ -60,8 +60,8 @@ pub(super) fn search(publisher: &Publisher, needle: &Needle, visit: Visit<'_>) -
     Ok(())
 }
 
-/// A document that is not published yet, without a value. It lacks each object that is about the subject as a whole, or that would be
-/// invalid or less restricted without the value; `None` if that leaves nothing.
+/// Removes a value from an unpublished document. Drops each object that is wholly about the subject, or that would be invalid or
+/// less restricted without the value. Returns `None` if nothing is left.
 pub fn rest_of(publisher: &Publisher, media_type: Option<&str>, document: &[u8], needle: &Needle) -> Option<Vec<u8>> {
     let format = publisher.format(media_type);
     let texts = format.split(document).ok()?;
@@ -82,7 +82,7 @@ pub fn rest_of(publisher: &Publisher, media_type: Option<&str>, document: &[u8],
     Some(objects.into_iter().filter_map(rest).collect::<Vec<_>>().join(&b'\n')).filter(|rest| !rest.is_empty())
 }
 
-/// A document whose key is gone has nothing.
+/// Treats a document whose key is destroyed as absent.
 fn readable<T>(document: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
     match document {
         Err(error) if error.is_of_one_payload() => Ok(None),

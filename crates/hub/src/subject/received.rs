@@ -1,6 +1,6 @@
 //! Erases a value from stored objects of other hubs, and keeps the rest of them.
 //!
-//! The copy is destroyed before its rest takes its place, and no peer can send that again. So the rest is stashed first.
+//! The original is destroyed before the redacted copy is stored, and no peer can resend that copy. So it is stashed first.
 
 use std::io::Read;
 
@@ -19,10 +19,9 @@ use crate::error::ServiceError;
 use crate::publish::redaction::{Redacted, has_value};
 use crate::withdrawal::Destruction;
 
-/// The stash with the record, the share and the payload of a rest.
+/// The name of the stash that holds a redacted copy's record, share and payload.
 const REST: &str = "subject/rest";
 
-/// What became of a received copy.
 pub(super) enum Outcome {
     /// It is served without the value.
     Redacted,
@@ -31,9 +30,10 @@ pub(super) enum Outcome {
 }
 
 impl Subjects {
-    /// Takes a value out of a received copy, or else destroys the copy. `None` if it does not have the value, or cannot be read.
+    /// Removes a value from a received copy, or else destroys the copy. `None` if the copy lacks the value or is unreadable.
     ///
-    /// What `is_ordered` goes into the ledger. A copy that has just arrived need not: after a restore it arrives again.
+    /// With `is_ordered`, the erasure is recorded in the ledger. A new arrival needs no record: after a restore it is screened
+    /// again.
     pub(super) fn erase_copy(
         &self,
         object: &ObjectRef,
@@ -72,13 +72,13 @@ impl Subjects {
     }
 
     pub(super) fn stash_rest(&self, record: &ObjectRecord, rest: &Redacted) -> Result<(), StoreError> {
-        // These two may have the value, and are derived again.
+        // The title and observables may contain the value. They are derived again later.
         let record = ObjectRecord { title: String::new(), observables: Vec::new(), ..record.clone() };
         let front = codec::encode(&(record, ByteVec::from(rest.view.share().to_bytes())));
         self.publisher.store.cursors.stash(REST, &[front.as_slice(), rest.payload.as_slice()].concat())
     }
 
-    /// Destroys a copy, stores its stashed rest, and empties the stash. It can be repeated after any of these steps.
+    /// Destroys a copy, stores its redacted version, and empties the stash. Safe to repeat after any of these steps.
     fn replace_copy(&self, record: &ObjectRecord, rest: &Redacted) -> Result<Outcome, ServiceError> {
         let store = &self.publisher.store;
         let copy = rest.to_object(&self.publisher.catalog, record)?;
@@ -96,7 +96,7 @@ impl Subjects {
         Ok(outcome.unwrap_or(Destruction::Destroyed))
     }
 
-    /// A copy without the value; `None` if it has to go as a whole.
+    /// A copy without the value, or `None` if the whole object must be destroyed.
     pub(super) fn redacted(
         &self,
         record: &ObjectRecord,
@@ -117,7 +117,8 @@ impl Subjects {
         Ok(Redacted::new(&catalog.formats, view, &whole, needle))
     }
 
-    /// A server that pulls takes only newer versions, so all that it can be told is that the whole object is gone.
+    /// Whether a server has pulled the object. It accepts only newer versions, so it can only be told that the whole object is
+    /// gone.
     fn was_pulled(&self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         for gateway in &self.gateways {
             if gateway.recipients(uuid)?.iter().any(|recipient| recipient.how == "pulled") {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-/// What is done about an own object whose current version has the value.
+/// How to handle an object of this hub whose current version contains the value.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Rest {
@@ -13,7 +13,7 @@ pub enum Rest {
     Withdraw,
     /// It is published again without the value.
     Republish,
-    /// It is published again with this in place of the value.
+    /// It is published again with the value replaced by this text.
     Replace(String),
 }
 
@@ -23,7 +23,7 @@ pub enum Rest {
 pub struct FindRequest {
     /// The data subject's identifier.
     pub value: String,
-    /// What to plan for.
+    /// The planned handling of this hub's objects.
     #[serde(default)]
     pub rest: Rest,
     /// `next` of the previous response.
@@ -31,16 +31,16 @@ pub struct FindRequest {
     pub from: Option<String>,
 }
 
-/// One step of a search.
+/// The results of one step of a search.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Findings {
     /// Objects with the value in any stored version.
     pub objects: Vec<FoundObject>,
-    /// Anything else that has it; in the last step.
+    /// Other items that contain the value. Only in the last step.
     pub items: Vec<Item>,
-    /// Versions that were looked at.
+    /// The number of versions searched.
     pub searched: u64,
-    /// Versions that are stored; in the first step.
+    /// The number of stored versions. Only in the first step.
     pub total: Option<u64>,
     /// Versions that are damaged, and may have the value.
     pub unreadable: u64,
@@ -62,19 +62,19 @@ pub struct FoundObject {
     pub format: String,
     /// Country and domain of the hub that published it.
     pub origin: String,
-    /// Whether that is this hub.
+    /// Whether this hub published it.
     pub own: bool,
     /// The versions that have the value.
     pub versions: BTreeSet<u64>,
-    /// Whether the version that is being served is one of them.
+    /// Whether the currently served version contains the value.
     pub served: bool,
-    /// Types of the units that have it.
+    /// The types of the units that contain the value.
     pub places: BTreeSet<String>,
     /// The ground of a legal hold, which keeps it from being destroyed.
     pub legal_hold: Option<String>,
-    /// Why it cannot be published again, if that was asked for.
+    /// Why the object cannot be republished, if that was requested.
     pub obstacle: Option<String>,
-    /// Whether erasing takes only the value out of another hub's object.
+    /// Whether erasing removes only the value from another hub's object.
     #[serde(default)]
     pub keeps_rest: bool,
     /// Hubs that this hub gave a unit with the value.
@@ -92,17 +92,17 @@ pub struct Recipient {
     pub how: String,
 }
 
-/// Something with the value that is not a stored object.
+/// An item that contains the value and is not a stored object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Item {
     /// What it is, such as `review case` or `local tag`.
     pub kind: String,
-    /// Which one of that kind. It never holds the value.
+    /// Identifies the item within its kind. Never contains the value.
     pub id: String,
     /// Hyphenated UUID of the object that it is about.
     pub object: Option<String>,
-    /// Whether erasing takes only the value out of it. The rest of an object waits under a new number.
+    /// Whether erasing removes only the value. The remainder of a queued object is requeued under a new number.
     #[serde(default)]
     pub keeps_rest: bool,
 }
@@ -113,15 +113,15 @@ pub struct Item {
 pub struct EraseRequest {
     /// The data subject's identifier.
     pub value: String,
-    /// As in the plan.
+    /// How to handle this hub's objects, as given to `find`.
     #[serde(default)]
     pub rest: Rest,
-    /// Why; recorded, so it must not have the value.
+    /// The reason. It is recorded, so it must not contain the value.
     pub reason: String,
     /// Hyphenated UUIDs.
     #[serde(default)]
     pub objects: Vec<String>,
-    /// As in the plan.
+    /// The items to erase, as returned by `find`.
     #[serde(default)]
     pub items: BTreeSet<Item>,
 }
@@ -132,22 +132,22 @@ pub struct EraseRequest {
 pub struct AllowRequest {
     /// A value that was erased or corrected.
     pub value: String,
-    /// Why; recorded, so it must not have the value.
+    /// The reason. It is recorded, so it must not contain the value.
     pub reason: String,
 }
 
-/// What was done.
+/// The result of an erasure.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Erasure {
-    /// One for each object of the request.
+    /// The result for each object of the request.
     pub objects: Vec<ErasedObject>,
-    /// The items that were deleted, or lost the value.
+    /// The items that were deleted or redacted.
     pub items: Vec<Item>,
-    /// Those that a legal hold keeps.
+    /// The items kept because of a legal hold.
     pub held_items: Vec<Item>,
 }
 
-/// What was done to an object.
+/// The result of an erasure for one object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ErasedObject {
     /// Hyphenated UUID.
@@ -156,7 +156,7 @@ pub struct ErasedObject {
     pub withdrawn: bool,
     /// Versions that were destroyed here.
     pub destroyed: BTreeSet<u64>,
-    /// Versions of another hub that lost the value here, and are still served.
+    /// Versions of another hub's object that were redacted here, and are still served.
     #[serde(default)]
     pub redacted: BTreeSet<u64>,
     /// The ground of a legal hold: the versions are no longer served, and are kept.
@@ -166,13 +166,13 @@ pub struct ErasedObject {
     /// Countries of the hubs that got that version.
     #[serde(default)]
     pub shared_with: BTreeSet<String>,
-    /// Why no hub got it.
+    /// Why the new version was released to no hub.
     #[serde(default)]
     pub not_released: Option<String>,
     /// Whether parts of it wait for review.
     #[serde(default)]
     pub awaits_review: bool,
-    /// Why it was not published again, if that was asked for.
+    /// Why the object was not republished, if that was requested.
     pub obstacle: Option<String>,
 }
 
@@ -183,13 +183,12 @@ impl Item {
         Self { kind: kind.to_owned(), id: id.to_string(), object, keeps_rest: false }
     }
 
-    /// The same, and whether erasing leaves a rest of it.
+    /// Sets whether erasing removes only the value from the item.
     #[must_use]
     pub fn keeping_rest(self, keeps_rest: bool) -> Self {
         Self { keeps_rest, ..self }
     }
 
-    /// What tells it from other items.
     pub(super) fn key(&self) -> (&str, &str, Option<&str>) {
         (&self.kind, &self.id, self.object.as_deref())
     }

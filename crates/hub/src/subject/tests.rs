@@ -217,7 +217,7 @@ async fn in_every_format_a_withdrawn_file_is_refused_and_a_corrected_one_is_not(
                 assert_eq!(publish(owner, format, &file).await, uuid, "{format}");
             }
         }
-        // Saving it again at its source takes an error back, but leaves the personal data in it.
+        // A new version from the source overrides a withdrawal for an error, but not one for personal data.
         let saved = event(1_780_000_100, "tlp:green", &format!("Registered by {NAME} in March"));
         assert_eq!(publish_with(owner, &saved, query("misp")).await.is_ok(), class == Class::Error);
         publish(owner, "misp", &event(1_780_000_200, "tlp:green", "")).await;
@@ -248,7 +248,7 @@ async fn another_hub_refuses_the_echo_of_what_its_owner_erased() {
     }
     let refused = refusal(&peer, "misp", &event(1_780_000_900, "tlp:green", &remark)).await;
     assert!(refused.contains("was withdrawn"), "{refused}");
-    // What this hub has seen itself is not the owner's to take back.
+    // The owner's withdrawal does not stop this hub from publishing its own observations.
     publish(&peer, "list", "kept-2.stix.example\nkept-2.misp.example\n").await;
 }
 
@@ -457,7 +457,7 @@ async fn in_every_format_an_erased_value_is_gone_before_the_change_feed_has_the_
     for (format, uuid) in objects {
         let rest = served(&peer, &uuid);
         assert!(!rest.contains("Canary"), "{format}: {rest}");
-        // In the others, the field with the name may be one that the document needs.
+        // In the other formats, the name may be in a required field.
         assert!(rest.contains("kept") || !["stix", "intelmq", "list", "misp"].contains(&format), "{format}");
     }
     assert!(find(&peer, NAME).objects.is_empty());
@@ -552,7 +552,7 @@ async fn erasing_a_declared_site_keeps_the_other_sites() {
     let hub = TestHub::start(|_| ()).await;
     let owner = hub.start_peer("EE", cresset_interop::Formats::default()).await;
     let guarded_at_peer = || {
-        // Twice, because a view waits for the withdrawals before it.
+        // Replicate twice, because a view is not admitted until earlier withdrawals are applied.
         (0..2).for_each(|_| replicate(&owner, &hub.services));
         hub.services.publisher.benign.reload().unwrap();
         hub.services.publisher.benign.declared_sites().remove(0).guarded

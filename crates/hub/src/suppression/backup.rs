@@ -1,4 +1,4 @@
-//! The copy of the suppression list in a backup directory. All backups share it, so an older one does not take entries back.
+//! The copy of the suppression list in a backup directory. All backups share it, so restoring an older one loses no entries.
 
 use std::path::Path;
 
@@ -17,16 +17,16 @@ pub fn copy_to_backups(store: &Store, directory: &Path) -> Result<(), ServiceErr
     add(&Journal::new(directory), entries).map_err(ServiceError::internal)
 }
 
-/// Adds the list in a backup directory to the copy beside the fence, which the hub reads at its next start. If it is damaged, the entries
-/// before the damage are added all the same.
+/// Merges a backup directory's list into the copy in the fence directory, which the hub reads at its next start. If the list is
+/// damaged, the entries before the damage are still added.
 pub fn learn_from_backups(directory: &Path, fence_dir: &Path) -> Result<(), DataDirError> {
     let copy = Journal::new(directory);
     let (entries, is_intact) = copy.read();
     add(&Journal::new(fence_dir), entries)?;
-    if is_intact { Ok(()) } else { Err(DataDirError::Damaged { path: copy.path(), what: "suppression list" }) }
+    if is_intact { Ok(()) } else { Err(DataDirError::Damaged { path: copy.path(), what: "a suppression list" }) }
 }
 
-/// Of two copies of an entry the later one stays.
+/// Merges entries into a journal, keeping the newer of two with the same name.
 fn add(journal: &Journal, mut entries: Vec<Entry>) -> Result<(), DataDirError> {
     if entries.is_empty() {
         return Ok(());

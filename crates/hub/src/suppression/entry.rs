@@ -7,7 +7,7 @@ use minicbor::{Decode, Encode};
 use super::key::Digest;
 use super::needle::Spelling;
 
-/// What is remembered of one value, or of one version of an object.
+/// The suppression entry for one value, or for one version of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Entry {
@@ -33,7 +33,7 @@ pub(super) enum Content {
     /// An operator allowed it to be published again.
     #[n(3)]
     Allowed,
-    /// It made room for newer entries.
+    /// Evicted to make room for newer entries.
     #[n(4)]
     Evicted,
 }
@@ -50,16 +50,16 @@ pub(super) struct Withdrawn {
     pub(super) class: WithdrawCode,
     #[n(3)]
     pub(super) is_own: bool,
-    /// The newest version of its withdrawal. An earlier one may be just what the correction returns to.
+    /// Whether this is the newest version that the withdrawal covers. A correction may legitimately revert to an earlier one.
     #[n(4)]
     pub(super) is_newest: bool,
-    /// Each of these identifies a part of it.
+    /// Digests that each identify a part of the version.
     #[n(5)]
     pub(super) identities: Vec<Digest>,
-    /// For personal data its values and texts, else its exact digests.
+    /// For a personal-data withdrawal, digests of the values and texts; otherwise, of the exact content.
     #[n(6)]
     pub(super) content: Vec<Digest>,
-    /// For personal data, everything that it says but its title.
+    /// For a personal-data withdrawal, digests of all fields except the title.
     #[n(7)]
     pub(super) details: Vec<Digest>,
     #[n(8)]
@@ -67,7 +67,7 @@ pub(super) struct Withdrawn {
 }
 
 impl Withdrawn {
-    /// The digests by which the list finds it.
+    /// The digests under which the version is indexed.
     pub(super) fn indexed(&self) -> impl Iterator<Item = Digest> {
         self.identities.iter().chain(&self.content).copied()
     }
@@ -81,7 +81,7 @@ pub(super) fn name_of_value(digest: Digest) -> String {
     format!("value/{digest:016x}")
 }
 
-/// What the names of an object's versions start with.
+/// The common prefix of the entry names of an object's versions.
 pub(super) fn name_of_object(object: &ObjectUuid) -> String {
     format!("object/{}/", object.hyphenated())
 }

@@ -1,4 +1,4 @@
-//! The copy of the suppression list beside the fence, which is in no backup and so does not go back with a restore.
+//! The copy of the suppression list in the fence directory, which a restore does not touch.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -13,7 +13,7 @@ use crate::state::folder::{create_private, write};
 
 const FILE: &str = "suppressed.cbor";
 
-/// A file of entries that follow each other. It is a second copy, so its faults are logged and stop nothing.
+/// An append-only file of entries. It is only a second copy, so errors are logged and not fatal.
 pub(super) struct Journal(PathBuf);
 
 impl Journal {
@@ -25,7 +25,7 @@ impl Journal {
         self.0.join(FILE)
     }
 
-    /// Its entries up to the first damage, and whether it has none.
+    /// Returns the entries up to the first damaged one, and whether the file is intact.
     pub(super) fn read(&self) -> (Vec<Entry>, bool) {
         let bytes = match fs::read(self.path()) {
             Ok(bytes) => bytes,
@@ -52,7 +52,7 @@ impl Journal {
             create_private(&self.0).map_err(io::Error::other)?;
             let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(self.path())?;
             let length = file.metadata()?.len();
-            // Half an entry would hide those that follow.
+            // Truncate after a failed write, because a partial entry would hide all later ones.
             file.write_all(&encode(entries)).inspect_err(|_| drop(file.set_len(length)))?;
             file.sync_all().and_then(|()| File::open(&self.0)?.sync_all())
         };

@@ -1,13 +1,13 @@
-//! The secret under which erased and withdrawn content is remembered.
+//! The key for the digests of erased and withdrawn content.
 
 use std::hash::Hasher;
 
 use aws_lc_rs::hmac;
 
-/// The start of a MAC. Nobody without the key can search for a collision, so 64 bits suffice.
+/// A truncated MAC. Nobody without the key can search for a collision, so 64 bits suffice.
 pub(crate) type Digest = u64;
 
-/// Makes digests that tell nothing without the token.
+/// Computes keyed digests, which reveal nothing without access to the token.
 #[derive(Clone)]
 pub(crate) struct Key {
     mac: hmac::Key,
@@ -15,14 +15,13 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    /// Derives it from another secret of the hub.
     pub(crate) fn derive(secret: &[u8]) -> Self {
         let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"cresset/suppression/1\n");
         let key = Self { mac: hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()), filter: (0, 0) };
         Self { filter: (key.digest("filter", &[0]), key.digest("filter", &[1])), ..key }
     }
 
-    /// The digest of some bytes; `purpose` keeps unrelated ones apart.
+    /// The keyed digest of `bytes`, with `purpose` as the domain separator.
     pub(crate) fn digest(&self, purpose: &str, bytes: &[u8]) -> Digest {
         let tag = hmac::sign(&self.mac, &[purpose.as_bytes(), b"\0", bytes].concat());
         tag.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)

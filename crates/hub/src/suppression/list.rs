@@ -11,7 +11,7 @@ use super::needle::Needle;
 
 /// Digests of withdrawn versions that are kept: some 130 MB of memory, or a million indicators.
 const DIGESTS_MAX: usize = 4_000_000;
-/// Versions that are compared for one digest, the latest entries first. Only an object's own versions share that many.
+/// The most versions compared for one digest, newest first. Only versions of a single object share a digest that often.
 const VERSIONS_PER_DIGEST_MAX: usize = 64;
 
 pub(super) struct List {
@@ -41,7 +41,6 @@ impl List {
         self.entries.get(*self.positions.get(name)?)
     }
 
-    /// The entries whose names start with a prefix.
     pub(super) fn below(&self, prefix: &str) -> impl Iterator<Item = &Entry> {
         let named = self.positions.range(prefix.to_owned()..).take_while(move |(name, _)| name.starts_with(prefix));
         named.filter_map(|(_, position)| self.entries.get(*position))
@@ -93,7 +92,7 @@ impl List {
         }
     }
 
-    /// The names of the versions that must go for the list to fit: superseded ones, then errors, then the oldest. Values always stay.
+    /// The versions to evict so that the list fits: superseded ones, then errors, then the oldest. Values are never evicted.
     pub(super) fn surplus(&self) -> Vec<String> {
         let Some(mut excess) = self.digests.checked_sub(DIGESTS_MAX).filter(|excess| *excess > 0) else {
             return Vec::new();

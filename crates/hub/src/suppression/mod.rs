@@ -1,7 +1,7 @@
 //! The suppression list: keyed digests of erased values and withdrawn objects, which keep them from being published again.
 //!
-//! The list is in the database, so backups have it, and beside the fence, so a restore does not take it back. A backup directory
-//! has a copy as of its newest backup, for a restore on another machine.
+//! The list is stored in the database, for backups, and in the fence directory, so that a restore does not roll it back. A backup
+//! directory has a copy as of its newest backup, for a restore on another machine.
 
 mod backup;
 mod entry;
@@ -36,7 +36,6 @@ pub(crate) use screening::Arrival;
 pub use screening::{Cause, Screening, Suppressed};
 pub(crate) use withdrawn::pending_rows;
 
-/// Prefix of the rows with entries.
 const ENTRY: &str = "suppression/entry/";
 /// A row that exists while a restored database may have values that were erased after its backup.
 pub(crate) const RESTORED_VALUES: &str = "suppression/restored-values";
@@ -51,7 +50,7 @@ pub struct Suppressions {
     journal: Mutex<Journal>,
     /// Whether versions may have been withdrawn that have no entry yet.
     has_pending: AtomicBool,
-    /// Held while they get one.
+    /// Held while pending versions are given their entries.
     catching_up: Mutex<()>,
     /// Notified when a refused version is stricter than the one that is served.
     pub(crate) outdated: Notify,
@@ -72,7 +71,7 @@ impl Suppressions {
         }
     }
 
-    /// Reads both copies of the list, and gives each what it lacks.
+    /// Reads both copies of the list, and merges each into the other.
     pub(crate) fn load(&self) -> Result<(), StoreError> {
         let journal = self.journal.lock();
         let mut list = self.list.write();
@@ -96,7 +95,6 @@ impl Suppressions {
         Ok(())
     }
 
-    /// Remembers a value that was erased, or else corrected.
     pub(crate) fn suppress_value(&self, value: &str, is_erased: bool) -> Result<(), ServiceError> {
         let spellings = needle::spellings(&self.key, value)?;
         let Some(name) = spellings.first().map(|canonical| name_of_value(canonical.digest)) else { return Ok(()) };
@@ -126,12 +124,10 @@ impl Suppressions {
         self.list.read().get(&name_of_version(object, version)).is_some_and(|entry| entry.content == Content::Allowed)
     }
 
-    /// Matches every erased value.
     pub(crate) fn erased_values(&self) -> Arc<Needle> {
         self.list.read().erased.clone()
     }
 
-    /// Matches every erased or corrected value.
     pub(crate) fn values(&self) -> Arc<Needle> {
         self.list.read().values.clone()
     }

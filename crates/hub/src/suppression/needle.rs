@@ -1,4 +1,4 @@
-//! Where a text has a data subject's identifier. It is matched by digest, so an erased value can be found without being kept.
+//! Finds a data subject's identifier in text. It matches by digest, so an erased value can be found without being stored.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 use super::key::{Digest, Key};
 use crate::error::ServiceError;
 
-/// Shorter values match too much to erase by.
+/// Shorter values match too much to be erased safely.
 const CHARS_MIN: usize = 3;
 const CHARS_MAX: usize = 512;
 /// Shortest text that may be an attachment in Base64.
@@ -25,10 +25,10 @@ const TAIL_TOKENS_MAX: usize = 32;
 /// One way to write a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Spelling {
-    /// Of all its tokens.
+    /// The digest of all its tokens.
     #[n(0)]
     pub(super) digest: Digest,
-    /// [`Key::filter`] of the first.
+    /// The [`Key::filter`] of its first token.
     #[n(1)]
     start: u16,
     #[n(2)]
@@ -37,13 +37,13 @@ pub(super) struct Spelling {
     context: Context,
 }
 
-/// Where a spelling means its value.
+/// The contexts in which a spelling counts as a match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 enum Context {
     #[n(0)]
     Anywhere,
-    /// Unless it is part of a longer mailbox.
+    /// Anywhere except inside a longer e-mail address.
     #[n(1)]
     Mailbox,
     /// Only in the name of a file.
@@ -84,15 +84,15 @@ fn digest<'t>(key: &Key, tokens: impl Iterator<Item = &'t Token>) -> Digest {
 #[derive(Clone)]
 pub struct Needle {
     key: Key,
-    /// The numbers of tokens of the spellings, by their start.
+    /// The spellings' lengths in tokens, by the filter of their first token.
     lengths: HashMap<u16, BTreeSet<usize>>,
     contexts: HashMap<Digest, Context>,
 }
 
 impl Needle {
-    /// For one value. Errors do not repeat it.
+    /// Builds a matcher for one value. Errors do not quote the value.
     pub fn new(value: &str) -> Result<Self, ServiceError> {
-        // Nothing of it is stored, so its key need not be secret.
+        // These digests are never stored, so the key need not be secret.
         let key = Key::derive(b"needle");
         Ok(Self::of(&key, spellings(&key, value)?))
     }
@@ -106,17 +106,16 @@ impl Needle {
         needle
     }
 
-    /// Whether it matches nothing.
     pub(crate) fn is_empty(&self) -> bool {
         self.contexts.is_empty()
     }
 
-    /// Whether a text has it.
+    /// Whether `text` contains a value.
     pub fn is_in(&self, text: &str) -> bool {
         self.occurrences(text).next().is_some()
     }
 
-    /// Whether a document has it: as it is, or in a JSON string with escapes, or in an attachment.
+    /// Whether a document contains a value: literally, in an escaped JSON string, or in an attachment.
     pub fn is_in_document(&self, document: &[u8]) -> bool {
         let document = String::from_utf8_lossy(document);
         self.is_in(&document)
@@ -126,27 +125,26 @@ impl Needle {
             })
     }
 
-    /// Whether any field of a unit has it.
     pub(crate) fn is_in_unit(&self, unit: &Unit) -> bool {
         unit.attributes.iter().any(|field| self.is_in_field(field))
     }
 
-    /// Whether the name or the content of a field has it.
+    /// Whether a field's name or content contains a value.
     pub(crate) fn is_in_field(&self, field: &Attribute) -> bool {
         self.is_in_path(field) || text(field).is_some_and(|text| self.is_in_content(&text))
     }
 
-    /// Whether a key or the name of a tag has it.
+    /// Whether a key or tag name in a field's path contains a value.
     pub(crate) fn is_in_path(&self, field: &Attribute) -> bool {
         names(field).any(|name| self.is_in(name))
     }
 
-    /// Whether a text has it, or what the text encodes.
+    /// Whether `text` contains a value, literally or once decoded.
     pub(crate) fn is_in_content(&self, text: &str) -> bool {
         self.is_in(text) || decoded(text).iter().any(|text| self.is_in(text))
     }
 
-    /// The spellings that a unit has.
+    /// The digests of the spellings that occur in a unit.
     pub(super) fn found_in(&self, unit: &Unit) -> BTreeSet<Digest> {
         let mut found = BTreeSet::new();
         let mut search = |text: &str| found.extend(self.occurrences(text).map(|(_, digest)| digest));
@@ -158,7 +156,6 @@ impl Needle {
         found
     }
 
-    /// A text with every occurrence replaced.
     pub(crate) fn replace<'t>(&self, text: &'t str, with: &str) -> Cow<'t, str> {
         let mut replaced = String::new();
         let mut done = 0;
@@ -196,7 +193,7 @@ impl Needle {
 }
 
 impl Context {
-    /// Whether a spelling means its value between these tokens.
+    /// Whether a spelling between these tokens counts as a match.
     fn fits(self, behind: &[Option<Token>; 2], tail: &[Token]) -> bool {
         let joiner = match behind {
             [Some(word), Some(joiner)] if (word.kind, joiner.kind) == (TokenKind::Word, TokenKind::Joiner) => {
@@ -224,7 +221,7 @@ fn names(field: &Attribute) -> impl Iterator<Item = &str> {
     })
 }
 
-/// What a text says besides its characters: as a file in Base64, in a transfer encoding or markup, or as a URL.
+/// The decoded forms of a text: as a Base64 file, without transfer encoding or markup, or as a canonical URL.
 fn decoded(text: &str) -> Vec<String> {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
     let may_be_file = text.as_bytes().get(..ATTACHMENT_CHARS_MIN).is_some_and(|start| start.iter().all(is_base64))
@@ -236,7 +233,7 @@ fn decoded(text: &str) -> Vec<String> {
     pieces.chain(url).filter(|other| other != text.trim_end()).collect()
 }
 
-/// Everything between two quotes, with them. That includes what lies between the strings of a JSON text, which may follow binary data.
+/// Every span between two quotes, inclusive. Spans between JSON strings count too, since binary data may precede the JSON.
 fn json_strings(mut rest: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         rest = rest.get(rest.find('"')?..)?;

@@ -1,6 +1,6 @@
 //! Checks objects against the suppression list (`protocol-spec/13-withdrawal.md`, 13.6).
 //!
-//! Each part of an object costs one lookup. Stored objects are opened only after a hit, because what is still served does not return.
+//! Each part of an object costs one lookup. Stored objects are opened only after a hit, to exempt content that is still served.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -25,13 +25,13 @@ const CANDIDATES_MAX: usize = 8;
 /// Why an object must not be published.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Suppressed {
-    /// What it has.
+    /// The kind of suppressed content.
     pub cause: Cause,
-    /// Position and type of the first unit with that; `None` if it is the object as a whole.
+    /// The position and type of the first matching unit, or `None` if the whole object matches.
     pub unit: Option<(usize, String)>,
 }
 
-/// What an object has that is on the suppression list. No message repeats a value.
+/// The kind of suppressed content in an object. No message quotes a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Cause {
     /// A value of a data subject.
@@ -45,7 +45,7 @@ pub enum Cause {
         /// Its version.
         version: ObjectVersion,
     },
-    /// The same for a program, which may not know of the withdrawn object. The service log names it.
+    /// Like `Withdrawn`, for an API client, which may not know of the withdrawn object. The service log names it.
     #[error("an object was withdrawn, and this has its content again")]
     WithdrawnUnnamed,
 }
@@ -78,17 +78,16 @@ pub(crate) struct Arrival<'a> {
     pub(crate) may_return: &'a dyn Fn(&ObjectUuid, ObjectVersion) -> Result<bool, StoreError>,
 }
 
-/// The check of one request's objects. It keeps what it has learned about served objects.
+/// Screens the objects of one request, and caches the digests of served objects.
 pub struct Screening<'s> {
     service: &'s Suppressions,
     opened: HashSet<ObjectUuid>,
     /// Withdrawn objects that the service log has named.
     logged: HashSet<ObjectUuid>,
-    /// The digests of the opened objects, each with its widest TLP.
+    /// The digests of the opened objects, each with its least restrictive TLP.
     served: HashMap<Digest, Tlp>,
 }
 
-/// A digest of the object that is on the list.
 struct Hit {
     /// `None` for the object as a whole.
     source: Option<(usize, Fingerprint)>,
@@ -107,7 +106,7 @@ impl Suppressions {
 }
 
 impl Screening<'_> {
-    /// Checks a part of a client's request, so that a gateway can refuse it and take the others. Publishing checks them again.
+    /// Checks one part of a request, so that a gateway can reject it and accept the others. Publishing checks them again.
     pub fn check_part(&mut self, part: &CtiObject) -> Result<Option<Cause>, StoreError> {
         let arrival = Arrival { by_operator: false, has_stated_version: &|| Ok(true), may_return: &|_, _| Ok(false) };
         Ok(self.check(part, arrival)?.map(|suppressed| suppressed.cause))
@@ -133,7 +132,7 @@ impl Screening<'_> {
         Ok(found.map(|(cause, position)| Suppressed { cause, unit: position.and_then(named) }))
     }
 
-    /// A value that the served version still has does not count: its next version may be what removes another one.
+    /// Finds the first unit with an erased value. Values still in the served version are ignored: this version may remove another.
     fn unit_with_erased_value(&self, object: &CtiObject) -> Result<Option<usize>, StoreError> {
         let needle = self.service.values();
         let catalog = &self.service.catalog;
@@ -182,7 +181,7 @@ impl Screening<'_> {
             if is_same && is_stated && object.version <= withdrawn.version {
                 return Ok(Some((cause, None)));
             }
-            // Its source saved it again, which is how a withdrawal is taken back. That does not make personal data go away.
+            // A newer version from the source overrides a withdrawal, unless that was for personal data.
             if is_same && is_stated && !withdrawn.is_personal() {
                 continue;
             }
@@ -233,8 +232,8 @@ impl Screening<'_> {
         all.map(|(digest, _)| digest).collect()
     }
 
-    /// A part of a withdrawn version that is served nowhere. A correction may keep any part, because only its author knows which one
-    /// was at fault; but what the owner's next version left out for personal data is known to be.
+    /// Finds a part of a withdrawn version that is no longer served anywhere. A correction may keep any part, since only its author
+    /// knows which was wrong. The exception is a part that the owner's next version omitted after a personal-data withdrawal.
     fn returning_part<'h>(
         &mut self,
         withdrawn: &Withdrawn,
@@ -248,7 +247,7 @@ impl Screening<'_> {
             let is_identity = !is_correction && withdrawn.identities.binary_search(digest).is_ok();
             let is_left_out =
                 withdrawn.is_personal() && has_successor && withdrawn.content.binary_search(digest).is_ok();
-            // A version that is served under a stricter label does not make up for a recalled one.
+            // After a source-protection withdrawal, a copy served under a stricter label does not exempt the content.
             let tlp = if withdrawn.class.0 == WithdrawReason::SourceProtection { hit.tlp } else { Tlp::Red };
             if (is_identity || is_left_out) && !self.is_served(&withdrawn.object, *digest, hit, tlp)? {
                 return Ok(Some(hit));
@@ -257,7 +256,7 @@ impl Screening<'_> {
         Ok(None)
     }
 
-    /// Whether the successor of a withdrawn object, or any other, is served with a digest under a TLP up to `tlp`.
+    /// Whether any served object, such as the withdrawn one's successor, has this digest under `tlp` or a less restrictive label.
     fn is_served(&mut self, withdrawn: &ObjectUuid, digest: Digest, hit: &Hit, tlp: Tlp) -> Result<bool, StoreError> {
         let is_known = |this: &Self| this.served.get(&digest).is_some_and(|served| *served <= tlp);
         self.open(withdrawn)?;
@@ -282,7 +281,7 @@ impl Screening<'_> {
         Ok(false)
     }
 
-    /// Learns the digests of an object's served version.
+    /// Caches the digests of an object's served version.
     fn open(&mut self, uuid: &ObjectUuid) -> Result<(), StoreError> {
         let Suppressions { catalog, key, .. } = self.service;
         if !self.opened.insert(*uuid) {

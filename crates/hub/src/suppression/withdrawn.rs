@@ -1,4 +1,4 @@
-//! Gives withdrawn versions their entries. A withdrawal only queues that, because reading a large object must not delay hiding it.
+//! Adds withdrawn versions to the suppression list. A withdrawal only queues this: reading a large object must not delay hiding it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -20,14 +20,13 @@ use super::key::{Digest, Key};
 
 /// Prefix of the rows that name a version without an entry.
 const PENDING: &str = "suppression/pending/";
-/// Versions that get their entries in one write.
 const PAGE: usize = 64;
 
 /// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`Suppressions::notice_pending`].
 pub(crate) fn pending_rows<'r>(
     withdrawn: impl Iterator<Item = (&'r ObjectRecord, WithdrawReason)>,
 ) -> Vec<(String, Option<Vec<u8>>)> {
-    // What was never served has no echo, and its ids may be somebody else's.
+    // Skip copies that were never served: no client can send them back, and their ids may belong to somebody else.
     let was_served = |record: &ObjectRecord| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
     let mut copies: Vec<_> = withdrawn.filter(|(record, _)| record.data_key.is_some() && was_served(record)).collect();
     // Of several views of one version, the fullest is written last.
@@ -42,12 +41,11 @@ pub(crate) fn pending_rows<'r>(
 }
 
 impl Suppressions {
-    /// Notes that [`pending_rows`] were written.
     pub(crate) fn notice_pending(&self) {
         self.has_pending.store(true, Ordering::SeqCst);
     }
 
-    /// Gives every queued version its entry. It must precede the destruction of a withdrawn copy.
+    /// Adds every queued version to the list. Must run before a withdrawn copy is destroyed.
     pub(crate) fn catch_up(&self) -> Result<(), StoreError> {
         let _only_one = self.catching_up.lock();
         if !self.has_pending.swap(false, Ordering::SeqCst) {
@@ -115,7 +113,8 @@ impl Withdrawn {
 
     fn fill(&mut self, key: &Key, schema: &dyn Schema, units: &Units) {
         let is_personal = self.is_personal();
-        // A platform that pushes an element back may have changed its time. Its owner may correct it, and so may the source of an error.
+        // A platform that pushes an element back may have changed its timestamp, so match any version. This hub's own objects and
+        // withdrawals for an error are exempt, because they may be corrected.
         let in_any_version = !self.is_own && self.class.0 != WithdrawReason::Error;
         for unit in units.iter() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
@@ -157,7 +156,7 @@ impl Key {
         self.digest("fingerprint", &fingerprint.to_bytes())
     }
 
-    /// Each with whether it is the title.
+    /// The digests of a unit's details, each with whether it is the title.
     pub(super) fn of_details(&self, schema: &dyn Schema, unit: &Unit) -> Vec<(Digest, bool)> {
         let details = fingerprint::details(schema, unit);
         details.map(|(text, is_title)| (self.digest("detail", text.as_bytes()), is_title)).collect()

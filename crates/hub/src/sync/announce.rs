@@ -13,7 +13,6 @@ use super::Replicator;
 use crate::log::relay::may_gossip;
 use crate::log::status::LogStatus;
 
-/// Runs until the writer stops.
 pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<WriterEvent>, sign_us: Arc<AtomicU64>) {
     while let Some(event) = events.recv().await {
         match event {
@@ -21,13 +20,13 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
                 if flush.first.0 == 0
                     && let Err(error) = sync.log.data_dir.mark_log_begun(&sync.log.origin)
                 {
-                    tracing::error!(%error, "the beginning of the log cannot be noted");
+                    tracing::error!(%error, "cannot record that the log has its first signature");
                 }
                 sign_us.store(flush.sign_us, Ordering::Relaxed);
                 if let Some(announcement) = tokio::task::block_in_place(|| announcement(&sync, flush))
                     && let Err(error) = sync.network.publish_announcement(announcement.to_bytes()).await
                 {
-                    tracing::debug!(%error, "an announcement was not gossiped; heads will tell");
+                    tracing::debug!(%error, "cannot gossip an announcement; peers will catch up when they compare heads");
                 }
                 sync.log.outbox.notify_one();
             }
@@ -56,7 +55,7 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
                     "another process moved the fence, or this log signed two histories; nothing is signed any more"
                 )
             }
-            // The key store logs when a token goes and returns; this event repeats twice a second in between.
+            // The key store already logs when a token disconnects and reconnects. This event repeats twice a second in between.
             WriterEvent::TokenTrouble(error) if error.is_transient() => {
                 tracing::debug!(%error, "the token did not sign")
             }

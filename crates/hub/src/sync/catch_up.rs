@@ -9,7 +9,7 @@ use super::{Replicator, heads, withdrawals};
 use crate::catalog::Cursor;
 
 const POLL_PERIOD: Duration = Duration::from_millis(50);
-/// Every hub mirrors every log, so one answer is enough; the others get this long to add to it.
+/// How long to wait for more responses after the first. One is enough, because every hub mirrors every log.
 const FURTHER_ANSWERS: Duration = Duration::from_secs(1);
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest delay of a start; systemd gives up after 90 s.

@@ -43,20 +43,18 @@ const CARD_LIFE_SECONDS: u64 = 2 * RESEND_SECONDS;
 /// Hubs that share one envelope. Each stanza is as long as a short card, and every recipient gets all of them.
 const HUBS_PER_ENVELOPE: usize = 16;
 
-/// The delivery state of the newest card.
 #[derive(Clone, Default, Encode, Decode)]
 #[cbor(map)]
 struct Sent {
-    /// The card.
+    /// When the card was issued.
     #[n(0)]
     issued: UnixSeconds,
-    /// Hubs to which it was sent.
     #[n(1)]
     to: BTreeSet<HubId>,
     /// Its envelopes, which this hub destroys with the next card.
     #[n(2)]
     envelopes: Vec<HeaderDigest>,
-    /// The log that binds them. A new generation sends the card again.
+    /// The log that has the envelopes' leaves. A new generation sends the card again.
     #[n(3)]
     log: Option<LogId>,
 }
@@ -70,7 +68,7 @@ pub async fn run(sync: Arc<Replicator>) {
             send(&sync)
         });
         if let Err(error) = outcome {
-            tracing::debug!(%error, "contacts wait");
+            tracing::debug!(%error, "cannot update contact cards yet");
         }
         tokio::select! {
             () = sync.contacts.notified() => {}
@@ -108,7 +106,7 @@ fn own(sync: &Replicator) -> Result<Option<StoredContacts>, StoreError> {
     Ok(sync.store.contacts()?.into_iter().find(|held| held.hub == sync.me))
 }
 
-/// Who may hold contacts: hubs that may be given anything.
+/// The hubs that receive this hub's card: all other active hubs that are not suspended or blocked.
 fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<HubId> {
     let active = snapshot.active().into_iter().map(|hub| hub.id);
     active.filter(|hub| hub != me && snapshot.may_receive(hub)).collect()
@@ -123,7 +121,7 @@ fn forget_strangers(sync: &Replicator) -> Result<(), ContactsError> {
         let stays = held.hub == sync.me || is_fresh && belongs(&held.hub) && belongs(&sync.me);
         if !stays {
             sync.store.erase_contacts(&held.hub)?;
-            tracing::info!(hub = %held.hub, "contacts of a hub are destroyed: it or this one has left, or it is silent");
+            tracing::info!(hub = %held.hub, "destroyed a hub's contact card: it has expired, or one of the two hubs has left");
         }
     }
     Ok(())
@@ -192,7 +190,7 @@ fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreE
     Ok(())
 }
 
-/// The card behind a PRIVATE leaf, with one delivery per hub.
+/// Builds the PRIVATE leaf for a card, with one delivery per hub.
 fn leaf(
     maker: &LeafMaker<'_>,
     snapshot: &Snapshot,
@@ -223,7 +221,6 @@ fn sent(sync: &Replicator) -> Result<Sent, StoreError> {
     Ok(sent)
 }
 
-/// Why a card is not sent yet.
 #[derive(Debug, Error)]
 enum ContactsError {
     #[error(transparent)]
@@ -234,7 +231,7 @@ enum ContactsError {
     Encrypt(#[from] EncryptError),
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
-    #[error("the writer says {0}")]
+    #[error("the log writer returned {0}")]
     NotWritten(String),
 }
 

@@ -25,15 +25,12 @@ const OUTBOX_PERIOD: Duration = Duration::from_secs(1);
 /// After a start, deliveries wait until a third hub confirms who was suspended or removed meanwhile, but no longer than
 /// this: in a crisis the recipient may be the only hub left.
 const TELLING_MAX: Duration = Duration::from_secs(600);
-/// Deliveries to one hub in one round.
 const DELIVERIES_PER_ROUND: usize = 64;
-/// Outbox rows read per hub and round.
 const OUTBOX_READ_MAX: usize = 4_096;
 /// Milliseconds between the first tries of an urgent delivery, while its recipient does not have the leaf yet.
 const URGENT_PAUSES_MS: [u64; 4] = [50, 100, 200, 400];
 /// A permanently refused delivery stays visible, and is retried only when its recipient reconnects.
 const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
-/// Longest pause between two tries, in seconds.
 const BACKOFF_S_MAX: u64 = 300;
 
 /// Empties the outbox for as long as the node runs.
@@ -73,7 +70,7 @@ pub async fn run(sync: Arc<Replicator>) {
     }
 }
 
-/// A hub that reconnects may have been upgraded, and accept what it refused or could not read before.
+/// Makes all deliveries to a reconnected hub due. It may have been upgraded, and now accept what it rejected before.
 pub(crate) fn make_due(sync: &Replicator, hub: &HubId) -> Result<(), StoreError> {
     let queued = sync.store.queues.deliveries_to(hub, OUTBOX_READ_MAX)?;
     let mut waiting = queued.into_iter().filter(|(_, delivery)| delivery.next_try > sync.log.now());
@@ -120,11 +117,11 @@ pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumb
     Ok(due)
 }
 
-/// One try. If the recipient is busy and there is a `pause`, it returns that instead of postponing the delivery.
+/// Makes one delivery attempt. If the recipient is busy and `pause` is set, returns `pause` instead of postponing the delivery.
 async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Option<u64>) -> Option<u64> {
     let to = queued.to;
     let snapshot = sync.membership.snapshot();
-    // A round can begin long after it was woken, and the gate may have closed since.
+    // Check again: a round can begin long after the task was woken.
     if !sync.log.may_deliver() || !snapshot.may_receive(&to) || !sync.log.writer.status().gate_open {
         return None;
     }
@@ -134,7 +131,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
         Ok(None) => {
             // Its checkpoint is not signed yet, or it was withdrawn and the recipient has nothing to get any more.
             if is_withdrawn(sync, &queued) && sync.store.queues.finish_delivery(&to, number).is_ok() {
-                tracing::debug!(%to, "a delivery is dropped: what it held was destroyed");
+                tracing::debug!(%to, "dropped a delivery whose content was destroyed");
             }
             return None;
         }
@@ -148,13 +145,13 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
             sync.store.queues.finish_delivery(&to, number)
         }
         Err(RequestError::Refused(refusal @ (Refusal::Invalid | Refusal::DoesNotVerify))) => {
-            tracing::error!(%to, %refusal, "a delivery was refused for good; it stays in the outbox for a person to see");
+            tracing::error!(%to, %refusal, "a delivery was permanently rejected; it stays in the outbox for inspection");
             let _ = sync.store.queues.update_delivery(number, &Queued { next_try: NEVER, ..queued });
             return None;
         }
         Err(RequestError::Refused(Refusal::Busy)) if pause.is_some() => return pause,
         Err(error) => {
-            tracing::debug!(%to, %error, "a delivery waits");
+            tracing::debug!(%to, %error, "a delivery failed; retrying later");
             let attempts = queued.attempts.saturating_add(1);
             let pause = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
             let next_try = UnixSeconds(sync.log.now().0 + pause);
@@ -198,7 +195,7 @@ fn find_leaf(sync: &Replicator, index: LeafIndex, header: &[u8]) -> Option<(LogI
 
 /// Accepts a delivery if its leaf is under a verified checkpoint and binds its header.
 pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<DeliveryAck, Refusal> {
-    // A leaving hub has declared that it holds nothing of others.
+    // A leaving hub has declared that it holds no data of other hubs.
     if sync.log.leaving.is_ordered() {
         return Err(Refusal::NotAllowed);
     }
@@ -230,11 +227,11 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
     if !header_fits || verify_inclusion(&head.leaf.hash(), head.index, tree.size, &head.proof, &tree.root).is_err() {
         return Err(Refusal::DoesNotVerify);
     }
-    // A leaf behind a fork counts nowhere, and the mirror may never reach it.
+    // A leaf after a fork is not trusted, and the mirror may never reach it.
     if sync.store.logs.is_behind_fork(&head.log, head.index).map_err(|_| Refusal::Failed)? {
         return Err(Refusal::DoesNotVerify);
     }
-    // The mirror must agree: a checkpoint that only this delivery has seen would be a private history.
+    // The mirror must have the same leaf, or the sender could show this hub a history that nobody else sees.
     let mirrored = sync.store.logs.entry(&head.log, head.index).map_err(|_| Refusal::Busy)?;
     if mirrored.leaf != head.leaf {
         return Err(Refusal::DoesNotVerify);
@@ -247,7 +244,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
             .map_err(|_| Refusal::Failed)?;
         return Err(Refusal::Busy);
     };
-    // Hubs that keep the sender's backups store what only the recovery key opens.
+    // If this hub keeps the sender's backups, it stores the envelope although it cannot decrypt it.
     let kept = (opening_backup::may_be_one(&header) && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me))
         .then(|| (header.digest(), opening_backup::to_kept(&header, &delivery.envelope)));
     let body = delivery.envelope.into();
@@ -268,7 +265,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
             Ok(DeliveryAck::Stored)
         }
         Err(error) => {
-            tracing::warn!(%log, %index, %error, "a delivery was not taken");
+            tracing::warn!(%log, %index, %error, "cannot process a delivery");
             Err(if error.is_final() { Refusal::DoesNotVerify } else { Refusal::Failed })
         }
     }

@@ -21,26 +21,23 @@ use super::{ReplicationStatus, Replicator};
 use crate::ingest::{self, Arrival, Body, Ingest, ReceiveError, Received};
 use crate::parallel;
 
-/// Capacity of the channel for responses, each at most a few megabytes.
 const ANSWERS_WAITING_MAX: usize = 4;
-/// Between two looks at the inbox.
+/// How often the inbox is checked.
 const TICK: Duration = Duration::from_secs(1);
 /// Refill the queue from the inbox below this length.
 const REFILL_BELOW: usize = 1_024;
 /// With a longer queue, read the inbox only every so many ticks.
 const TICKS_WHILE_BUSY: u32 = 5;
 
-/// The state of a task that fetches envelopes.
 pub(super) struct Envelopes {
     sync: Arc<Replicator>,
     queue: EnvelopeQueue,
     answers: mpsc::Sender<Answer>,
     status: watch::Sender<ReplicationStatus>,
-    /// Only one task works on the inbox, which brings back whatever either of them did not get.
+    /// Whether this task processes the inbox. Only one of the two does, and it retries the failures of both.
     has_inbox: bool,
     /// The inbox holds leaves that the queue had no room for.
     more_in_inbox: bool,
-    /// Ticks since the inbox was last worked on.
     ticks: u32,
     /// Opens a large envelope of a log; one at a time.
     opening: Option<(LogId, JoinHandle<()>)>,
@@ -53,7 +50,6 @@ struct Answer {
 }
 
 impl Envelopes {
-    /// Runs until it is dropped.
     pub(super) async fn run(
         sync: Arc<Replicator>,
         mut inputs: mpsc::Receiver<Vec<QueueInput>>,
@@ -71,7 +67,7 @@ impl Envelopes {
                 Some(answer) = fetched.recv() => block_in_place(|| this.answered(answer)),
                 _ = tick.tick(), if has_inbox => block_in_place(|| this.tick()),
             }
-            // What came meanwhile shares the next requests.
+            // Batch the inputs that arrived meanwhile into the next requests.
             for _ in 0..inputs.len() {
                 this.apply(inputs.try_recv().unwrap_or_default());
             }
@@ -92,7 +88,7 @@ impl Envelopes {
                 QueueInput::PeerUp(_) if self.has_inbox => {
                     self.queue.apply(input);
                     if let Err(error) = block_in_place(|| ingest::wake_missing(&self.sync.ingest)) {
-                        tracing::error!(%error, "the inbox cannot be woken");
+                        tracing::error!(%error, "cannot reschedule the inbox entries");
                     }
                 }
                 _ => self.queue.apply(input),
@@ -100,7 +96,6 @@ impl Envelopes {
         }
     }
 
-    /// Ingests a response in leaf order.
     fn answered(&mut self, Answer { request, bodies }: Answer) {
         let given = request.envelopes.iter().zip(bodies);
         let given = given.filter_map(|(envelope, body)| Some((envelope.leaf, body?))).collect();
@@ -152,21 +147,21 @@ impl Envelopes {
         self.status.send_modify(|status| status.envelopes_missing = missing);
     }
 
-    /// Works on the inbox: what has its key by now, and what is still to be fetched.
+    /// Processes the inbox: opens the envelopes whose key has arrived, and queues the missing ones.
     fn work_off(&mut self) {
         // Check first, so that the inbox cannot offer the envelope that is just being finished.
         let is_free = self.opening.as_ref().is_none_or(|(_, opening)| opening.is_finished());
         let mut large = Vec::new();
         match ingest::work_off(&self.sync.ingest, &mut self.queue, |received| large.push(received)) {
             Ok(more) => self.more_in_inbox = more,
-            Err(error) => tracing::error!(%error, "the inbox cannot be worked on"),
+            Err(error) => tracing::error!(%error, "cannot process the inbox"),
         }
         if is_free {
             self.open_one_of(large);
         }
     }
 
-    /// Logs take turns: no hub keeps the large envelopes of another from being opened.
+    /// Opens one large envelope. Logs are served round-robin, so that no hub can starve another.
     fn open_one_of(&mut self, large: Vec<Received>) {
         let last = self.opening.as_ref().map(|(log, _)| *log);
         let turn = |received: &Received| (Some(received.log) <= last, received.log);
@@ -176,7 +171,7 @@ impl Envelopes {
         let index = received.index;
         let open = move || {
             if let Err(error) = ingest::take_large(&sync.ingest, received) {
-                tracing::warn!(%log, %index, %error, "an envelope was not taken");
+                tracing::warn!(%log, %index, %error, "cannot process an envelope");
             }
         };
         self.opening = Some((log, tokio::task::spawn_blocking(open)));
@@ -188,7 +183,7 @@ impl Envelopes {
             let answers = self.answers.clone();
             tokio::spawn(async move {
                 let bodies = fetch(&sync, &request).await.unwrap_or_else(|error| {
-                    tracing::debug!(hub = %request.peer, %error, "envelopes were not given");
+                    tracing::debug!(hub = %request.peer, %error, "cannot fetch envelopes");
                     Vec::new()
                 });
                 // The node may be stopping; then nobody waits.
@@ -198,8 +193,7 @@ impl Envelopes {
     }
 }
 
-/// Ingests a batch, and returns the leaves whose envelopes did not match their headers. An urgent batch does not
-/// wait for the pool that opens bulk.
+/// Ingests a batch, and returns the leaves whose envelopes did not match their headers. An urgent batch bypasses the thread pool.
 pub(super) fn take(
     ingest: &Ingest,
     batch: Vec<Received>,
@@ -212,9 +206,9 @@ pub(super) fn take(
     for (leaf, disposition) in leaves.into_iter().zip(taken) {
         let LeafPosition { log, index } = leaf;
         match disposition {
-            Ok(disposition) => tracing::debug!(%log, %index, ?disposition, "envelope dealt with"),
+            Ok(disposition) => tracing::debug!(%log, %index, ?disposition, "processed an envelope"),
             Err(error) => {
-                tracing::warn!(%log, %index, %error, "an envelope was not taken");
+                tracing::warn!(%log, %index, %error, "cannot process an envelope");
                 if matches!(error, ReceiveError::Body) {
                     refused.insert(leaf);
                 }
@@ -224,7 +218,7 @@ pub(super) fn take(
     Ok(refused)
 }
 
-/// Fetches an envelope as its origin's log names it; `None` if a hub gives another one.
+/// Fetches an envelope from a hub. Returns `None` if it does not match the header.
 pub(crate) async fn fetch_envelope(
     sync: &Replicator,
     hub: HubId,

@@ -18,7 +18,7 @@ use crate::log::LocalLog;
 /// The status of another hub's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStanding {
-    /// It grows.
+    /// The log is growing normally.
     Growing,
     /// No larger head for half an hour: its hub is down, or somebody holds its checkpoints back.
     Stale,
@@ -28,7 +28,6 @@ pub enum LogStanding {
     Closed,
 }
 
-/// Restores the frozen logs in a new engine.
 pub(crate) fn resume(local: &LocalLog, engine: &mut Engine) -> Result<(), StoreError> {
     for (_, _, bytes) in local.store.logs.all_evidence()? {
         let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };

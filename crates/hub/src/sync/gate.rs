@@ -19,26 +19,25 @@ use crate::log::status::LogStatus;
 
 /// How often one peer is asked. Heads are compared with all of them every minute; this finds a second node sooner.
 const WATCH_PERIOD: Duration = Duration::from_secs(10);
-/// How often all peers are asked while the gate is closed.
+/// How often all peers are asked until the start-up check passes.
 const ROUND_PERIOD: Duration = Duration::from_secs(3);
 /// Peers connect one by one after a start; wait, so that the first does not answer for all.
 const GATHERING: Duration = Duration::from_secs(1);
 /// A peer's subscription to announcements follows its hello at once.
 const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(2);
 const SUBSCRIPTION_PERIOD: Duration = Duration::from_millis(50);
-/// Timeout for a single peer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks all peers while the gate is closed, and one peer at a time once it is open.
+/// Asks all peers until the start-up check passes, and then one peer at a time.
 pub async fn watch(sync: Arc<Replicator>) {
-    // Once a peer listens to this run, no other node has all sessions.
+    // Once a peer subscribes to this process, another node cannot be holding all sessions.
     let mut heard = false;
     loop {
         let period = if sync.log.writer.status().gate_open { WATCH_PERIOD } else { ROUND_PERIOD };
         let _ = tokio::time::timeout(period, sync.log.state.ask.notified()).await;
         let is_open = sync.log.writer.status().gate_open;
         heard |= full_peers(&sync).iter().any(|peer| sync.network.listens(peer));
-        // The gate may have opened before the first peer came.
+        // The start-up check may have passed before the first peer connected.
         if !(is_open && heard) && is_elsewhere(&sync).await {
             wait_for_the_other(&sync);
         } else if is_open {
@@ -57,7 +56,7 @@ async fn is_elsewhere(sync: &Replicator) -> bool {
     loop {
         let peers = full_peers(sync);
         if peers.is_empty() {
-            // Between two sessions nothing has changed.
+            // Without peers, keep the previous conclusion.
             return sync.log.state.standing() == LogStatus::Elsewhere;
         }
         let is_heard = peers.iter().any(|peer| sync.network.listens(peer));
@@ -68,7 +67,7 @@ async fn is_elsewhere(sync: &Replicator) -> bool {
     }
 }
 
-/// The gate must not open by itself meanwhile.
+/// Pauses the writer while another node is connected, so that the start-up check cannot pass by timeout.
 fn wait_for_the_other(sync: &Replicator) {
     if sync.log.state.standing() == LogStatus::Writer {
         tracing::error!("another node is connected with this hub's keys; this one signs nothing until that is gone");
@@ -79,7 +78,7 @@ fn wait_for_the_other(sync: &Replicator) {
 
 fn go_on(sync: &Replicator) {
     if sync.log.state.standing() == LogStatus::Elsewhere {
-        // What the other signed until now is no sign of a second node any more.
+        // Signatures that the other node has made so far no longer raise the second-node alarm.
         sync.log.state.begin(sync.log.now());
         match tokio::task::block_in_place(|| sync.log.writer.resume()) {
             Ok(()) => sync.log.state.set(LogStatus::Writer),
@@ -88,7 +87,7 @@ fn go_on(sync: &Replicator) {
     }
 }
 
-/// Asks every peer at once, then tells the gate that the round is complete, unless more peers connected meanwhile.
+/// Asks every peer at once, then tells the writer that the round is complete, unless more peers connected meanwhile.
 async fn ask_all(sync: &Arc<Replicator>) {
     let connected = || -> BTreeSet<HubId> { full_peers(sync).into_iter().map(|peer| peer.hub).collect() };
     let asked = connected();
@@ -118,8 +117,8 @@ async fn ask_briefly(sync: &Replicator, hub: HubId) {
     match tokio::time::timeout(ANSWER_TIMEOUT, head_at(sync, hub)).await {
         Ok(Ok(Some(head))) => tokio::task::block_in_place(|| report_head(sync, hub, &head)),
         Ok(Ok(None)) => tokio::task::block_in_place(|| sync.log.writer.peer_head(hub, PeerView::Nothing)),
-        Ok(Err(error)) => tracing::debug!(%hub, %error, "a peer did not tell its head of this log"),
-        Err(_) => tracing::debug!(%hub, "a peer takes long to tell its head of this log"),
+        Ok(Err(error)) => tracing::debug!(%hub, %error, "cannot get a peer's checkpoint of this log"),
+        Err(_) => tracing::debug!(%hub, "timed out waiting for a peer's checkpoint of this log"),
     }
 }
 
@@ -131,7 +130,7 @@ pub(crate) async fn head_at(sync: &Replicator, hub: HubId) -> Result<Option<Sign
             if verified.is_none() {
                 tracing::warn!(%hub, "a peer's head of this log does not verify");
             }
-            // What does not verify proves nothing, not even that the peer holds nothing.
+            // An invalid head is an error. It must not count as "the peer has nothing".
             verified.map(Some).ok_or(RequestError::UnexpectedAnswer)
         }
         Err(RequestError::Refused(Refusal::NotFound)) => Ok(None),
@@ -150,7 +149,7 @@ pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoin
     }
 }
 
-/// Leaves beyond the newest note were never released, so that only what is below it can be contradicted.
+/// Compares a peer's head with the local log. Only signed leaves can be contradicted, since later ones were never released.
 fn view_of(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerView, StoreError> {
     let told = Head { size: head.checkpoint.size, root: head.checkpoint.root };
     let signed = sync.store.logs.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);

@@ -1,4 +1,4 @@
-//! Heads: comparing this hub's with a peer's, and answering peers that compare theirs.
+//! Compares log heads (the newest checkpoints) with peers, and serves their comparison requests.
 
 use cresset_network::{Head, PathRequest, RequestError};
 use cresset_protocol::ids::HubId;
@@ -13,7 +13,7 @@ use thiserror::Error;
 
 use super::Replicator;
 
-/// Asks a peer until all of its heads that are not this hub's are found.
+/// Finds all heads of a peer that differ from this hub's.
 pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead>, CompareError> {
     let table = tokio::task::block_in_place(|| sync.store.logs.heads())?;
     let mut news = Vec::new();
@@ -27,12 +27,11 @@ pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead
     Ok(news)
 }
 
-/// Compares a peer's heads with this hub's.
 pub(super) fn answer(sync: &Replicator, asked: &Stretch) -> Result<Comparison, StoreError> {
     Ok(Comparison::answer(&sync.store.logs.heads()?, asked))
 }
 
-/// The notes that a peer wants, as far as they are here.
+/// The requested signed checkpoints that this hub has.
 pub(super) fn notes(sync: &Replicator, wanted: &[WantedNote]) -> Result<Vec<Head>, StoreError> {
     let mut notes = Vec::new();
     for WantedNote { log, size } in wanted.iter().take(NOTES_PER_REQUEST_MAX) {
@@ -49,20 +48,17 @@ pub(super) fn notes(sync: &Replicator, wanted: &[WantedNote]) -> Result<Vec<Head
     Ok(notes)
 }
 
-/// A leaf of a tree, if this hub holds that very tree. Frozen logs answer too: this is how evidence is found.
+/// A leaf's inclusion path, if this hub has exactly the requested tree. Frozen logs are served too, so that forks can be proven.
 pub(super) fn path(sync: &Replicator, asked: &PathRequest) -> Option<LeafPath> {
     let tree = sync.store.logs.tree(&asked.log).ok()?;
     let same = root_of(&tree, asked.size).ok()? == asked.root;
     same.then(|| LeafPath::of(&tree, asked.index, asked.size).ok())?
 }
 
-/// Why heads were not compared.
 #[derive(Debug, Error)]
 pub(super) enum CompareError {
-    /// The database.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The peer.
     #[error(transparent)]
     Request(#[from] RequestError),
 }

@@ -28,16 +28,13 @@ use crate::log::opening_backup::{self, OpeningBackupError};
 use crate::log::records::record;
 use crate::sync::gate;
 
-/// How often to check what is due.
 const TICK: Duration = Duration::from_secs(1);
 /// Random delay of heartbeat leaves. Two nodes with the same keys would otherwise sign the same size in the same
 /// second, before either could learn of the other.
 const SPREAD: Duration = Duration::from_secs(15);
-/// Name of the cursor that holds the start of the last slot written.
 const LAST_SLOT: &str = "pulse/last-slot";
-/// Heartbeat leaves that wait for the writer.
+/// The most heartbeat leaves that may wait for the writer.
 const OVERDUE_MAX: usize = 16;
-/// Leaves read at a time when the own log's HEADS are collected at start.
 const ENTRIES_PER_READ: u64 = 1_024;
 /// Seed and CBOR heads around a slot's statements.
 const AUDIT_FRAMING_BYTES: usize = 256;
@@ -48,11 +45,11 @@ pub struct HeartbeatWriter {
     named: Mutex<Named>,
 }
 
-/// The heads that a prefix of the local log has named.
+/// The heads recorded by the HEADS leaves in a prefix of the local log.
 #[derive(Clone, Default)]
 struct Named {
     table: HeadsTable,
-    /// That prefix. A restore may replace its leaves.
+    /// The frontier of that prefix, to detect that a restore has replaced its leaves.
     by: Frontier,
 }
 
@@ -99,7 +96,7 @@ impl HeartbeatWriter {
             tokio::select! {
                 Some(()) = noteworthy.recv() => heartbeat.noteworthy_change(self.sync.log.now()),
                 _ = tick.tick() => {
-                    // While the gate is closed, due leaves wait here and not in the writer's queue.
+                    // During the start-up check, due leaves wait here and not in the writer's queue.
                     for due in heartbeat.tick(self.sync.log.now()) {
                         if !overdue.contains(&due) {
                             overdue.push_back(due);
@@ -121,7 +118,7 @@ impl HeartbeatWriter {
         }
     }
 
-    /// In steps, between which a stopping node cancels it: after an import, either leaf takes minutes of reading.
+    /// Writes the due leaves in cancellable steps, because after an import either kind of leaf can take minutes of reading.
     async fn write_overdue(&self, overdue: &mut VecDeque<Due>) {
         while let Some(due) = overdue.front().copied() {
             let more = tokio::task::block_in_place(|| match due {
@@ -131,7 +128,7 @@ impl HeartbeatWriter {
             match more {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => drop(overdue.pop_front()),
-                Err(error) => return tracing::warn!(?due, %error, "a heartbeat leaf waits"),
+                Err(error) => return tracing::warn!(?due, %error, "cannot write a heartbeat leaf yet"),
             }
         }
     }
@@ -167,14 +164,14 @@ impl HeartbeatWriter {
         });
         let leaf = self.sync.log.maker(false).public(&share, table.root())?;
         match self.append(leaf) {
-            // It may still be written; another one right behind it would say nothing new.
+            // The leaf is still queued, and a second one would add nothing.
             Err(HeartbeatError::NotWritten(_)) if self.sync.log.writer.status().heads_wait => Ok(false),
             done => done.map(|()| false),
         }
     }
 
-    /// Writes the slot leaf: everything that this hub has to state about others' leaves, padding, and the opening backup.
-    /// What does not fit one backup takes a further leaf of the same slot.
+    /// Writes the slot leaf, with this hub's statements about others' leaves, padding, and the opening backup. If the openings do
+    /// not fit in one backup, further leaves of the same slot follow.
     pub fn slot(&self, start: UnixSeconds) -> Result<(), HeartbeatError> {
         while self.slot_leaf(start)? {}
         Ok(())
@@ -188,7 +185,7 @@ impl HeartbeatWriter {
         let seed = Blinding::new(random_bytes()?);
         let slot = Slot::build(start, &seed, statements.clone())?;
         let share = codec::encode(&slot.share(Suite::Hybrid2026));
-        // The auditor builds the slot again; each owner gets its own statements, with paths.
+        // The auditor rebuilds the slot from the audit part. Each owner gets only its own statements, with inclusion paths.
         let record = record(share, SlotAudit { seed, statements }.to_bytes())?;
         let backup = opening_backup::next(&self.sync.log, &record.opening)?;
         let leaf = self.sync.log.maker(false).direct(record, &backup.header, backup.body.clone(), &backup.keepers);
@@ -203,7 +200,7 @@ impl HeartbeatWriter {
     /// Uses the urgent lane, because a peer's report of this log's head goes stale.
     fn append(&self, leaf: NewLeaf) -> Result<(), HeartbeatError> {
         match self.sync.log.writer.append_and_wait(vec![leaf], Lane::Urgent) {
-            // What is queued is written behind a flush that takes long.
+            // A queued leaf will be written after the current flush.
             AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued => Ok(()),
             answer => Err(HeartbeatError::NotWritten(format!("{answer:?}"))),
         }
@@ -231,19 +228,19 @@ pub enum HeartbeatError {
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// No randomness.
+    /// The random number generator failed.
     #[error(transparent)]
     Randomness(#[from] cresset_crypto::RandomnessError),
     /// The previous HEADS leaf is still queued.
-    #[error("the HEADS leaf before it still waits for its place in the log")]
+    #[error("the previous HEADS leaf is still queued")]
     FormerWaits,
     /// The writer did not accept the leaf.
-    #[error("the writer says {0}")]
+    #[error("the log writer returned {0}")]
     NotWritten(String),
     /// The opening backup cannot be made.
-    #[error("there is no opening backup")]
+    #[error("cannot create the opening backup")]
     Backup(#[from] OpeningBackupError),
-    /// The statements do not make a slot.
+    /// The slot cannot be built from the statements.
     #[error(transparent)]
     Slot(#[from] cresset_protocol::log::slot::SlotError),
 }

@@ -1,4 +1,4 @@
-//! Hands the envelopes of mirrored leaves to two tasks, so that replication and urgent envelopes never wait for bulk.
+//! Routes envelopes to an urgent or a bulk fetch task, so that replication and urgent envelopes never wait for bulk data.
 
 use std::sync::Arc;
 
@@ -17,17 +17,16 @@ use crate::supervisor::Supervisor;
 
 /// Commits that a task may be behind before replication waits for it.
 const COMMITS_WAITING_MAX: usize = 256;
-/// Envelopes of one commit that are fetched first. A whole feed that is published as urgent is bulk.
+/// The most envelopes of one commit that count as urgent. The rest of a large urgent publish is treated as bulk.
 const URGENT_PER_COMMIT_MAX: usize = 64;
 
-/// The inputs of both tasks.
+/// The input channels of the urgent and the bulk fetch task.
 pub(crate) struct Lanes {
     sync: Arc<Replicator>,
     urgent: mpsc::Sender<Vec<QueueInput>>,
     bulk: mpsc::Sender<Vec<QueueInput>>,
 }
 
-/// Which task fetches an envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Route {
     Urgent,
@@ -37,7 +36,6 @@ enum Route {
 }
 
 impl Lanes {
-    /// Starts both tasks.
     pub(crate) fn start(
         sync: &Arc<Replicator>,
         status: watch::Sender<ReplicationStatus>,
@@ -50,12 +48,11 @@ impl Lanes {
         Self { sync: sync.clone(), urgent, bulk }
     }
 
-    /// Tells both tasks that a peer came or went.
     pub(super) async fn peer_changed(&self, input: QueueInput) {
         self.send(vec![input.clone()], vec![input]).await;
     }
 
-    /// Takes what came inline with committed leaves, and has the rest fetched.
+    /// Ingests the inline envelopes of committed leaves, and queues the others for fetching.
     pub(super) async fn committed(&self, commit: &Commit) {
         let sync = &self.sync;
         let log = commit.log;
@@ -89,8 +86,8 @@ impl Lanes {
         if !inline.is_empty()
             && let Err(error) = tokio::task::block_in_place(|| envelopes::take(&sync.ingest, inline, true))
         {
-            // The leaves are stored, and the inbox has what their envelopes still need.
-            tracing::error!(%log, %error, "envelopes that came along cannot be stored yet");
+            // The leaves are stored, so the inbox will retry their envelopes.
+            tracing::error!(%log, %error, "cannot store inline envelopes yet");
         }
         self.send(urgent, bulk).await;
     }
@@ -105,7 +102,7 @@ impl Lanes {
     }
 }
 
-/// `ahead` envelopes of the same commit are urgent already. A large one would hold up the others.
+/// Picks the lane. `ahead` counts the commit's urgent envelopes so far. A large envelope is bulk, since it would delay the others.
 fn route(leaf: &Leaf, bytes: u64, ahead: usize) -> Route {
     match leaf.kind {
         _ if bytes > ENVELOPE_RANGE_BYTES_MAX || ahead >= URGENT_PER_COMMIT_MAX => Route::Bulk,

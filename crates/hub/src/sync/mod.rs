@@ -39,23 +39,22 @@ use crate::withdrawal::Withdrawals;
 pub struct Replicator {
     /// This hub.
     pub me: HubId,
-    /// The database.
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
     /// The local log.
     pub log: Arc<LocalLog>,
-    /// The peers.
+    /// The connection to peers.
     pub network: NetworkHandle,
     /// Holds releases back until the first roster is confirmed.
     pub first_contact: FirstContact,
     /// The policy in force.
     pub policy: Arc<Policy>,
-    /// Takes the envelopes that arrive.
+    /// Processes incoming envelopes.
     pub ingest: Arc<Ingest>,
     /// Applies the withdrawals that arrive.
     pub withdrawals: Arc<Withdrawals>,
-    /// Takes notes that came with a direct delivery, to be compared with the mirror.
+    /// Receives the signed checkpoints of direct deliveries, to compare them with the mirror.
     pub notes: mpsc::Sender<SeenNote>,
     /// Notified when the contacts of this hub change.
     pub contacts: Notify,
@@ -71,7 +70,7 @@ impl Replicator {
     }
 }
 
-/// Figures for status and metrics.
+/// Replication counters for status and metrics.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicationStatus {
     /// Leaves known to exist and not yet held.
@@ -82,5 +81,5 @@ pub struct ReplicationStatus {
     pub refused: BTreeMap<String, u64>,
 }
 
-/// A signed note with the hub that sent it and its log.
+/// A signed checkpoint note, with the hub that sent it and its log.
 pub type SeenNote = (HubId, LogId, String);

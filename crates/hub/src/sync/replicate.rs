@@ -25,13 +25,11 @@ use crate::sync::lanes::Lanes;
 use crate::sync::roster_push::PushTask;
 use crate::sync::{SeenNote, evidence, gate, heads};
 
-/// Capacity of the channel for request results.
 const RESULTS_WAITING_MAX: usize = 256;
 const BAD_GENESIS: &str = "genesis leaf of a mirror";
-/// The tick of the engine.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The task's own state.
+/// The state of the replication task.
 pub struct Replication {
     sync: Arc<Replicator>,
     engine: Engine,
@@ -43,7 +41,6 @@ pub struct Replication {
 }
 
 impl Replication {
-    /// Resumes from the store.
     pub(crate) fn resume(
         sync: Arc<Replicator>,
         lanes: Lanes,
@@ -131,12 +128,12 @@ impl Replication {
                     Ok(()) => self.lanes.committed(&commit).await,
                     // These errors must not restart the engine for every further leaf of that log.
                     Err(error @ (StoreError::Inconsistent { what: BAD_GENESIS } | StoreError::Closed)) => {
-                        tracing::error!(log = %commit.log, %error, "a log breaks a rule for good; nothing more of it is taken");
+                        tracing::error!(log = %commit.log, %error, "a log is permanently invalid; no more of its leaves are accepted");
                         self.engine.refuse(&commit.log);
                     }
                     Err(error) => {
                         // Memory is ahead of the disk now: start again from the disk.
-                        tracing::error!(log = %commit.log, %error, "a verified extension cannot be stored");
+                        tracing::error!(log = %commit.log, %error, "cannot store verified leaves");
                         self.restart_engine();
                     }
                 }
@@ -153,7 +150,7 @@ impl Replication {
             Output::Convicted { at, evidence } => {
                 self.count("forked-log".into());
                 let record = || {
-                    // No object of the forked log is admitted between its check and this.
+                    // Hold the ingest lock, so that no object passes the fork check and is then stored after the log is frozen.
                     let _intake = self.sync.ingest.intake.lock();
                     evidence::record(&self.sync.log, at, &evidence)
                 };
@@ -212,7 +209,7 @@ impl Replication {
         let share = match entry.share() {
             Some(PublicShare::Heads(share)) => share,
             Some(PublicShare::Roster(RosterShare { version, successor: Some(successor), .. })) => {
-                // What follows an older version can no longer come into force.
+                // The successor of an outdated roster can no longer come into force.
                 if *version >= self.sync.membership.snapshot().roster.version() {
                     tracing::error!(%log, %version, %successor, "a hub agrees to replace the officers without their quorum");
                 }
@@ -240,7 +237,7 @@ impl Replication {
         let sync = self.sync.clone();
         let arrived = self.arrived.clone();
         tokio::spawn(async move {
-            // Only an answer counts for the start-up gate; a mere connection says nothing about our log.
+            // The start-up check needs a response from the peer. A connection alone says nothing about our log.
             if !sync.log.writer.status().gate_open {
                 sync.log.state.ask.notify_one();
             }
@@ -261,7 +258,7 @@ impl Replication {
                     let notes = notes.into_iter().map(|head| (head.log, head.note)).collect();
                     let _ = arrived.send(Input::Notes { from: hub, notes }).await;
                 }
-                Err(error) => tracing::debug!(%hub, %error, "notes were not given"),
+                Err(error) => tracing::debug!(%hub, %error, "cannot fetch checkpoints"),
             }
         });
     }
@@ -326,7 +323,6 @@ impl Replication {
     }
 }
 
-/// The engine as the store has it.
 fn stored_engine(sync: &Replicator) -> Result<Engine, StoreError> {
     let directory = sync.membership.snapshot().directory.clone();
     let mut stored = BTreeMap::new();
@@ -340,7 +336,6 @@ fn stored_engine(sync: &Replicator) -> Result<Engine, StoreError> {
     Ok(engine)
 }
 
-/// Frontier and newest head of a mirror on disk.
 fn mirror_state(sync: &Replicator, log: &LogId) -> Result<MirrorState, StoreError> {
     let frontier = sync.store.logs.frontier(log)?;
     let directory = sync.membership.snapshot().directory.clone();

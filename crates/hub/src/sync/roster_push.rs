@@ -12,13 +12,11 @@ use tokio::task::JoinHandle;
 use super::Replicator;
 use crate::membership::portions::portions;
 
-/// How often a hub that is in step is checked again; it may have learnt something newer.
+/// How often an up-to-date hub is checked again, in case it has newer state.
 const REPEAT_PERIOD: Duration = Duration::from_secs(60);
-/// The first retry pause; it doubles.
 const RETRY_MIN: Duration = Duration::from_millis(500);
 /// The longest pause after no response: a hub must act on a suspension within seconds.
 const RETRY_MAX: Duration = Duration::from_secs(4);
-/// Timeout of one push.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The push to one connected hub. It is aborted when dropped.
@@ -37,13 +35,12 @@ impl PushTask {
     }
 }
 
-/// Keeps one hub in step.
+/// Keeps one hub's membership state in sync with this hub's.
 struct RosterPusher {
     sync: Arc<Replicator>,
     hub: HubId,
-    /// The roster that it had when it last answered.
+    /// The roster that the hub last reported.
     roster: Option<RosterDigest>,
-    /// The suspensions that it has accepted.
     told: Vec<SignedSuspension>,
 }
 
@@ -61,7 +58,7 @@ impl RosterPusher {
                 }
                 Ok(false) => (retry, next),
                 Err(error) => {
-                    tracing::debug!(hub = %self.hub, %error, "a peer was not told who belongs; this is repeated");
+                    tracing::debug!(hub = %self.hub, %error, "cannot push membership state to a peer; retrying");
                     (retry.min(RETRY_MAX), next)
                 }
             };
@@ -82,8 +79,8 @@ impl RosterPusher {
         let snapshot = self.sync.membership.snapshot();
         self.told.retain(|one| snapshot.suspensions.contains(one));
         let new: Vec<_> = snapshot.suspensions.iter().filter(|one| !self.told.contains(one)).cloned().collect();
-        // The roster goes first, since a suspension names the version that makes its signer an officer. Where both have the same, what is new
-        // goes at once.
+        // Sync the roster first, since a suspension refers to the version that lists its signer. Skip this if the rosters are known
+        // to match and there are new suspensions.
         if new.is_empty() || self.roster != Some(ours.digest) {
             let theirs = self.push(Vec::new()).await?;
             if theirs == ours {
@@ -131,7 +128,7 @@ impl RosterPusher {
             && let RosterResponse::Rosters(rosters) = network.roster(self.hub, RosterRequest::After(before)).await?
             && let Err(error) = tokio::task::block_in_place(|| membership.accept(&rosters, self.sync.log.now()))
         {
-            tracing::warn!(hub = %self.hub, %error, "a peer's roster is refused");
+            tracing::warn!(hub = %self.hub, %error, "rejected a peer's roster");
         }
         Ok(())
     }

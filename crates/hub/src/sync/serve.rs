@@ -104,8 +104,8 @@ impl Serve for StoreServer {
                 if !may_have(&sync.log, peer, &log, header.terms().relay) {
                     return Err(Refusal::NotAllowed);
                 }
-                // A restored disk may hold what was withdrawn since: nothing of this hub goes out before its log is known to
-                // be the newest, or while its operators stop releases.
+                // Serve none of this hub's envelopes while releases are stopped, or before the start-up check has passed: a
+                // restored disk may hold objects that were withdrawn since.
                 let is_held = !sync.log.writer.status().gate_open || !sync.log.may_deliver();
                 if owns(&sync.log, sync.me, &log) && is_held {
                     return Err(Refusal::Busy);

@@ -1,4 +1,4 @@
-//! Withdrawals between hubs: obeying those in the mirrored logs, and asking for receipts of the own ones.
+//! Applies the withdrawals in mirrored logs, and collects receipts for this hub's own withdrawals.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,6 @@ const FOLLOW_PERIOD: Duration = Duration::from_secs(5);
 /// The pause before hubs are asked for receipts. It doubles until something else is withdrawn.
 const ASK_PAUSE_MIN: Duration = Duration::from_secs(1);
 const ASK_PAUSE_MAX: Duration = Duration::from_secs(900);
-/// How long one hub may take to give its receipts.
 const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Applies the withdrawals in all logs, for as long as the node runs.
@@ -37,7 +36,7 @@ pub(super) fn follow_once(sync: &Replicator) -> bool {
     })
 }
 
-/// Asks hubs for receipts until each has given its last one, for as long as the node runs.
+/// Polls hubs for receipts until each has sent its final one.
 pub(crate) async fn collect_receipts(sync: Arc<Replicator>) {
     let mut pause = ASK_PAUSE_MIN;
     loop {
@@ -53,7 +52,7 @@ pub(crate) async fn collect_receipts(sync: Arc<Replicator>) {
     }
 }
 
-/// Asks every connected hub about these recalls now, also those that have reported before: a hub may have been restored since.
+/// Asks every connected hub about these withdrawals now, even if it has reported before: it may have been restored since.
 pub async fn refresh(sync: &Replicator, recalls: &[Recall]) {
     ask_all(sync, recalls, |recall, hub| !recall.views_for(hub).is_empty()).await;
 }
@@ -67,7 +66,7 @@ async fn ask_all(sync: &Replicator, recalls: &[Recall], is_asked: fn(&Recall, &H
             let receipts = match asked.unwrap_or(Err(RequestError::TimedOut)) {
                 Ok(receipts) => receipts,
                 Err(RequestError::Unsupported) => vec![None; recalls.len()],
-                Err(error) => return tracing::debug!(%hub, %error, "receipts were not given"),
+                Err(error) => return tracing::debug!(%hub, %error, "cannot fetch receipts"),
             };
             let reports = receipts.into_iter().map(|receipt| Report { receipt, at: sync.log.now() });
             let reports = recalls.iter().copied().zip(reports).collect();
@@ -79,7 +78,7 @@ async fn ask_all(sync: &Replicator, recalls: &[Recall], is_asked: fn(&Recall, &H
     futures::future::join_all(asking).await;
 }
 
-/// For each recall, the least reassuring of a hub's receipts.
+/// For each withdrawal, the worst of a hub's receipts for its views.
 async fn ask(sync: &Replicator, hub: HubId, recalls: &[&Recall]) -> Result<Vec<Option<Receipt>>, RequestError> {
     let views: Vec<_> = recalls.iter().map(|recall| recall.views_for(&hub)).collect();
     let mut receipts = Vec::new();

@@ -1,4 +1,4 @@
-//! What an import publishes, cuts and refuses.
+//! What an import publishes, redacts and rejects.
 
 use cresset_policy::{BundleSet, Replayed, replay};
 use cresset_protocol::object::cti::UnitKind;
@@ -51,7 +51,10 @@ async fn a_file_has_an_outcome_for_each_object_in_order() {
     assert!(matches!(outcomes[40..], [StaysHere, Refused(_), Published, Older, Unchanged, Unchanged]), "{outcomes:?}");
     assert_eq!((world.hosts(41), hosts(&world.peer, 40)), ([Some(vec![1]), None], Some(vec![1, 2])));
     let other_content = whole(&event(2, 100, GREEN, &[GREEN]));
-    assert_eq!(world.import(other_content), Refused("the same version has another content".to_owned()));
+    assert_eq!(
+        world.import(other_content),
+        Refused("this version is already stored with different content".to_owned())
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

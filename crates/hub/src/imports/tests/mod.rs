@@ -68,7 +68,7 @@ fn green(number: u8, version: u64) -> View {
     whole(&event(number, version, GREEN, &[GREEN, GREEN]))
 }
 
-/// As a sender cuts it.
+/// Redacts a view as a sender does.
 fn only((mut share, payload): View, keep: impl Fn(&Unit) -> bool) -> View {
     let payload = redact(&payload, &share, &keep).unwrap();
     let view = verify(&payload, &share).unwrap();
@@ -201,7 +201,7 @@ impl World {
         self.hub().imports.withdraw(&self.partner.consortium, &id(number), ObjectVersion(last), class).unwrap()
     }
 
-    /// Twice, because a view waits for the withdrawals before it.
+    /// Replicates twice, because a view is not admitted until earlier withdrawals are applied.
     fn replicate(&self) {
         (0..2).for_each(|_| replicate(self.hub(), &self.peer));
     }

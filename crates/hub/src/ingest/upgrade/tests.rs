@@ -1,4 +1,4 @@
-//! Objects of a later version at a whole node, and what an earlier version left behind.
+//! Tests objects from a later software version, and objects that an earlier version could not read.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ fn mirror(ingest: &Ingest, received: &Received) {
     ingest.store.logs.commit_mirror(&received.log, received.index, &[entry], None, &[]).unwrap();
 }
 
-/// Stores a readable object's leaf and envelope as a version would that cannot read it. With an outcome, it refused the object.
+/// Stores an object's leaf and envelope as a release that cannot read them would. `outcome` is its recorded rejection, if any.
 fn left_behind(ingest: &Ingest, index: u64, outcome: Option<Outcome>) -> LogId {
     let received = published_with(ingest, index, "readable", |_, _| ());
     mirror(ingest, &received);
@@ -107,7 +107,7 @@ async fn what_a_later_version_wrote_waits_visibly_and_is_kept_for_others() {
     until(|| ingest.store.queues.deferred_count(99).unwrap() == 5).await;
     assert!(ingest.store.queues.statements(99).unwrap().is_empty(), "no refusal is logged");
 
-    // Damage is still a refusal.
+    // A damaged object is still rejected.
     let damaged = published_with(ingest, 5, "damaged", |_, payload| payload.push(0));
     assert_eq!(take(ingest, damaged).unwrap(), Disposition::Refused);
     // The same version still cannot read them.

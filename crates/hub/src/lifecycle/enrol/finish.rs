@@ -20,7 +20,7 @@ use super::EnrolError;
 use crate::lifecycle::renewal::listing::{Holdings, LOG};
 use crate::state::data_dir::{DataDir, DataDirError};
 
-/// Why a bundle is accepted.
+/// The purpose for which a welcome bundle is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
     /// The hub is new, or has new keys.

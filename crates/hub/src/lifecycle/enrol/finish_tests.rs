@@ -1,4 +1,4 @@
-//! From a request to an enrolled hub, with a welcome that is right, and with one thing wrong in it at a time.
+//! Tests enrolment with a valid welcome bundle, and with bundles that have one defect each.
 
 use cresset_crypto::{EncryptionKeyPair, encryption_key_id, hpke_seal};
 use cresset_network::transport::fixture::{Consortium, NOW, hub_params};
@@ -38,7 +38,7 @@ struct Scene {
     _directory: tempfile::TempDir,
 }
 
-/// What the officers put together, open to be spoilt.
+/// The parts of a welcome bundle, which a test can corrupt.
 struct Bundle {
     entry: HubEntry,
     body: RosterBody,
@@ -158,10 +158,10 @@ fn a_request_and_its_welcome_make_a_member() {
     let roster = finish(&scene.data_dir, &scene.keys, &welcome, LATER, Occasion::Enrolment).unwrap();
     assert_eq!((roster.version().0, roster.active_hubs().count()), (1, 1));
     assert_eq!(scene.data_dir.certificates().unwrap().chain.len(), 2);
-    // The roster came from nowhere but the bundle, until a majority of its hubs has named it. That holds for good.
+    // The roster is unconfirmed until a majority of its hubs has reported it. The confirmation is permanent.
     assert!(scene.data_dir.awaits_first_contact().unwrap());
     scene.data_dir.end_first_contact().unwrap();
-    // Again, as after a lost answer: nothing changes.
+    // Repeating the step, as after a lost response, changes nothing.
     assert_eq!(
         finish(&scene.data_dir, &scene.keys, &welcome, LATER, Occasion::Enrolment).unwrap().digest(),
         roster.digest()
@@ -196,7 +196,7 @@ fn a_roster_that_lists_something_else_is_refused() {
         error => panic!("{error}"),
     };
     assert_eq!(mismatch(&|entry| entry.tls_keys = vec![tls]), "TLS key");
-    // Ours and another: somebody else could speak for this hub.
+    // An extra key would let somebody else impersonate this hub.
     let and_another = |entry: &mut HubEntry| {
         entry.tls_keys.push(tls);
         entry.tls_keys.sort_unstable();
@@ -238,7 +238,7 @@ fn an_expired_roster_is_refused() {
     let mut bundle = scene.bundle();
     bundle.body.expires = UnixSeconds(LATER.0 + 1);
     let welcome = scene.welcome(bundle).to_bytes();
-    // Within its grace a roster still counts.
+    // A roster is still valid during its grace period.
     let long_after = UnixSeconds(LATER.0 + 2 + ROSTER_GRACE_SECONDS);
     let expired = finish(&scene.data_dir, &scene.keys, &welcome, long_after, Occasion::Enrolment).unwrap_err();
     assert!(matches!(expired, EnrolError::Expired(_)), "{expired}");

@@ -1,4 +1,4 @@
-//! Joining a consortium: the request that goes out to the officers, and the welcome that comes back.
+//! Joining a consortium: the enrolment request to the officers, and the welcome bundle that they return.
 
 pub mod finish;
 #[cfg(test)]
@@ -42,24 +42,24 @@ pub enum EnrolError {
     /// The token lost or changed the log's keys since the manifest was made.
     #[error("the token does not hold the keys of log `{0}`")]
     OtherLogKeys(String),
-    /// The welcome is for another consortium.
-    #[error("the welcome is for consortium {found}, this hub joins {expected}")]
+    /// The welcome file is for another consortium.
+    #[error("the welcome file is for consortium {found}, but this hub is joining {expected}")]
     OtherConsortium {
-        /// Noted by `cresset init`.
+        /// The id given to `cresset init`.
         expected: ConsortiumId,
-        /// In the welcome.
+        /// The id in the welcome file.
         found: ConsortiumId,
     },
-    /// The welcome is for another hub.
-    #[error("the welcome is for hub {found}, this is {expected}")]
+    /// The welcome file is for another hub.
+    #[error("the welcome file is for hub {found}, but this is hub {expected}")]
     OtherHub {
-        /// Ours.
+        /// This hub's id.
         expected: HubId,
-        /// In the welcome.
+        /// The id in the welcome file.
         found: HubId,
     },
-    /// The welcome is encrypted to a key that is not here.
-    #[error("the welcome is encrypted to key {0}, which this hub does not hold")]
+    /// The welcome file is encrypted to a key that this hub lacks.
+    #[error("the welcome file is encrypted to key {0}, which this hub does not hold")]
     NoSuchKey(EncryptionKeyId),
     /// The roster does not list this hub as active.
     #[error("roster version {0} does not list this hub as active")]
@@ -67,16 +67,16 @@ pub enum EnrolError {
     /// The roster is too old.
     #[error("roster version {0} has expired")]
     Expired(RosterVersion),
-    /// The roster lists something else for this hub than what it has.
-    #[error("the roster lists another {0} for this hub than it has")]
+    /// The roster entry does not match this hub's keys or settings.
+    #[error("the {0} in the roster does not match this hub's")]
     Mismatch(&'static str),
     /// Leaf, issuing CA and root are expected.
-    #[error("the welcome holds {0} certificates; leaf, issuing CA and root are expected")]
+    #[error("the welcome file has {0} certificates; expected leaf, issuing CA and root")]
     CertificateCount(usize),
     /// Peers would refuse the certificate.
     #[error("peers would refuse the certificate: {0}")]
     Certificate(rustls::Error),
-    /// The log's name.
+    /// The log's name is invalid.
     #[error(transparent)]
     Origin(#[from] OriginError),
     /// The request breaks a rule.
@@ -97,16 +97,16 @@ pub enum EnrolError {
     /// The welcome cannot be decrypted.
     #[error(transparent)]
     Hpke(#[from] HpkeError),
-    /// The recovery key's file.
+    /// The recovery file cannot be used.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
-    /// The hub's files.
+    /// A data directory error.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The token.
+    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
-    /// No randomness.
+    /// The random number generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
 }
@@ -115,15 +115,17 @@ impl EnrolError {
     /// What to do next.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
-            Self::OtherDomain { .. } => Some("one data directory is one hub; use another data_dir for another domain"),
-            Self::OtherLogKeys(_) => Some("is this the right token? A log's keys are named in its manifest for good"),
+            Self::OtherDomain { .. } => {
+                Some("a data directory belongs to one hub; use another data_dir for another domain")
+            }
+            Self::OtherLogKeys(_) => {
+                Some("check that this is the right token; the keys in a log's manifest cannot change")
+            }
             Self::OtherConsortium { .. } => Some("compare the consortium id with the officers over a second channel"),
             Self::OtherHub { .. } | Self::NoSuchKey(_) => {
-                Some("ask the officers for the welcome of this hub's newest request")
+                Some("ask the officers for the welcome file that answers this hub's newest request")
             }
-            Self::NotActive(_) | Self::Expired(_) => {
-                Some("ask the officers for a welcome made after the newest roster")
-            }
+            Self::NotActive(_) | Self::Expired(_) => Some("ask the officers for a welcome file with the newest roster"),
             Self::Mismatch(_) => Some("the officers approved another request; send them the current one"),
             Self::Request(EnrolmentError::FromTheFuture) => Some("set the clock of this machine"),
             Self::Recovery(error) => Some(error.hint()),

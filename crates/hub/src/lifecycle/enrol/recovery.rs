@@ -1,9 +1,8 @@
 //! The recovery file: made once, kept offline, never needed by the running hub.
 //!
-//! It holds what nobody could give back after the data directory is lost: the recovery key, which opens the backups of
-//! private openings; the encryption keys, which open what was sent to this hub; and the manifest, which names hub and
-//! log. All other keys are on the token. A token without ML-DSA only wraps those keys, so the file has them in wrapped
-//! form.
+//! It holds what peers cannot return after the data directory is lost: the recovery key, which decrypts backups of private
+//! openings; the encryption keys; and the manifest, which identifies hub and log. All other keys are on the token. If the token
+//! lacks ML-DSA, the file also has the wrapped ML-DSA keys.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Write};
@@ -26,9 +25,9 @@ const MANIFEST: &str = "log manifest: ";
 const SOFTWARE_KEYS: &str = "software keys, wrapped by the token: ";
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// What the file holds.
+/// The contents of the recovery file.
 pub struct RecoveryFile {
-    /// Opens the backups.
+    /// The recovery key, which decrypts the backups.
     pub pair: EncryptionKeyPair,
     /// The hub's encryption keys.
     pub encryption_keys: Vec<(KeyPeriod, EncryptionKeyPair)>,
@@ -113,7 +112,7 @@ fn create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
     Ok(pair)
 }
 
-/// Why there is no recovery key.
+/// An error in reading or creating the recovery file.
 #[derive(Debug, Error)]
 pub enum RecoveryError {
     /// The file cannot be read or written.
@@ -121,13 +120,13 @@ pub enum RecoveryError {
     Io {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// The file is not a recovery file.
-    #[error("`{}` is there and holds no recovery key", .0.display())]
+    #[error("`{}` exists but holds no recovery key", .0.display())]
     NoKey(PathBuf),
-    /// No key could be made.
+    /// Key generation failed.
     #[error(transparent)]
     Hpke(#[from] HpkeError),
 }

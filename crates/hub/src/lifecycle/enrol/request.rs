@@ -16,11 +16,10 @@ use super::EnrolError;
 use crate::log::log_keys::{ml_dsa, p384};
 use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key};
 
-/// The first log of a hub.
 const FIRST_GENERATION: u32 = 1;
 const FIRST_PERIOD: KeyPeriod = KeyPeriod(0);
 
-/// What the operator decides.
+/// The operator's parameters for an enrolment request.
 #[derive(Clone, Debug)]
 pub struct Order {
     /// The state that designated the hub.
@@ -85,16 +84,16 @@ pub fn make(
     Ok((request, checked))
 }
 
-/// The designation act by its digest.
+/// Builds the evidence for a designation act from the document's digest.
 pub fn designation(document: &[u8]) -> Evidence {
     let mut sha256 = [0; 32];
     sha256.copy_from_slice(digest::digest(&digest::SHA256, document).as_ref());
     Evidence { kind: DESIGNATION.to_owned(), digest: sha256 }
 }
 
-/// Two letters in either case.
+/// Parses a two-letter country code, ignoring case.
 pub fn country(text: &str) -> Result<Country, EnrolError> {
-    let wrong = |_| EnrolError::Argument { value: text.to_owned(), what: "country of two letters" };
+    let wrong = |_| EnrolError::Argument { value: text.to_owned(), what: "two-letter country code" };
     Country::parse(&text.to_ascii_uppercase()).map_err(wrong)
 }
 

@@ -17,7 +17,6 @@ use crate::lifecycle::renewal::issuing_service::IssuerClient;
 use crate::membership::revocation;
 use crate::text::{span, time};
 
-/// How often to check for a new certificate.
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
 const DAY_S: u64 = 86_400;
 /// How long before expiry warnings begin.
@@ -41,11 +40,9 @@ pub async fn run(lifecycle: Arc<Lifecycle>, issuer: Option<String>) {
     }
 }
 
-/// The certificate that peers currently see.
 #[derive(Default)]
 struct Shown {
-    /// The certificate, roster and key-change count that were loaded last. A failure is retried, since it may be the
-    /// token's.
+    /// The certificate, roster and key-change count that were last loaded. Failures are retried, since the token may recover.
     seen: Option<(Vec<u8>, RosterDigest, u64)>,
     /// The last error, so that it is logged once.
     fault: Option<String>,
@@ -57,7 +54,7 @@ impl Shown {
     fn follow(&mut self, lifecycle: &Lifecycle) {
         let fault = self.take_up(lifecycle).err().map(|error| error.to_string());
         if let Some(error) = fault.as_ref().filter(|_| fault != self.fault) {
-            tracing::warn!(error, "the certificate in the hub's files is not taken up");
+            tracing::warn!(error, "cannot use the certificate in the data directory");
         }
         self.fault = fault;
         self.warn(lifecycle.log.now());
@@ -84,12 +81,12 @@ impl Shown {
         Ok(())
     }
 
-    /// Once a day.
+    /// Logs an expiry warning, at most once a day.
     fn warn(&mut self, now: UnixSeconds) {
         let left = Life::read(&self.leaf).map(|life| life.until.0.saturating_sub(now.0));
         if let Some(left) = left.filter(|left| *left < WARN_SECONDS && self.warned != now.0 / DAY_S) {
             self.warned = now.0 / DAY_S;
-            tracing::warn!(left = span(left), "the certificate ends soon; `cresset renew --certificate-only`");
+            tracing::warn!(left = span(left), "the certificate expires soon; run `cresset renew --certificate-only`");
         }
     }
 }
@@ -108,9 +105,9 @@ pub fn expires(lifecycle: &Lifecycle) -> UnixSeconds {
 /// A warning if the hub's certificate has expired, or will soon.
 pub fn expiry_warning(lifecycle: &Lifecycle, now: UnixSeconds) -> Option<String> {
     match expires(lifecycle).0.checked_sub(now.0) {
-        None => Some("the certificate has expired: no hub can be called, and none can call".to_owned()),
+        None => Some("the certificate has expired: connections to and from other hubs fail".to_owned()),
         Some(left) if left < WARN_SECONDS => {
-            Some(format!("the certificate ends in {}: `cresset renew --certificate-only`", span(left)))
+            Some(format!("the certificate expires in {}: `cresset renew --certificate-only`", span(left)))
         }
         Some(_) => None,
     }
@@ -127,7 +124,7 @@ pub fn revocation_warnings(lifecycle: &Lifecycle, now: UnixSeconds) -> Vec<Strin
         ));
     }
     if let Some(due) = revocation::next_update(&lifecycle.log.data_dir, now).filter(|due| *due < now) {
-        warnings.push(format!("the revocation list is out of date since {}; nothing stops for that", time(due.0)));
+        warnings.push(format!("the revocation list is out of date since {}; the hub keeps working", time(due.0)));
     }
     warnings
 }

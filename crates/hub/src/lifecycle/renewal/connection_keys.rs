@@ -94,7 +94,6 @@ pub fn identity(
     Ok(Identity { hub, tls, keys: keys.clone(), authentication_keys: authentication })
 }
 
-/// The successor of the TLS key in use.
 pub(super) fn next_tls_key(lifecycle: &Lifecycle, now: &ConnectionKeys) -> Result<Held<P384PublicKey>, KeyStoreError> {
     if let Some(waiting) = &now.next_tls {
         return Ok(waiting.clone());
@@ -111,7 +110,6 @@ pub(super) fn next_tls_key(lifecycle: &Lifecycle, now: &ConnectionKeys) -> Resul
     next(keys, &standard, tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
 }
 
-/// The successor of the listed authentication key.
 pub(super) fn next_authentication_key(
     lifecycle: &Lifecycle,
     now: &ConnectionKeys,
@@ -194,7 +192,7 @@ mod tests {
         for expected in [second, third, first.clone()] {
             let (name, key) = follow();
             assert_eq!(name, expected);
-            // Asked again before the officers decide: the same key.
+            // A second request before the officers decide returns the same key.
             assert!(follow() == (name, key.clone()));
             assert!(!listed.borrow().contains(&key));
             listed.borrow_mut().push(key);

@@ -15,14 +15,13 @@ use crate::lifecycle::Lifecycle;
 use crate::log::{is_kept, mark, set_mark};
 use crate::membership::Snapshot;
 
-/// Mark with the number of the log-key period in use. GENESIS records the first.
+/// Stores the number of the log-key period in use. GENESIS records the first period.
 const LOG_KEYS: &str = "key-epoch/log";
-/// The same for the encryption key.
+/// Stores the number of the encryption-key period in use.
 const ENCRYPTION_KEY: &str = "key-epoch/encryption";
 
-/// Logs the key changes since the last call.
 pub(super) fn record(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
-    // While the gate is closed nothing is signed with any key.
+    // Nothing is signed until the start-up check passes.
     if !lifecycle.log.writer.status().gate_open {
         return Ok(());
     }

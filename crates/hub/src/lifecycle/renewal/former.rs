@@ -13,12 +13,11 @@ use super::connection_keys::{ConnectionKeys, authentication_keys, tls_keys};
 use crate::lifecycle::Lifecycle;
 use crate::membership::Snapshot;
 
-/// The roster under which nothing was left to destroy.
+/// Destroys replaced keys. Remembers the last roster under which none was left.
 #[derive(Default)]
 pub(super) struct Former(Option<RosterDigest>);
 
 impl Former {
-    /// Destroys what is due now.
     pub(super) fn advance(
         &mut self,
         lifecycle: &Lifecycle,

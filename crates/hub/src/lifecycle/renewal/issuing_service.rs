@@ -27,9 +27,7 @@ use crate::http::exchange;
 use crate::lifecycle::Lifecycle;
 use crate::membership::revocation;
 
-/// Timeout of one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// The first pause after a failed call; it doubles.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
 /// How often the revocation list is fetched; a new one comes every 7 days at least.
@@ -37,7 +35,6 @@ const LIST_PERIOD: Duration = Duration::from_secs(86_400);
 /// All certificates up to the root, and the CBOR around them.
 const CERTIFICATES_BYTES_MAX: usize = CERTIFICATE_CHAIN_MAX * (CERTIFICATE_BYTES_MAX + 8);
 
-/// A client of the issuing service, with the times of its next calls.
 pub(super) struct IssuerClient {
     address: String,
     certificate: Backoff,
@@ -70,14 +67,13 @@ impl IssuerClient {
         Self { address, certificate: Backoff::after(Duration::ZERO), list: Backoff::after(Duration::ZERO) }
     }
 
-    /// Makes the calls that are due.
     pub(super) async fn poll(&mut self, lifecycle: &Lifecycle) {
         if self.certificate.is_due() {
             match self.renew(lifecycle).await {
                 Ok(()) => self.certificate = Backoff::after(Duration::ZERO),
                 Err(error) => {
                     let again = self.certificate.pause.as_secs();
-                    tracing::warn!(%error, desk = self.address, again_s = again, "the issuing desk gives no certificate");
+                    tracing::warn!(%error, desk = self.address, again_s = again, "cannot get a certificate from the issuing service");
                     self.certificate.failed();
                 }
             }
@@ -86,7 +82,7 @@ impl IssuerClient {
             match self.fetch_list(lifecycle).await {
                 Ok(()) => self.list = Backoff::after(LIST_PERIOD),
                 Err(error) => {
-                    tracing::info!(%error, desk = self.address, "there is no newer revocation list");
+                    tracing::info!(%error, desk = self.address, "cannot update the revocation list");
                     self.list.failed();
                 }
             }
@@ -153,44 +149,33 @@ fn keep(lifecycle: &Lifecycle, certificates: &[CertificateDer], key: SpkiDigest)
     Ok(())
 }
 
-/// Whether a certificate is for a key, and lasts longer than the one before if that is for the same key. All in DER.
+/// Whether `leaf` certifies `key`, and outlasts `before` if that certifies the same key. Both are in DER.
 fn follows(leaf: &[u8], before: Option<&[u8]>, key: SpkiDigest) -> bool {
     let is_for_key = |leaf: &[u8]| spki_digest(&leaf.into()).is_ok_and(|certified| certified == key);
     let until = |leaf| Life::read(leaf).map(|life| life.until);
     is_for_key(leaf) && before.is_none_or(|before| !is_for_key(before) || until(leaf) > until(before))
 }
 
-/// Why a call to the issuing service failed.
 #[derive(Debug, Error)]
 pub(super) enum IssuerError {
-    /// Nobody answers there.
-    #[error("it cannot be reached: {0}")]
+    #[error("cannot connect: {0}")]
     Unreachable(std::io::Error),
-    /// Not a HOST:PORT.
-    #[error("its address in the configuration is none")]
+    #[error("the configured address is invalid; expected HOST:PORT")]
     Address,
-    /// The call timed out.
-    #[error("it does not answer")]
+    #[error("the request timed out")]
     Silent,
-    /// The response is cut off or too long.
-    #[error("its answer broke off")]
+    #[error("the response is truncated or too long")]
     Cut,
-    /// HTTP.
-    #[error("the connection broke: {0}")]
+    #[error("the connection failed: {0}")]
     Http(#[from] hyper::Error),
-    /// It says no.
-    #[error("it refuses with status {0}")]
+    #[error("the request was rejected with status {0}")]
     Refused(u16),
-    /// The response is not a new certificate for this hub.
-    #[error("its answer is not a new certificate of this hub")]
+    #[error("the response is not a new certificate for this hub")]
     Useless,
-    /// The response is not canonical.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The revocation list.
     #[error(transparent)]
     List(#[from] revocation::RevocationError),
-    /// This hub.
     #[error(transparent)]
     Renewal(#[from] RenewalError),
 }
@@ -217,7 +202,7 @@ mod tests {
         assert!(follows(&new, None, hub.key));
         assert!(!follows(&old, Some(&new), hub.key));
         assert!(!follows(&new, Some(&new), hub.key));
-        // After a change of keys the one before says nothing; a certificate for another key than the one asked for is of no use.
+        // After a key change the previous certificate is irrelevant. A certificate for a key that was not requested is rejected.
         assert!(follows(&old, Some(&other.chain[0]), hub.key));
         assert!(!follows(&new, Some(&old), other.key));
     }

@@ -1,5 +1,4 @@
-//! Compares this hub's roster entry with the keys that it holds. An extra key could be an attacker's, who could then
-//! speak or read in its name.
+//! Compares this hub's roster entry with the keys that it holds. An extra key could let an attacker impersonate the hub.
 
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::UnixSeconds;
@@ -17,7 +16,7 @@ use crate::membership::Snapshot;
 
 /// The name of the log and its keys in the list of mismatches.
 pub const LOG: &str = "log";
-/// The name of an encryption key in that list.
+/// The name of an encryption key in the list of mismatches.
 pub(crate) const ENCRYPTION_KEY: &str = "encryption key";
 
 /// The keys and the manifest that a hub holds.
@@ -31,7 +30,7 @@ pub struct Holdings<'a> {
 }
 
 impl Holdings<'_> {
-    /// What the entry lists, for now or later, that this hub does not hold. Expired keys may be destroyed.
+    /// The current or future keys and settings in `entry` that this hub lacks. Expired keys are ignored: they may be destroyed.
     pub fn foreign(&self, entry: &HubEntry, now: UnixSeconds) -> Result<Vec<&'static str>, KeyStoreError> {
         let tls: Vec<_> = tls_keys(self.keys)?.iter().map(|(_, key)| p384_spki_digest(key)).collect();
         let authentication = authentication_keys(self.keys)?;
@@ -46,7 +45,7 @@ impl Holdings<'_> {
         Ok(rules.into_iter().filter(|(_, holds)| !holds).map(|(what, _)| what).collect())
     }
 
-    /// The log of the manifest is listed, and every key that signs it from now on is here.
+    /// Whether the manifest's log is listed, and this hub holds all its current and future signing keys.
     fn holds_log(&self, entry: &HubEntry, now: UnixSeconds) -> Result<bool, KeyStoreError> {
         let log = self.manifest.value();
         let id = LogManifest::log_id(self.manifest);

@@ -27,7 +27,6 @@ use crate::log::log_keys;
 use crate::membership::Snapshot;
 use crate::state::data_dir::DataDirError;
 
-/// How often key periods are checked.
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
 
 /// State shared by the rotation task and the control API.
@@ -112,7 +111,7 @@ pub enum RenewalError {
     #[error("the roster does not list this hub")]
     NotListed,
     /// The writer did not accept the leaf.
-    #[error("the writer says {0}")]
+    #[error("the log writer returned {0}")]
     NotWritten(String),
     /// The roster claims stronger key protection than the key store has.
     #[error("the roster says that this hub's post-quantum keys are on a token, and this one has no ML-DSA")]
@@ -120,25 +119,25 @@ pub enum RenewalError {
     /// The key store lacks a key that is in use.
     #[error("the key store lacks {0}")]
     KeyMissing(&'static str),
-    /// Peers would refuse the certificate.
-    #[error("peers would refuse it: {0}")]
+    /// Peers would reject the certificate.
+    #[error("peers would reject the certificate: {0}")]
     Refused(#[from] rustls::Error),
     /// The certificate does not match the key store.
     #[error(transparent)]
     Tls(#[from] cresset_network::transport::TlsError),
-    /// The token.
+    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
-    /// The hub's files.
+    /// A data directory error.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] cresset_provenance::StoreError),
-    /// Encryption.
+    /// An encryption error.
     #[error(transparent)]
     Hpke(#[from] cresset_crypto::HpkeError),
-    /// No randomness.
+    /// The random number generator failed.
     #[error(transparent)]
     Randomness(#[from] cresset_crypto::RandomnessError),
 }

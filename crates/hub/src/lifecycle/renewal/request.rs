@@ -22,12 +22,11 @@ use crate::log::log_keys;
 use crate::state::data_dir::wrapping_key;
 
 const DAY_S: u64 = 86_400;
-/// How long one encryption key is in force.
 const PERIOD_S: u64 = 31 * DAY_S;
 /// How far ahead encryption keys are listed.
 const AHEAD_S: u64 = 366 * DAY_S;
 
-/// What the operator wants.
+/// Which keys to renew.
 #[derive(Clone, Debug, Default)]
 pub struct Order {
     /// Asks for new log keys.
@@ -42,7 +41,7 @@ pub struct Order {
     pub at_once: bool,
 }
 
-/// A request for the officers, and what goes with it.
+/// A renewal request for the officers, with its accompanying data.
 pub struct Renewal {
     /// Bytes of the request file.
     pub request: Vec<u8>,
@@ -69,8 +68,8 @@ struct Signers<'a> {
     next_authentication: Option<&'a Held<MlDsa65PublicKey>>,
 }
 
-/// Builds a request for a certificate only. It needs just the token, so a hub without its disk can make it. If there
-/// are two keys it names both, and the roster decides.
+/// Builds a request for a certificate only. It needs just the token, so it works after the disk is lost. If the token has two keys
+/// of a kind, the request names both, and the roster determines which is used.
 pub fn certificate(
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
@@ -97,7 +96,7 @@ pub(super) fn certificate_for(lifecycle: &Lifecycle, keys: &ConnectionKeys) -> R
     Ok(sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, lifecycle.log.now(), Vec::new(), &signers)?)
 }
 
-/// Makes keys and request. Blocks on the token.
+/// Generates the keys and builds the request. Blocks on the token.
 pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalError> {
     let _alone = lifecycle.renewal.making.lock();
     let snapshot = lifecycle.membership.snapshot();
@@ -146,7 +145,6 @@ pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalErro
     })
 }
 
-/// Every key that the request names signs it.
 fn sign(
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
@@ -238,7 +236,7 @@ mod tests {
     fn a_year_of_encryption_keys_follows_the_last_one() {
         let year = periods(100, 110, false);
         assert_eq!((year.len(), year[0], year[11]), (12, (5, 131), (16, 472)));
-        // Long forgotten: the next one begins now.
+        // Renewal is long overdue, so the next period begins now.
         assert_eq!(periods(100, 300, false)[0], (5, 300));
         let at_once = periods(470, 110, true);
         assert_eq!((at_once.len(), at_once[0]), (12, (5, 110)));

@@ -17,7 +17,7 @@ use crate::lifecycle::Lifecycle;
 use crate::log::log_keys;
 use crate::membership::Snapshot;
 
-/// Prefix of the cursors that record when that point was first reached.
+/// Prefix of the cursors that record when all logs were first replicated past the start of a key's successor.
 const FOLLOWED: &str = "renewal/followed";
 
 /// What this run has destroyed, to avoid repeated calls to the token.
@@ -28,7 +28,6 @@ pub(super) struct Retired {
 }
 
 impl Retired {
-    /// Destroys what is due now.
     pub(super) fn advance(&mut self, lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
         let Some(hub) = snapshot.roster.hub(&lifecycle.me) else { return Ok(()) };
         self.log_keys(lifecycle, snapshot, hub)?;
@@ -66,7 +65,7 @@ fn encryption_keys(lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -
     }
     let everywhere = followed_until(lifecycle, snapshot)?;
     for period in held.into_keys().filter(|period| is_succeeded(hub, *period, everywhere)) {
-        // Grants and deliveries that were made with it may still be on their way.
+        // Grants and deliveries encrypted to this key may still be in transit.
         let name = format!("{FOLLOWED}/{period}");
         match lifecycle.store.cursors.number(&name)? {
             None => lifecycle.store.cursors.set_cursor(&name, &everywhere.0.to_be_bytes())?,

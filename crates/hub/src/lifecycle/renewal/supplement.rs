@@ -1,5 +1,5 @@
-//! Encryption keys for the recovery file: encrypted to the recovery key, which stays offline. With them go the
-//! wrapped keys of a token without ML-DSA.
+//! A supplement to the recovery file: new encryption keys, encrypted to the offline recovery key, and the wrapped keys of a token
+//! without ML-DSA.
 
 use cresset_crypto::{EncryptionKeyPair, HpkeError, hpke_open, hpke_seal};
 use cresset_protocol::codec::{self, CodecError};
@@ -16,14 +16,14 @@ const PERIOD_BYTES: usize = 8;
 /// A period and the seed of its key.
 const ROW_BYTES: usize = PERIOD_BYTES + 32;
 
-/// The file.
+/// The contents of a recovery supplement file.
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub struct Supplement {
-    /// Where.
+    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
-    /// Whose keys.
+    /// The hub that owns the keys.
     #[n(1)]
     pub hub: HubId,
     /// HPKE encapsulation and ciphertext of rows: period (8 bytes, big-endian), seed (32).
@@ -35,7 +35,6 @@ pub struct Supplement {
 }
 
 impl Supplement {
-    /// Encrypts keys to a recovery key.
     pub(crate) fn seal<'a>(
         consortium: ConsortiumId,
         hub: HubId,

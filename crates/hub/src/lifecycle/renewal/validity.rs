@@ -15,7 +15,7 @@ use crate::lifecycle::Lifecycle;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Life {
     pub(super) from: UnixSeconds,
-    /// Its end.
+    /// The expiry time.
     pub until: UnixSeconds,
 }
 
@@ -28,7 +28,7 @@ impl Life {
         Some(Self { from: seconds(validity.not_before), until: seconds(validity.not_after) })
     }
 
-    /// Whether two thirds are over: 60 days of 90.
+    /// Whether two thirds of the validity period have passed.
     pub(super) fn is_to_renew(&self, now: UnixSeconds) -> bool {
         now.0 >= self.from.0.saturating_add(self.until.0.saturating_sub(self.from.0) / 3 * 2)
     }

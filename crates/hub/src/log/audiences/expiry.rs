@@ -19,7 +19,7 @@ pub fn run(local: &LocalLog) {
 fn expire(local: &LocalLog, log: &LogId, can_grow: bool) -> Result<usize, StoreError> {
     let now = local.now();
     let size = local.store.logs.log_size(log)?;
-    // By the owner's clock, and only as far as its leaves are here: a hub that was away still has envelopes to fetch.
+    // Use the owner's clock, and only if the mirror is complete: a hub that was offline still has envelopes to decrypt.
     let followed = match local.store.logs.head(log)? {
         Some(head) if size < head.head.size => UnixSeconds(0),
         _ if *log == local.id || !can_grow => now,

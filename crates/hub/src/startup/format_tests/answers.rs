@@ -1,4 +1,4 @@
-//! One answer settles a held document of every format.
+//! One review decision resolves a held document, in every format.
 
 use cresset_interop::Formats;
 use cresset_protocol::ids::ObjectUuid;
@@ -59,7 +59,7 @@ async fn one_answer_settles_a_question_in_every_format() {
     let mut numbers = 1..;
     for format in formats {
         for (number, (remark, answer, arrives)) in numbers.by_ref().zip(&questions) {
-            // Rules and files state their labels in text, so there a clear statement restricts without a question.
+            // Rules and files state their labels in text, so a clear statement restricts them without a review.
             if remark.contains("TLP") && ["yara", "sigma", "file"].contains(&format) {
                 continue;
             }

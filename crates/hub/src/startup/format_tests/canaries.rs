@@ -1,5 +1,5 @@
-//! One seeded property for every registered format: what a sign of restriction governs reaches no other hub and no account, wherever
-//! the sign stands. Its twin shows that the same documents arrive whole if harmless words stand there.
+//! A seeded property test for every format: content under a sign of restriction reaches no other hub and no account, wherever the
+//! sign appears. A control test shows that the same documents arrive whole with harmless words instead.
 //!
 //! `CRESSET_SEED` selects another run.
 
@@ -14,7 +14,7 @@ use super::{access, reader};
 use crate::startup::Services;
 use crate::startup::fixture::{TestHub, replicate};
 
-/// Valid documents of each format. Most strings of JSON, such as ids and dates, take no further text, so it takes more attempts.
+/// Valid documents per format. More attempts are needed, because added text invalidates most JSON strings, such as ids and dates.
 const DOCUMENTS: usize = 24;
 const ATTEMPTS: usize = 40 * DOCUMENTS;
 
@@ -53,11 +53,11 @@ const HARMLESS: Words = Words {
         "TLP:CLEAR",
     ],
     anywhere: &["This document is about Red Hat", "The labels are TLP:RED, TLP:AMBER and TLP:GREEN"],
-    // What a format does not know stays at home, so documents with such a field do not arrive whole.
+    // Unknown fields are never shared, so documents with one would not arrive whole.
     fields: &[],
 };
 
-/// A document that the hub took.
+/// A document that the hub accepted.
 struct Case {
     document: Document,
     canary: String,

@@ -51,7 +51,7 @@ pub(super) struct Document {
     pub(super) format: &'static str,
     pub(super) text: String,
     remark: Option<&'static str>,
-    /// Which strings of JSON take further text.
+    /// Selects the JSON strings to which text may be appended.
     takes_text: fn(&Value) -> bool,
 }
 
@@ -67,7 +67,7 @@ impl Document {
         }
     }
 
-    /// Takes text only in sentences. In a label or a type, any further word is a reason to hold the element.
+    /// Appends text only to sentences. In a label or a type, any extra word would get the element held for review.
     pub(super) fn only_in_prose(self) -> Self {
         let is_prose = |value: &Value| {
             value.as_str().is_some_and(|text| text.starts_with(char::is_uppercase) && text.contains(' '))
@@ -117,7 +117,7 @@ impl Document {
         self.text = document.to_string();
     }
 
-    /// Publishes it with `--label green`. Gives its objects, or why it is refused.
+    /// Publishes the document with `--label green`. Returns its objects, or the error.
     pub(super) async fn publish(&self, hub: &TestHub) -> Result<Vec<ObjectUuid>, String> {
         let publisher = &hub.services.publisher;
         let formats = Formats::default();

@@ -1,4 +1,4 @@
-//! `--matchable` keeps an object of any format at home, under the purpose of private matching.
+//! `--matchable` stores an object of any format locally, marked for private matching.
 
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_protocol::ids::ObjectUuid;
@@ -11,7 +11,7 @@ use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishedObject;
 use crate::startup::fixture::TestHub;
 
-/// Addressed to nobody.
+/// Publishes without any recipient.
 async fn publish(hub: &TestHub, format: &str, text: &str, matchable: bool) -> Result<PublishedObject, ServiceError> {
     let format = Some(format.to_owned());
     let label = Some("amber+strict".to_owned());

@@ -31,7 +31,7 @@ impl Directory {
         Self(Folder::from(&parent.join(DIRECTORY)))
     }
 
-    /// The ids of all entries. They are sorted, because the changes of accounts must be copied before the file that they continue.
+    /// The ids of all entries. Sorted, because the account change log must be copied before the accounts file that it extends.
     pub(super) fn ids(&self) -> Result<Vec<String>, DataDirError> {
         let names = match self.0.names() {
             Err(DataDirError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Vec::new(),
@@ -86,7 +86,6 @@ impl Directory {
     }
 }
 
-/// The id of the entry for one of [`FILES`].
 pub(super) fn id_of_file(path: &str) -> String {
     path.replace('/', "-")
 }
@@ -111,13 +110,12 @@ pub fn mark_outdated(fence_dir: &Path) -> Result<(), DataDirError> {
     Directory::inside(fence_dir).set_live(false)
 }
 
-/// Updates the copy in a backup directory. All backups there share it, so that restoring an older one takes nothing back.
+/// Updates the journal's copy in a backup directory. All backups there share it, so restoring an older one undoes no restriction.
 pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
     Directory::inside(fence_dir).copy_to(&Directory::inside(backups), &[])
 }
 
-/// Merges that copy into the journal, before a backup takes its place. Files that the data directory still has are left out, because
-/// they may be newer than the copy.
+/// Merges the backup's copy into the journal before a restore. Skips files that are still in the data directory: they may be newer.
 pub fn restore(backups: &Path, fence_dir: &Path, data_dir: &Path) -> Result<(), DataDirError> {
     let kept: Vec<_> = FILES.into_iter().filter(|path| data_dir.join(path).exists()).map(id_of_file).collect();
     Directory::inside(backups).copy_to(&Directory::inside(fence_dir), &kept)

@@ -23,7 +23,6 @@ pub(super) const FILES: [&str; 5] = [
     "roster/revocations.cbor",
 ];
 
-/// Whether the journal covers the row or file with this name.
 pub(super) fn is_covered(item: &str) -> bool {
     ROWS.iter().any(|prefix| item.starts_with(prefix)) || FILES.contains(&item)
 }

@@ -1,4 +1,5 @@
-//! The journal: a second copy of the rows and files that restrict something, kept beside the fence, where a restore does not reach.
+//! The journal: a second copy of the rows and files that hold restrictions. It is kept in the fence directory, to survive a
+//! restore.
 //!
 //! Features do not call it. It observes writes to the items that `items.rs` lists, and gives each change a revision, which it also stores
 //! in the database. At the start, an entry with a higher revision than the database's is a change that a restore has undone, and is
@@ -31,21 +32,20 @@ pub use directory::{back_up, has_survived, mark_outdated, restore};
 
 /// Prefix of the rows with each item's revision.
 const REVISION: &str = "journal/";
-/// Revisions follow the clock, so that those of different machines compare.
+/// Revisions derive from the clock, so that they are comparable between machines.
 const REVISIONS_PER_SECOND: u64 = 1_000_000;
 
 /// Why the journal cannot be read or written.
 #[derive(Debug, Error)]
 pub enum JournalError {
-    /// A file.
+    /// A file error.
     #[error(transparent)]
     File(#[from] DataDirError),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// The journal of the process that writes.
 pub(crate) struct Journal {
     directory: Directory,
     key: DataKey,
@@ -56,7 +56,6 @@ pub(crate) struct Journal {
     revision: Mutex<u64>,
 }
 
-/// A decrypted entry.
 struct Entry {
     revision: u64,
     item: String,
@@ -115,7 +114,7 @@ impl Journal {
         let mut rows = Vec::new();
         let mut is_changed = false;
         for id in self.directory.ids()? {
-            let log = |error: &_| tracing::error!(%error, "a journal entry is skipped; after a restore, repeat your latest orders");
+            let log = |error: &_| tracing::error!(%error, "skipped an unreadable journal entry; after a restore, repeat your latest operator actions");
             let Ok(Entry { revision, item, value }) = self.open(&id).inspect_err(log) else { continue };
             if revision < unjournaled_until {
                 self.directory.remove(&id)?;
@@ -137,18 +136,18 @@ impl Journal {
                 }
                 current.insert(item);
             } else if revision == known && (stored == value || stored.is_none()) {
-                // An item that has vanished without a write is damage, which must not spread to its copy.
+                // If an item vanished without a write, the database is damaged, so keep the journal's copy.
                 current.insert(item);
             }
         }
         if is_changed {
             store.cursors.change_cursors(rows)?;
-            tracing::warn!("the database is older than the journal; the orders given since are in force again");
+            tracing::warn!("the database is older than the journal; later operator actions are in force again");
         }
         Ok((current, is_changed))
     }
 
-    /// Gives every other item an entry: after an upgrade, a failover, a crash, or the loss of the journal.
+    /// Writes an entry for each item not in `current`, as needed after an upgrade, a failover, a crash or the loss of the journal.
     fn complete(&self, store: &Store, current: &BTreeSet<String>) -> Result<(), JournalError> {
         let mut items: BTreeSet<String> = revisions(store)?.into_keys().collect();
         for prefix in ROWS {
@@ -163,7 +162,7 @@ impl Journal {
         Ok(self.directory.set_live(true)?)
     }
 
-    /// Follows a write. A failure does not fail that write: a restriction must not wait for a second disk.
+    /// Journals a write. An error does not fail that write, because a restriction must not depend on a second disk.
     fn record(&self, store: &Store, item: &str) {
         if is_covered(item)
             && let Err(error) = self.copy(store, item)
@@ -172,7 +171,7 @@ impl Journal {
         }
     }
 
-    /// Reads the item under the lock, so that the last of several concurrent writes is the one that stays.
+    /// Copies an item to the journal. It is read under the lock, so that the last of several concurrent writes wins.
     fn copy(&self, store: &Store, item: &str) -> Result<(), JournalError> {
         let mut revision = self.revision.lock();
         *revision = revision.saturating_add(1).max((self.clock)().0.saturating_mul(REVISIONS_PER_SECOND));
@@ -189,7 +188,7 @@ impl Journal {
 
     fn report_gap(&self, error: &JournalError) {
         let is_marked = self.directory.set_live(false).is_ok();
-        tracing::error!(%error, is_marked, "cannot update the journal; until the next start, a restore may undo the latest orders");
+        tracing::error!(%error, is_marked, "cannot update the journal; until the next start, a restore may undo the latest operator actions");
     }
 
     fn open(&self, id: &str) -> Result<Entry, DataDirError> {
@@ -209,7 +208,6 @@ impl Journal {
         })
     }
 
-    /// The folder and name of an item that is a file.
     fn file<'i>(&self, item: &'i str) -> Option<(&Folder, &'i str)> {
         let (folder, name) = item.split_once('/')?;
         Some((self.folders.get(folder)?, name))
@@ -223,7 +221,6 @@ impl Journal {
     }
 }
 
-/// The revision that the database has of each item.
 fn revisions(store: &Store) -> Result<BTreeMap<String, u64>, StoreError> {
     let rows = store.cursors.cursors_from(REVISION, "", usize::MAX)?.into_iter();
     Ok(rows.filter_map(|(item, bytes)| Some((item, u64::from_be_bytes(bytes.try_into().ok()?)))).collect())

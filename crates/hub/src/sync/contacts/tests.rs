@@ -9,7 +9,7 @@ use super::*;
 use crate::startup::fixture::TestHub;
 use crate::state::orders::Order;
 
-/// Puts a card in the place of the last one. Nothing else than the test sends it.
+/// Replaces the card without notifying the background task, so that only the test sends it.
 fn put(sync: &Replicator, seconds: u64, card: &[u8]) {
     let now = sync.log.now();
     assert!(sync.store.put_contacts(&sync.me, UnixSeconds(now.0 + seconds), now, card).unwrap());
@@ -34,14 +34,14 @@ async fn a_hub_that_releases_nothing_still_destroys_the_card_before() {
     assert!(!is_held());
 }
 
-/// The list doubled with each try, until it was too long to be read.
+/// Regression: the list of envelopes doubled with each attempt, until it was too long to read.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_try_that_fails_adds_its_own_envelopes_only() {
     let alone = TestHub::start(|_| ()).await;
     let sync = &alone.services.sync;
     put(sync, 0, b"call Alice");
     send(sync).unwrap();
-    // As if the others had joined since. The log ends, and takes nothing more.
+    // Pretend that the other hubs have just joined, and close the log so that appends fail.
     let nobody = Sent { to: BTreeSet::new(), ..sent(sync).unwrap() };
     sync.store.cursors.set_cursor(SENT, &codec::encode(&nobody)).unwrap();
     let maker = LeafMaker { consortium: &sync.log.consortium, log: &sync.log.id, time: sync.log.now(), urgent: false };
