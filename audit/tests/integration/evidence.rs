@@ -64,7 +64,7 @@ fn what_proves_nothing_says_why() {
         assert!(!report.proven && report.common.is_none() && reason.contains(why), "{}", report.to_text());
     };
     check(&|share| share.log = LogId([0xee; 32]), "no roster lists the log");
-    check(&|share| share.log = story.logs[1].id, "a note of the evidence is refused");
+    check(&|share| share.log = story.logs[1].id, "the evidence contains an invalid signed checkpoint");
     check(&|share| share.newer = share.older.clone(), "");
     check(&|share| share.fork = None, "");
     assert!(!verify(&[0xa0], &chain).proven);

@@ -431,7 +431,7 @@ fn openings_are_there_or_erased() {
     let opening = story.logs[0].beside[&index].opening.clone();
     let copied = story.logs[0].beside.get_mut(&story.release).unwrap();
     copied.opening = opening;
-    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "does not give the leaf's commitment");
+    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "does not match the leaf's commitment");
     let mut bundle = story.export(0);
     with_manifest(&mut bundle, |manifest| manifest.logs.iter_mut().for_each(|log| log.own = false));
     expect(&audit(&story, &bundle), Verdict::Invalid, "opening");

@@ -46,7 +46,7 @@ fn append(c: &mut Criterion) {
     group.finish();
 }
 
-/// A hub that was away: every package decoded and verified against one checkpoint.
+/// Catch-up after downtime: decodes every package and verifies it against one checkpoint.
 fn catch_up(c: &mut Criterion) {
     let entries: Vec<Entry> = (0..LEAVES).map(|number| Entry::bare(leaf(number))).collect();
     let mut tree = MemoryTree::default();

@@ -34,14 +34,14 @@ impl<T> Canonical<T> {
         &self.bytes
     }
 
-    /// Gives up the bytes.
+    /// Returns the value and drops the bytes.
     pub fn into_value(self) -> T {
         self.value
     }
 }
 
 impl<T: Encode<()>> Canonical<T> {
-    /// Encodes a value of our own making.
+    /// Encodes a locally created value.
     pub fn new(value: T) -> Self {
         let bytes = encode(&value);
         Self { value, bytes }
@@ -49,10 +49,10 @@ impl<T: Encode<()>> Canonical<T> {
 }
 
 impl<T: Encode<()> + for<'b> Decode<'b, ()>> Canonical<T> {
-    /// Decodes bytes from outside, at most `bytes_max` of them.
+    /// Decodes untrusted input of at most `bytes_max` bytes.
     ///
     /// # Errors
-    /// Anything but the one canonical encoding of a `T` is refused with the reason.
+    /// The input is not the canonical encoding of a `T`.
     pub fn decode(bytes: &[u8], bytes_max: usize) -> Result<Self, CodecError> {
         let value = decode(bytes, bytes_max)?;
         Ok(Self { value, bytes: bytes.to_vec() })
@@ -81,14 +81,14 @@ pub fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8], bytes_max: u
     let mut expected = Expected(&stripped);
     match minicbor::encode(&value, &mut expected) {
         Ok(()) if expected.0.is_empty() => Ok(value),
-        // A type that knows an extension writes it again.
+        // A type that knows an extension re-encodes it, so compare both sides without extensions.
         _ if stripped.len() < bytes.len() && check_and_strip_extensions(&encode(&value))? == stripped => Ok(value),
         _ => Err(CodecError::UnknownContent),
     }
 }
 
-/// The value that these bytes begin with and its length, if they are exactly what [`encode`] makes of it: then they are canonical, and need
-/// not be looked through for that. Whatever else they are, [`decode`] says.
+/// Fast path: decodes a prefix of `bytes` and returns the value with its length, if [`encode`] reproduces that prefix exactly,
+/// which proves it canonical. On `None`, fall back to [`decode`].
 pub(crate) fn decode_front<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<(T, usize)> {
     let value = minicbor::decode(bytes).ok()?;
     let mut expected = Expected(bytes);
@@ -96,7 +96,7 @@ pub(crate) fn decode_front<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8])
     Some((value, bytes.len() - expected.0.len()))
 }
 
-/// Appends an encoding to a buffer. Unlike the library's own writer it is inlined: heads of one octet are most of what a large object has.
+/// Appends to a buffer. Unlike minicbor's writer it is inlined, because most writes for a large object are a single byte.
 pub(crate) struct Appended<'a>(pub(crate) &'a mut Vec<u8>);
 
 impl minicbor::encode::Write for Appended<'_> {
@@ -109,7 +109,7 @@ impl minicbor::encode::Write for Appended<'_> {
     }
 }
 
-/// Takes an encoding that is no other than these bytes, without a copy of it: objects are large.
+/// A writer that compares its input with the expected bytes, to avoid copying a large object.
 struct Expected<'a>(&'a [u8]);
 
 impl minicbor::encode::Write for Expected<'_> {
@@ -122,10 +122,9 @@ impl minicbor::encode::Write for Expected<'_> {
     }
 }
 
-/// Reads the head of a byte string whose octets may follow from elsewhere: its length, and the octets of the head. `None` where there is no
-/// such head.
+/// Parses only the CBOR head of a byte string. Returns the lengths of the string and of the head, or `None` if invalid.
 pub fn bytes_head(bytes: &[u8]) -> Option<(u64, usize)> {
-    // It is the head of a number with another type in its upper bits.
+    // A byte string's head differs from an integer's only in the major type bits.
     const BYTE_STRING: u8 = 0x40;
     let mut head = [0; 9];
     head.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
@@ -138,15 +137,15 @@ pub fn bytes_head(bytes: &[u8]) -> Option<(u64, usize)> {
 /// Checks that `bytes` is exactly one item of the deterministic profile.
 ///
 /// # Errors
-/// The first departure from the profile, with its offset.
+/// The first violation of the profile, with its offset.
 pub fn check_canonical(bytes: &[u8]) -> Result<(), CodecError> {
     Walker::finds_extensions(bytes).map(drop)
 }
 
-/// Where the item ends that begins here; `None` if it goes on behind the last of these bytes.
+/// Returns the end offset of the first CBOR item, or `None` if the item is incomplete.
 ///
 /// # Errors
-/// As [`check_canonical`], as soon as a byte departs from the profile: however much is said to follow, it need not be read.
+/// As [`check_canonical`]. Fails at the first invalid byte, so the caller need not read the rest.
 pub(crate) fn item_end(bytes: &[u8]) -> Result<Option<usize>, CodecError> {
     let mut walker = Walker::new(bytes, None);
     match walker.item(0, true) {
@@ -163,7 +162,7 @@ pub enum CodecError {
     /// Larger than the named limit of this document.
     #[error("{len} bytes where at most {max} are allowed")]
     TooLarge {
-        /// Bytes offered.
+        /// The input length.
         len: usize,
         /// The limit.
         max: usize,
@@ -191,7 +190,7 @@ impl CodecError {
     }
 }
 
-/// The ways to depart from the deterministic profile.
+/// A violation of the deterministic CBOR profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum CanonicalFault {
@@ -233,7 +232,7 @@ pub enum CanonicalFault {
     Items,
 }
 
-/// Checks one item; gives it without its extension entries, copied only where it has any.
+/// Validates one item and returns it without extension entries. Copies only if there are any.
 fn check_and_strip_extensions(bytes: &[u8]) -> Result<Cow<'_, [u8]>, CodecError> {
     if !Walker::finds_extensions(bytes)? {
         return Ok(Cow::Borrowed(bytes));
@@ -248,7 +247,7 @@ struct Walker<'a> {
     at: usize,
     items: usize,
     has_extensions: bool,
-    /// Everything but extension entries, where a copy is wanted.
+    /// The input without extension entries, if the caller requested a copy.
     out: Option<Vec<u8>>,
 }
 
@@ -266,7 +265,7 @@ impl<'a> Walker<'a> {
         Self { input, at: 0, items: 0, has_extensions: false, out }
     }
 
-    /// Checks that the bytes are one item, and tells whether it has extension entries.
+    /// Validates that `bytes` is exactly one item, and returns whether it has extension entries.
     fn finds_extensions(bytes: &'a [u8]) -> Result<bool, CodecError> {
         let mut walker = Self::new(bytes, None);
         walker.item(0, true)?;
@@ -277,7 +276,7 @@ impl<'a> Walker<'a> {
     }
 
     fn item(&mut self, depth: usize, keep: bool) -> Result<(), CodecError> {
-        // Levels of items count, the outermost and the innermost scalar among them.
+        // The depth includes the outermost item and the innermost scalar.
         if depth >= NESTING_DEPTH_MAX {
             return Err(self.fault(CanonicalFault::Depth));
         }

@@ -56,7 +56,7 @@ impl Diagnostic for Problem {
     }
 }
 
-/// One item in a list of checks: the error, unless the condition holds.
+/// Returns `error` unless the condition is true.
 pub(crate) fn ensure<E>(holds: bool, error: E) -> Result<(), E> {
     if holds { Ok(()) } else { Err(error) }
 }

@@ -5,7 +5,7 @@
 
 use crate::hash::Hasher;
 
-/// A domain separator: the bytes that open every input of one use.
+/// A domain separator: the prefix of every hashed or signed input with a given purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Domain(&'static str);
 
@@ -28,7 +28,7 @@ domains! {
     SUSPENSION = "suspension";
     /// Digest of the suspensions that a hub knows.
     STANDING = "standing";
-    /// The root key's signature over a version that no quorum is left to sign.
+    /// The root key's signature over a rescue roster, used when too few officers remain for a quorum.
     RESCUE = "rescue";
     /// A new officer's signatures over the keys that it offers.
     OFFICER = "officer";
@@ -106,7 +106,7 @@ domains! {
     AT_REST = "at-rest";
     /// A private encryption key wrapped by a token key.
     KEY_WRAP = "key-wrap";
-    /// MAC over an identifier that leaves under a pseudonym.
+    /// MAC that pseudonymises an outgoing identifier.
     PSEUDONYM = "pseudonym";
     /// Rank of a hub as keeper of a log's opening backups.
     KEEPER = "keeper";

@@ -27,7 +27,6 @@ pub fn sha256(parts: &[&[u8]]) -> [u8; 32] {
 pub(crate) struct Hasher(Context);
 
 impl Hasher {
-    /// Starts with the concatenation of `parts`.
     pub(crate) fn new(parts: &[&[u8]]) -> Self {
         let mut context = Context::new(&SHA256);
         parts.iter().for_each(|part| context.update(part));
@@ -57,7 +56,6 @@ impl HmacKey {
         Self(hmac::Key::new(HMAC_SHA256, key))
     }
 
-    /// The MAC of the concatenation of `parts`.
     pub(crate) fn mac(&self, parts: &[&[u8]]) -> [u8; 32] {
         let mut context = hmac::Context::with_key(&self.0);
         parts.iter().for_each(|part| context.update(part));

@@ -1,4 +1,4 @@
-//! Identifiers and units as types of their own, so that a size is never taken for an index or one digest for another.
+//! Newtypes for identifiers and numbers, so that sizes, indices and different digests cannot be confused.
 
 use std::fmt;
 
@@ -115,7 +115,7 @@ byte_id! {
     ObjectRoot[32];
     /// Digest of a policy bundle.
     PolicyDigest[32];
-    /// Digest of a release as it was planned, the clock excepted.
+    /// Digest of a planned release, excluding the time.
     PlanDigest[32];
     /// Identifier of one HPKE encryption key: SHA-256 of the public key.
     EncryptionKeyId[32];
@@ -230,7 +230,7 @@ impl<'b, C> Decode<'b, C> for Country {
     }
 }
 
-/// Text or bytes that are no identifier of the named type.
+/// The input is not a valid identifier of the named type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not a valid {0}")]
 pub struct ParseIdError(pub &'static str);

@@ -1,4 +1,4 @@
-//! Every limit on what arrives from outside, by name.
+//! Limits on untrusted input.
 //!
 //! A decoder checks the limit *before* it allocates. The values are normative: `protocol-spec/00-conventions.md`
 //! repeats this table and a test compares the two.
@@ -20,7 +20,7 @@ pub const DOMAIN_BYTES_MAX: usize = 100;
 pub const NOTE_BYTES_MAX: usize = 16 << 10;
 /// Signature lines that a note may carry.
 pub const NOTE_SIGNATURES_MAX: usize = 16;
-/// Largest tree that any arithmetic here is defined for.
+/// Largest supported Merkle tree, in leaves.
 pub const TREE_SIZE_MAX: u64 = 1 << 48;
 /// Hashes of a frontier or of any proof.
 pub const PROOF_HASHES_MAX: usize = 128;
@@ -34,11 +34,11 @@ pub const RELEASE_AUDIT_BYTES_MAX: usize = 4 << 20;
 
 /// Leaves of one flush, so that an announcement fits [`FRAME_BYTES_MAX`].
 pub const FLUSH_LEAVES_MAX: usize = 2_048;
-/// Encoded entries of one flush, for the same reason: note, frontier and framing need the rest of the frame.
+/// Encoded entries of one flush. The rest of the frame is reserved for the note, the frontier and framing.
 pub const FLUSH_BYTES_MAX: usize = 736 << 10;
 /// Leaves accepted by a writer and not yet signed; beyond it callers get Busy.
 pub const WRITER_OUTSTANDING_MAX: usize = 8_192;
-/// Of these, leaves that only URGENT appends may fill: a feed does not keep an alert out.
+/// The part of [`WRITER_OUTSTANDING_MAX`] reserved for URGENT appends, so that a bulk import cannot block an alert.
 pub const WRITER_URGENT_RESERVE: usize = 2_048;
 /// Leaves in one package of the entries protocol.
 pub const PACKAGE_LEAVES: u64 = 256;
@@ -57,9 +57,9 @@ pub const OBJECT_BYTES_MAX: u64 = 256 << 20;
 pub const ATTRIBUTES_MAX: usize = 1 << 22;
 /// Attributes of one unit.
 pub const UNIT_ATTRIBUTES_MAX: usize = 1 << 16;
-/// Octets of the paths of one unit, each written out.
+/// Total size of the uncompressed paths of one unit.
 pub const UNIT_PATHS_BYTES_MAX: u64 = 16 << 20;
-/// Octets of the paths and markings of all attributes of one object, each written out.
+/// Total size of the uncompressed paths and markings of all attributes of one object.
 pub const OBJECT_PATHS_BYTES_MAX: u64 = 2 << 30;
 /// Distinct markings of one object.
 pub const OBJECT_MARKINGS_MAX: usize = 4_096;
@@ -106,11 +106,11 @@ pub const PATH_STEPS_MAX: usize = NESTING_DEPTH_MAX;
 
 /// Name of a consortium or of a sharing group, in bytes.
 pub const NAME_BYTES_MAX: usize = 100;
-/// A role id, a network label.
+/// Length of a role id or network label.
 pub const ROLE_BYTES_MAX: usize = 32;
 /// Roster roles of one hub.
 pub const ROLES_PER_HUB_MAX: usize = 8;
-/// Reasons for more than one active hub in a country.
+/// Exceptions that allow more than one active hub in a country.
 pub const EXCEPTIONS_MAX: usize = 32;
 /// Free text of an officer: the reason of an exception, an approval or a suspension.
 pub const REASON_BYTES_MAX: usize = 512;
@@ -136,7 +136,7 @@ pub const GROUP_DOCUMENT_BYTES_MAX: usize = 1 << 20;
 pub const SUSPENSION_SECONDS_MAX: u64 = 48 * 3_600;
 /// One officer suspends one hub at most once in this many seconds (30 days).
 pub const SUSPENSION_INTERVAL_SECONDS: u64 = 30 * 86_400;
-/// Encoded suspension with its signatures, encoded approval likewise.
+/// Size of an encoded suspension or approval, including signatures.
 pub const STATEMENT_BYTES_MAX: usize = 16 << 10;
 /// Life of an enrolment request, in seconds (14 days).
 pub const ENROLMENT_SECONDS_MAX: u64 = 14 * 86_400;
@@ -167,7 +167,7 @@ pub const FORMER_KEY_SECONDS_MAX: u64 = 30 * 86_400;
 pub const CERTIFICATE_CHAIN_MAX: usize = 4;
 /// Live connections to one peer (two, because both may dial at once).
 pub const CONNECTIONS_PER_PEER_MAX: u32 = 2;
-/// Hours after which a connection is closed and made anew, so that every peer is judged again.
+/// Hours after which a connection is re-established, so that every peer is authenticated again.
 pub const CONNECTION_AGE_HOURS_MAX: u64 = 24;
 /// Inbound streams of one protocol that one peer may have open at once.
 pub const STREAMS_PER_PEER_MAX: usize = 16;
@@ -177,7 +177,7 @@ pub const ENVELOPE_RANGE_BYTES_MAX: u64 = 4 << 20;
 pub const DELIVERY_BYTES_MAX: u64 = 16 << 20;
 /// Frame of the roster protocol: a whole roster and its signatures fit.
 pub const ROSTER_FRAME_BYTES_MAX: usize = ROSTER_BYTES_MAX + FRAME_BYTES_MAX;
-/// Roster versions in one answer or push.
+/// Roster versions in one response or push.
 pub const ROSTERS_PER_MESSAGE_MAX: usize = 64;
 /// Suspensions in one push.
 pub const SUSPENSIONS_PER_MESSAGE_MAX: usize = 64;

@@ -124,7 +124,7 @@ pub struct OfficerSignatures {
     pub ml_dsa_87: MlDsa87Signature,
 }
 
-/// Verifies single signatures. Hybrid rules (both halves, cheaper half first) are this module's, not the implementor's.
+/// Verifies individual signatures. [`LogKeys`] and [`OfficerKeys`] combine them into hybrid verification.
 pub trait SignatureVerifier {
     /// ECDSA P-384 over SHA-384(message). A high s is refused.
     fn verify_p384(&self, key: &P384PublicKey, message: &[u8], signature: &P384Signature) -> bool;
@@ -135,7 +135,7 @@ pub trait SignatureVerifier {
 }
 
 impl LogKeys {
-    /// Both halves over the same message. ML-DSA is four times cheaper to verify, so it goes first.
+    /// Verifies both signatures. ML-DSA is four times cheaper, so it is checked first.
     pub fn verify(&self, verifier: &dyn SignatureVerifier, message: &[u8], signatures: &LogSignatures) -> bool {
         verifier.verify_ml_dsa_65(&self.ml_dsa_65, message, &signatures.ml_dsa_65)
             && verifier.verify_p384(&self.p384, message, &signatures.p384)
@@ -143,7 +143,7 @@ impl LogKeys {
 }
 
 impl OfficerKeys {
-    /// Both halves over the same message.
+    /// Verifies both signatures.
     pub fn verify(&self, verifier: &dyn SignatureVerifier, message: &[u8], signatures: &OfficerSignatures) -> bool {
         verifier.verify_ml_dsa_87(&self.ml_dsa_87, message, &signatures.ml_dsa_87)
             && verifier.verify_p384(&self.p384, message, &signatures.p384)
@@ -156,7 +156,7 @@ impl OfficerKeys {
 pub struct WrongLength {
     /// The type asked for.
     pub what: &'static str,
-    /// Bytes offered.
+    /// The actual length.
     pub len: usize,
     /// Bytes needed.
     pub expected: usize,

@@ -1,4 +1,4 @@
-//! The suite registry. A record names its suite; only *opening* refuses an unknown one, leaves replicate whatever it is.
+//! The registry of cipher suites. Leaves with an unknown suite still replicate, but cannot be opened.
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
@@ -26,7 +26,7 @@ impl Suite {
         }
     }
 
-    /// Looks a number up.
+    /// Parses the wire code.
     pub const fn from_code(code: u16) -> Option<Self> {
         match code {
             1 => Some(Self::Hybrid2026),

@@ -136,11 +136,11 @@ fn hostile_requests_and_rosters_are_refused() {
         &|request| request.consortium = ConsortiumId([1; 32]),
         "request to join consortium 0101",
     );
-    changed("an officer's name", &|request| request.name = "officer-1".to_owned(), "is an officer");
-    changed("a person's name", &|request| request.name = "Jo Doe".to_owned(), "is not well-formed");
+    changed("an officer's name", &|request| request.name = "officer-1".to_owned(), "already used by an officer");
+    changed("a person's name", &|request| request.name = "Jo Doe".to_owned(), "invalid associate name");
     changed("no mandate", &|request| request.evidence.clear(), "`mandate` is missing");
     changed("expired", &|request| request.created = UnixSeconds(now().0 - 14 * DAY), "older than 14 days");
-    changed("from the future", &|request| request.created = UnixSeconds(now().0 + 3_600), "dated after our clock");
+    changed("from the future", &|request| request.created = UnixSeconds(now().0 + 3_600), "dated in the future");
     let chain = fs::read(consortium.path("public/roster.cbor")).unwrap();
     let bytes = good.to_bytes();
     refuse("trailing byte", &[bytes.as_slice(), &[0]].concat(), "trailing bytes");

@@ -118,7 +118,7 @@ fn three_hubs_join_share_a_group_and_one_is_removed() {
         ("at.welcome", 0, "for at.hub.example (AT), active"),
         ("public/roster.cbor", 0, "belongs to your consortium"),
         ("AT.request", 9, "hub id is in the roster already"),
-        ("next.body", 9, "roster version 2 where 3 is next"),
+        ("next.body", 9, "roster version 2: expected 3"),
     ] {
         let text = consortium.on_chain(&format!("inspect {file}"), code);
         assert!(text.contains(words), "{file}: {text}");
@@ -198,7 +198,7 @@ fn a_review_compares_documents_and_the_roster_says_when_to_vet_again() {
     }
 
     let approve = "approve AT.request --vet-again 2020-01-01 --officer officer-1/config.toml";
-    assert!(consortium.on_chain(approve, 9).contains("no later date for the next vetting"));
+    assert!(consortium.on_chain(approve, 9).contains("future date for the next vetting"));
     let approve = "approve AT.request --vet-again 2099-12-31 --evidence visit=other.pdf --officer";
     consortium.on_chain(&format!("{approve} officer-1/config.toml"), 0);
     consortium.on_chain(&format!("{approve} officer-2/config.toml"), 0);
@@ -265,7 +265,7 @@ fn every_wrong_step_is_refused() {
     consortium.sign(1, 0);
     let assemble = "roster assemble next.body -o public/roster.cbor --signature";
     refuse(&format!("{assemble} sig-1"), 9, "1 officers have signed, 2 are needed");
-    refuse(&format!("{assemble} sig-1 --signature sig-1"), 9, "ascend by role");
+    refuse(&format!("{assemble} sig-1 --signature sig-1"), 9, "not sorted by role");
     fs::copy(consortium.path("next.body"), consortium.path("first.body")).unwrap();
     refuse(&next.replace("-o", "--days 30 -o"), 0, "not signed yet");
     assert!(consortium.sign(1, 9).contains("has already signed version 1"));
@@ -294,9 +294,9 @@ fn every_wrong_step_is_refused() {
 
     // After admission: the request is spent, the body no successor any more.
     refuse("review AT.request", 9, "hub id is in the roster already");
-    refuse("roster sign next.body --officer officer-3/config.toml --yes -o x", 9, "roster version 1 where 2 is next");
+    refuse("roster sign next.body --officer officer-3/config.toml --yes -o x", 9, "roster version 1: expected 2");
     refuse("roster next --days 400 -o x", 2, "nothing would change");
-    refuse("roster next --renew --days 500 -o x", 9, "later than 400 days");
+    refuse("roster next --renew --days 500 -o x", 9, "within 400 days");
     refuse("roster next --remove LU -o x", 5, "no hub `LU` in the roster");
     refuse("suspend AT --officer officer-1/config.toml --hours 49 --reason test -o x", 9, "within 48 hours");
 

@@ -83,17 +83,17 @@ fn requests_by_form(court: &Court, hub: &Hub) {
         }
     };
     refuse("expired", &dated(now().0 - 14 * DAY), "older than 14 days");
-    refuse("from the future", &dated(now().0 + 3_600), "dated after our clock");
+    refuse("from the future", &dated(now().0 + 3_600), "dated in the future");
     refuse("no designation act", &|body| body.evidence[0].kind = "letter".to_owned(), "`designation-act` is missing");
     refuse("no evidence", &|body| body.evidence.clear(), "`designation-act` is missing");
     refuse("too much evidence", &|body| body.evidence = vec![body.evidence[0].clone(); 17], limits);
     let escape = Evidence { kind: "\u{1b}[2Jact".to_owned(), digest: [1; 32] };
     refuse("terminal control in a name", &|body| body.evidence.push(escape.clone()), limits);
     for domain in ["FI.hub.example", "localhost", "f\u{456}.hub.example", "fi.hub.example.", "*.hub.example"] {
-        refuse("bad domain", &|body| body.domain = domain.to_owned(), "is not well-formed");
+        refuse("bad domain", &|body| body.domain = domain.to_owned(), "invalid domain");
     }
-    refuse("port 0", &|body| body.endpoints[0].port = 0, "endpoint `fi.hub.example:0` is not well-formed");
-    refuse("host with a space", &|body| body.endpoints[0].host = "a b".to_owned(), "is not well-formed");
+    refuse("port 0", &|body| body.endpoints[0].port = 0, "invalid endpoint `fi.hub.example:0`");
+    refuse("host with a space", &|body| body.endpoints[0].host = "a b".to_owned(), "invalid endpoint");
     refuse("too many endpoints", &|body| body.endpoints = vec![body.endpoints[0].clone(); 17], limits);
 
     let manifest = "the log manifest does not belong to this request";
@@ -129,9 +129,9 @@ fn requests_by_keys(court: &Court, hub: &Hub, members: &[Hub; 3]) {
     let many = |body: &mut EnrolmentBody| body.encryption_keys = vec![body.encryption_keys[0].clone(); 33];
     refuse("33 encryption keys", &many, "and at most 65536 are allowed");
     let later = |body: &mut EnrolmentBody| body.encryption_keys[0].active_from.0 += 1;
-    refuse("no key from the start", &later, "no encryption key is in force");
+    refuse("no key from the start", &later, "no encryption key is active");
     let twice = |body: &mut EnrolmentBody| body.encryption_keys.push(body.encryption_keys[0].clone());
-    refuse("one period twice", &twice, "encryption keys do not strictly ascend");
+    refuse("one period twice", &twice, "encryption keys are not sorted");
     let recovery = |body: &mut EnrolmentBody| body.recovery_key = body.encryption_keys[0].key.clone();
     refuse("recovery key in daily use", &recovery, "a encryption key occurs twice");
 
@@ -237,9 +237,9 @@ fn approvals(court: &Court, hub: &Hub) {
     let foreign = consortium.approval(&hub.body, "officer-2", |body| body.consortium = ConsortiumId([1; 32]));
     next("from another consortium", &foreign, "approval of another consortium");
     let later = consortium.approval(&hub.body, "officer-2", |body| body.issued.0 += 3_600);
-    next("from the future", &later, "approval is dated after our clock");
+    next("from the future", &later, "approval is dated in the future");
     let mute = consortium.approval(&hub.body, "officer-2", |body| body.verdict = Verdict::Reject);
-    next("a rejection without a reason", &mute, "gives no well-formed reason");
+    next("a rejection without a reason", &mute, "reason is missing or invalid");
     let rejected = consortium.approval(&hub.body, "officer-3", |body| {
         body.verdict = Verdict::Reject;
         body.reason = Some("no designation act".to_owned());
@@ -257,21 +257,21 @@ fn approvals(court: &Court, hub: &Hub) {
 fn bodies(court: &Court) {
     court.consortium.on_chain("roster next --renew -o next.body", 0);
     let refuse = |what: &str, change: &dyn Fn(&mut RosterBody), reason: &str| court.refuse_body(what, change, reason);
-    refuse("rollback", &|body| body.version = RosterVersion(2), "roster version 2 where 3 is next");
-    refuse("a version left out", &|body| body.version = RosterVersion(4), "roster version 4 where 3 is next");
+    refuse("rollback", &|body| body.version = RosterVersion(2), "roster version 2: expected 3");
+    refuse("a version left out", &|body| body.version = RosterVersion(4), "roster version 4: expected 3");
     let predecessor = "does not name the accepted version as its predecessor";
     refuse("another predecessor", &|body| body.predecessors = vec![RosterDigest([1; 32])], predecessor);
     refuse("a made-up twin", &|body| body.predecessors.push(RosterDigest([0xff; 32])), predecessor);
     refuse("foreign consortium", &|body| body.consortium = Some(ConsortiumId([1; 32])), "roster of consortium 0101");
-    refuse("another nonce", &|body| body.nonce = [1; 32], "changes what must stay: nonce");
-    refuse("from the future", &|body| body.issued.0 += 3_600, "after our clock");
+    refuse("another nonce", &|body| body.nonce = [1; 32], "forbidden change: nonce");
+    refuse("from the future", &|body| body.issued.0 += 3_600, "dated in the future");
     refuse("issued before the last", &|body| body.issued.0 -= DAY, "time of issue, backwards");
-    refuse("lives too long", &|body| body.expires.0 += 400 * DAY, "later than 400 days");
+    refuse("lives too long", &|body| body.expires.0 += 400 * DAY, "within 400 days");
     refuse("one officer decides", &|body| body.quorum = 1, "a quorum of 1 is not a majority of 3 officers");
-    refuse("officers out of order", &|body| body.officers.reverse(), "officers do not strictly ascend");
+    refuse("officers out of order", &|body| body.officers.reverse(), "officers are not sorted");
     let same = |body: &mut RosterBody| body.officers[1].keys = body.officers[0].keys.clone();
     refuse("one officer in two seats", &same, "a officer key occurs twice");
-    refuse("hubs out of order", &|body| body.hubs.reverse(), "hubs do not strictly ascend");
+    refuse("hubs out of order", &|body| body.hubs.reverse(), "hubs are not sorted");
     refuse("a hub vanishes", &|body| drop(body.hubs.remove(0)), "of the predecessor is missing");
     let revive = |body: &mut RosterBody| body.hubs.iter_mut().for_each(|hub| hub.status = HubStatus::Active);
     refuse("a removed hub comes back", &revive, "cannot come back under this id");
@@ -294,10 +294,10 @@ fn signatures_and_chains(court: &Court) {
     };
     let with = |last: SignedRoster| [file.rosters.clone(), vec![last]].concat();
     verify("short quorum", with(consortium.signed(&body, &["officer-1"])), "1 officers have signed, 2 are needed");
-    verify("one officer twice", with(consortium.signed(&body, &["officer-1"; 2])), "do not strictly ascend by role");
+    verify("one officer twice", with(consortium.signed(&body, &["officer-1"; 2])), "not sorted by role");
     let mut unsorted = consortium.signed(&body, &["officer-1", "officer-2"]);
     unsorted.signatures.reverse();
-    verify("signatures out of order", with(unsorted), "do not strictly ascend by role");
+    verify("signatures out of order", with(unsorted), "not sorted by role");
     let mut stranger = consortium.signed(&body, &["officer-1", "officer-2"]);
     stranger.signatures[1].role = "officer-9".to_owned();
     verify("a stranger", with(stranger), "`officer-9` is not an officer of the predecessor");
@@ -305,11 +305,7 @@ fn signatures_and_chains(court: &Court) {
     let renamed = RosterBody { name: "Other".to_owned(), ..body.clone() };
     other.signatures[2] = consortium.signed(&renamed, &["officer-3"]).signatures[0].clone();
     verify("a signature over something else", with(other), "signature of `officer-3` does not verify");
-    verify(
-        "a version missing",
-        vec![file.rosters[0].clone(), file.rosters[2].clone()],
-        "roster version 2 where 1 is next",
-    );
+    verify("a version missing", vec![file.rosters[0].clone(), file.rosters[2].clone()], "roster version 2: expected 1");
     verify("no beginning", file.rosters[1..].to_vec(), "the chain belongs to consortium");
 
     // Officers and authorities do not go back to a chain that still has a hub which was removed.
@@ -359,7 +355,7 @@ fn signatures_and_chains(court: &Court) {
     let twins = [&body, &renamed].map(|body| consortium.signed(body, &["officer-2", "officer-3"]));
     court.write("twins.cbor", &RosterFile { rosters: [file.rosters.as_slice(), &twins].concat() }.to_bytes());
     let twins = "--roster twins.cbor --consortium public/consortium.id";
-    let reason = "version 3 has a twin";
+    let reason = "version 3 has conflicting rosters";
     court.refuse_alone("twins to certify by", &format!("{issue} --request AT.request {twins}"), reason);
     court.refuse_alone(
         "twins to approve on",

@@ -156,6 +156,6 @@ fn an_auditor_opens_a_hub_out_of_anothers_bundle() {
     altered(&LogPaths(at).backup(LeafIndex(1)));
     open("court", "altered", "x", 9, "does not match its digest in the bundle's manifest");
     altered(MANIFEST_PATH);
-    open("court", "altered", "x", 9, "manifest is not the one that was sealed");
+    open("court", "altered", "x", 9, "manifest does not match its digest");
     assert!(!consortium.path("x").exists(), "a refusal wrote its output");
 }

@@ -193,7 +193,10 @@ mod slow {
         // One that agreed to another file spoils nothing where enough others hold.
         let lost = fs::read(consortium.path("lost.body")).unwrap();
         fs::write(consortium.path("lu.consent"), codec::encode(&hubs[2].consent(&before, &lost))).unwrap();
-        contains(&assemble(&format!("{one} --consent lu.consent"), 9), &["the leaf agrees to another version"]);
+        contains(
+            &assemble(&format!("{one} --consent lu.consent"), 9),
+            &["the leaf consents to a different roster version"],
+        );
         contains(&assemble(&format!("{one} --consent lu.consent --consent ee.consent"), 0), &["Version 2 is valid"]);
 
         let history = consortium.run("roster history public/roster.cbor", 0);

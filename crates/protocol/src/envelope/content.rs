@@ -1,7 +1,6 @@
 //! The plaintext of an envelope: u64 length || dCBOR [share, r, inner MAC, payload] || zeros.
 //!
-//! Payloads reach 256 MiB and never come here: only what stands in front of one is made and read. It fits the first
-//! segment.
+//! Payloads reach 256 MiB, so this module handles only the bytes before the payload, which fit in the first segment.
 
 use std::ops::Range;
 
@@ -15,18 +14,18 @@ use crate::limits::{OBJECT_BYTES_MAX, SHARE_BYTES_MAX};
 
 const LENGTH_BYTES: usize = 8;
 
-/// A plaintext as far as its payload.
+/// The part of an envelope's plaintext that precedes the payload.
 pub struct PlaintextFront {
     /// Length of the content.
     pub length: [u8; LENGTH_BYTES],
-    /// The content up to the octets of the payload, which follow at once.
+    /// The encoded content up to the start of the payload bytes.
     pub content: Zeroizing<Vec<u8>>,
-    /// Octets of the whole plaintext. Zeros fill it up.
+    /// Length of the whole plaintext, including zero padding.
     pub padded_bytes: u64,
 }
 
 impl PlaintextFront {
-    /// Frames an opening, and a payload of that many octets.
+    /// Encodes the framing for `opening` and a payload of `payload_bytes` bytes.
     ///
     /// # Errors
     /// [`ContentError::TooLarge`].
@@ -50,28 +49,28 @@ impl PlaintextFront {
     }
 }
 
-/// Octets of a plaintext before padding: with the length in front, the array and the heads of its byte strings.
+/// Length of a plaintext before padding, including the length prefix and CBOR framing.
 pub const fn plaintext_bytes(share: usize, payload: usize) -> usize {
     const SECRET: usize = 32;
     LENGTH_BYTES + 1 + head_bytes(share) + share + 2 * (head_bytes(SECRET) + SECRET) + head_bytes(payload) + payload
 }
 
-/// Reads the first segment of a plaintext that has `padded_bytes` in all: gives the opening, and where in the plaintext
-/// the payload lies. What is behind the payload has to be zeros, which is for the caller to see.
+/// Parses the first segment of a plaintext of `padded_bytes` bytes, and returns the opening and the payload's range. The caller
+/// must check that only zeros follow the payload.
 ///
 /// # Errors
-/// A [`ContentError`]: the origin made this envelope wrongly, which is ground for a complaint.
+/// A [`ContentError`] if the origin built a malformed envelope, which justifies a complaint.
 pub fn parse_front(segment: &[u8], padded_bytes: u64) -> Result<(Opening, Range<u64>), ContentError> {
     let (length, content) = segment.split_first_chunk::<LENGTH_BYTES>().ok_or(ContentError::Length)?;
     let end = u64::from_be_bytes(*length).checked_add(LENGTH_BYTES as u64).filter(|end| *end <= padded_bytes);
     let end = end.ok_or(ContentError::Length)?;
-    // One length for one content, and no room for a covert message.
+    // Allow only one padded length for a given content, so that padding is not a covert channel.
     if padme(end) != Some(padded_bytes) {
         return Err(ContentError::Padding);
     }
     let (opening, head_end, payload_bytes) = parse_content(content).ok_or(ContentError::Shape)?;
     let payload = (LENGTH_BYTES + head_end) as u64..end;
-    // Heads are shortest exactly if the whole has the shortest length.
+    // The total length is minimal only if every CBOR head uses its shortest form.
     if payload.start.checked_add(payload_bytes) != Some(end)
         || plaintext_bytes(opening.share.len(), payload_bytes as usize) as u64 != end
     {
@@ -83,7 +82,7 @@ pub fn parse_front(segment: &[u8], padded_bytes: u64) -> Result<(Opening, Range<
     Ok((opening, payload))
 }
 
-/// The opening, where the head of the payload ends, and what length it tells.
+/// Returns the opening, the payload's offset and its declared length.
 fn parse_content(content: &[u8]) -> Option<(Opening, usize, u64)> {
     let mut decoder = Decoder::new(content);
     if decoder.array().ok()? != Some(4) {
@@ -92,8 +91,7 @@ fn parse_content(content: &[u8]) -> Option<(Opening, usize, u64)> {
     let share = decoder.bytes().ok()?;
     let r = Blinding::new(decoder.bytes().ok()?.try_into().ok()?);
     let inner_mac = decoder.bytes().ok()?.try_into().ok()?;
-    // The payload may end in a later segment, where no decoder sees it. The head of a byte string is that of a number
-    // with another type in its upper bits.
+    // The payload may extend past this segment, so decode only its CBOR head: clear the major type and read an integer.
     const BYTE_STRING: u8 = 0x40;
     let mut head = [0; 9];
     head.iter_mut().zip(content.get(decoder.position()..)?).for_each(|(to, from)| *to = *from);
@@ -177,7 +175,7 @@ mod tests {
         check(&|b| b[8] = 0x83, ContentError::Shape);
         check(&|b| b[8] = 0x9f, ContentError::Shape);
         check(&|b| b[9] = 0x65, ContentError::Shape);
-        // The payload's head: another length, no byte string, and a length beyond any.
+        // Corrupt the payload's CBOR head: wrong length, wrong type, huge length.
         let head = good.windows(8).position(|bytes| bytes == b"\x47payload").unwrap();
         check(&|b| b[head] = 0x46, ContentError::Shape);
         check(&|b| b[head] = 0x67, ContentError::Shape);
@@ -211,7 +209,7 @@ mod tests {
         refused(&opening(b""), OBJECT_BYTES_MAX);
         refused(&opening(b""), u64::MAX);
         assert!(PlaintextFront::new(&opening(b""), OBJECT_BYTES_MAX - 100).is_ok());
-        // Nor is a share accepted that the origin should have refused.
+        // An oversized share is also rejected when parsing.
         let share = vec![0; SHARE_BYTES_MAX + 1];
         let content = [
             &[0x84, 0x59],

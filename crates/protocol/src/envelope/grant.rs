@@ -11,7 +11,7 @@ use crate::leaves::kinds::{KindTag, RecordKind};
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct KeyGrantShare {
-    /// KEYGRANT, as every share says first.
+    /// The record kind, always KEYGRANT.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::KeyGrant.code() }>,
     /// Suite code.
@@ -26,7 +26,7 @@ pub struct KeyGrantShare {
     /// Roster version against which the members were chosen.
     #[n(4)]
     pub roster_version: RosterVersion,
-    /// Members, the origin among them: a complaint goes to these.
+    /// The audience's members, including the origin. Complaints are sent to these hubs.
     #[n(5)]
     pub members: BTreeSet<HubId>,
     /// The origin encrypts nothing under the key from this time on.

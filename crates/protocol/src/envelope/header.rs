@@ -21,18 +21,18 @@ pub struct EnvelopeHeader {
     extensions: Extensions,
 }
 
-/// Everything in a header that is known before the first byte is encrypted: the *prefix*.
+/// The header fields that are known before encryption, called the *prefix*.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeaderTerms {
     /// Consortium; implied by the log on the wire.
     pub consortium: ConsortiumId,
-    /// Log in which the leaf stands; implied on the wire.
+    /// The log that contains the leaf; implied on the wire.
     pub log: LogId,
-    /// Suite code. Kept as a number: an unknown suite replicates, it only does not open.
+    /// Suite code. Stored as a number, so that envelopes of unknown suites can still be replicated.
     pub suite: u16,
     /// Who may pass the envelope on.
     pub relay: Relay,
-    /// For whom, and how the key gets there.
+    /// The recipients, and how they obtain the key.
     pub addressing: Addressing,
     /// Salt of the key derivation.
     pub salt: [u8; 32],
@@ -40,31 +40,31 @@ pub struct HeaderTerms {
     pub padded_bytes: u64,
 }
 
-/// How recipients come by the key.
+/// How recipients obtain the envelope's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Addressing {
-    /// Under an audience key that an earlier grant carried.
+    /// Encrypted under an audience key from an earlier grant.
     Audience {
         /// The audience.
         audience: AudienceId,
     },
-    /// Carries a new audience key to its members, and its share under that key.
+    /// Delivers a new audience key to the audience's members. The grant's share is encrypted under that key.
     Grant {
         /// The audience that the granted key opens.
         audience: AudienceId,
         /// Serial of the grant in its log.
         serial: GrantSerial,
-        /// The stanzas in front.
+        /// Describes the stanzas (per-recipient encrypted keys) at the start of the body.
         stanzas: StanzaTerms,
     },
-    /// Under a key of its own, carried by stanzas in front.
+    /// Encrypted under a one-time key, which is delivered in stanzas.
     Direct {
-        /// The stanzas in front.
+        /// Describes the stanzas (per-recipient encrypted keys) at the start of the body.
         stanzas: StanzaTerms,
     },
 }
 
-/// Against which roster the stanzas were made.
+/// The number of an envelope's stanzas, and the roster and key period used to create them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StanzaTerms {
     /// Roster version.
@@ -103,7 +103,7 @@ pub enum Relay {
 }
 
 impl Relay {
-    /// Looks a byte up.
+    /// Parses the wire code.
     pub const fn from_code(code: u8) -> Option<Self> {
         match code {
             0 => Some(Self::Nobody),
@@ -132,7 +132,7 @@ impl Addressing {
         }
     }
 
-    /// What is said about stanzas, where there are any.
+    /// The stanza parameters, if this kind of envelope has stanzas.
     pub const fn stanzas(&self) -> Option<&StanzaTerms> {
         match self {
             Self::Grant { stanzas, .. } | Self::Direct { stanzas } => Some(stanzas),
@@ -148,10 +148,10 @@ impl HeaderTerms {
         wire::encode_map(&self.to_map(Form::Prefix), &Extensions::default())
     }
 
-    /// Adds what is known after encryption.
+    /// Completes the header with the values that result from encryption.
     ///
     /// # Errors
-    /// [`HeaderError::Padded`] or [`HeaderError::Stanzas`] if the terms could not be received.
+    /// [`HeaderError::Padded`] or [`HeaderError::Stanzas`] if a receiver would reject the header.
     pub fn complete(self, commitment: KeyCommitment, segment_root: SegmentRoot) -> Result<EnvelopeHeader, HeaderError> {
         self.check()?;
         Ok(EnvelopeHeader { terms: self, commitment, segment_root, extensions: Extensions::default() })
@@ -205,7 +205,7 @@ impl HeaderTerms {
 }
 
 impl EnvelopeHeader {
-    /// The terms.
+    /// The fields that are known before encryption.
     pub fn terms(&self) -> &HeaderTerms {
         &self.terms
     }
@@ -243,7 +243,7 @@ impl EnvelopeHeader {
         wire::encode_map(&self.terms.to_map(Form::Full(self)), &self.extensions)
     }
 
-    /// The wire form: consortium and log id left out, because the log in whose entry it stands implies them.
+    /// The wire form. It omits the consortium and log id, which the enclosing log implies.
     pub fn to_wire(&self) -> Vec<u8> {
         wire::encode_map(&self.terms.to_map(Form::Wire(self)), &self.extensions)
     }
@@ -251,7 +251,7 @@ impl EnvelopeHeader {
     /// Parses the wire form of a header that arrived with a leaf of `log`.
     ///
     /// # Errors
-    /// A [`HeaderError`] names what is wrong. An unknown suite is not.
+    /// A [`HeaderError`] if the header is malformed. Unknown suites are accepted.
     pub fn from_wire(bytes: &[u8], consortium: &ConsortiumId, log: &LogId) -> Result<Self, HeaderError> {
         let (map, extensions) = wire::decode_map(bytes)?;
         if map.consortium.is_some() || map.log.is_some() {
@@ -263,7 +263,7 @@ impl EnvelopeHeader {
     /// Parses the full form.
     ///
     /// # Errors
-    /// A [`HeaderError`] names what is wrong. An unknown suite is not.
+    /// A [`HeaderError`] if the header is malformed. Unknown suites are accepted.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, HeaderError> {
         let (map, extensions) = wire::decode_map(bytes)?;
         let (Some(consortium), Some(log)) = (map.consortium, map.log) else {
@@ -295,8 +295,7 @@ impl EnvelopeHeader {
         self.check_digested(digester).map(drop)
     }
 
-    /// Checks a body that is not in memory: it passed through the digester of [`HeaderTerms::layout`], on its way from the
-    /// network or by [`std::io::copy`] from a file.
+    /// Checks a body that was streamed through the digester of [`HeaderTerms::layout`], for example with [`std::io::copy`].
     ///
     /// # Errors
     /// A [`LayoutError`]: the body is not the one that the header names.
@@ -331,10 +330,10 @@ impl EnvelopeHeader {
     }
 }
 
-/// X of a leaf from its header in wire form, also where this version cannot read the header: replication goes on.
+/// Computes a leaf's binding X from a wire-form header. Also works for unknown header formats, so that they still replicate.
 ///
 /// # Errors
-/// [`HeaderError`] if the bytes are no canonical map without keys 0 and 1.
+/// [`HeaderError`] if the bytes are not a canonical map, or contain key 0 or 1.
 pub fn header_digest_of_wire(wire: &[u8], consortium: &ConsortiumId, log: &LogId) -> Result<HeaderDigest, HeaderError> {
     wire::full_from_wire(wire, consortium, log).map(|full| HeaderDigest(domain::ENVELOPE.digest(&[&full])))
 }
@@ -345,7 +344,7 @@ enum Form<'a> {
     Prefix,
 }
 
-/// Each kind has exactly its keys.
+/// Parses the addressing fields. The map must have exactly the keys of its envelope kind.
 fn addressing(map: &HeaderMap) -> Result<Addressing, HeaderError> {
     let stanzas = match (map.roster_version, map.roster_digest, map.period, map.stanzas) {
         (Some(roster_version), Some(roster_digest), Some(period), Some(count)) => {

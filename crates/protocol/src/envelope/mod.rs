@@ -1,7 +1,6 @@
 //! Envelopes: the encrypted form in which a view travels (`protocol-spec/03-envelope.md`).
 //!
-//! Here are the header, the layout of the body, the plaintext's framing and the contexts to which keys are bound, all
-//! without a cipher: `cresset-crypto` computes with them.
+//! Defines the header, body layout, plaintext framing and key derivation contexts. Encryption is in `cresset-crypto`.
 
 mod content;
 mod grant;

@@ -1,4 +1,4 @@
-//! Padme padding (Nikitin et al., PETS 2019): at most 12 % longer, and the length tells O(log log n) bits.
+//! Padme padding (Nikitin et al., PETS 2019): at most 12 % overhead, and the length leaks O(log log n) bits.
 
 use crate::limits::PADDED_BYTES_MIN;
 

@@ -11,7 +11,7 @@ use crate::ids::SegmentRoot;
 use crate::limits::SEGMENT_BYTES;
 use crate::signing::EncryptionPublicKey;
 
-/// Authentication tag behind each segment.
+/// Length of the authentication tag after each segment.
 pub const SEGMENT_TAG_BYTES: usize = 16;
 
 const SEGMENT_PLAIN: u64 = SEGMENT_BYTES as u64;
@@ -24,7 +24,7 @@ pub const STANZA_KEY_BYTES: usize = 32;
 /// Encapsulated key, encrypted key, tag.
 pub const STANZA_BYTES: usize = EncryptionPublicKey::LEN + STANZA_KEY_BYTES + 16;
 
-/// Where the parts of a body lie. Pure arithmetic over a checked header.
+/// The offsets of the parts of an envelope body, computed from a validated header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BodyLayout {
     stanzas: usize,
@@ -56,7 +56,7 @@ impl BodyLayout {
         self.stanza_block_bytes() + self.padded_bytes + self.segments() * SEGMENT_TAG_BYTES as u64
     }
 
-    /// Where a piece lies: the stanza block if there is one, then each segment with its tag.
+    /// The byte range of a piece. The pieces are the stanza block, if any, and then each segment with its tag.
     pub fn piece(&self, index: u32) -> Option<Range<u64>> {
         const STEP: u64 = SEGMENT_PLAIN + SEGMENT_TAG_BYTES as u64;
         let stanzas = self.stanza_block_bytes();
@@ -81,24 +81,24 @@ impl BodyLayout {
         u32::from(self.stanzas > 0)
     }
 
-    /// Digests a body that passes by.
+    /// Creates a streaming hasher for a body with this layout.
     pub fn digester(&self) -> BodyDigester {
         BodyDigester { layout: *self, digests: Vec::new(), piece: piece_hash(0), passed: 0 }
     }
 }
 
-/// Takes a body in whatever portions it comes and digests its pieces.
+/// Hashes the pieces of an envelope body that arrives in chunks of any size.
 #[derive(Clone, Debug)]
 pub struct BodyDigester {
     layout: BodyLayout,
     digests: Vec<[u8; 32]>,
-    /// Of the piece that is passing.
+    /// Hash state of the current piece.
     piece: Hasher,
     passed: u64,
 }
 
 impl BodyDigester {
-    /// Takes the next octets.
+    /// Hashes the next chunk.
     pub fn update(&mut self, mut bytes: &[u8]) {
         while let Some(piece) = self.layout.piece(self.digests.len() as u32).filter(|_| !bytes.is_empty()) {
             let missing = usize::try_from(piece.end - self.passed).unwrap_or(usize::MAX);
@@ -111,14 +111,14 @@ impl BodyDigester {
             }
             bytes = later;
         }
-        // What is beyond the last piece only makes the body too long.
+        // Count surplus bytes, so that `finish` reports the wrong length.
         self.passed += bytes.len() as u64;
     }
 
     /// The digests of all pieces.
     ///
     /// # Errors
-    /// [`LayoutError::Length`] unless exactly the octets passed that the header implies.
+    /// [`LayoutError::Length`] if the body's length differs from the length that the header implies.
     pub fn finish(self) -> Result<SegmentDigests, LayoutError> {
         let len = self.passed;
         let expected = self.layout.body_bytes();
@@ -153,7 +153,7 @@ impl SegmentDigests {
         digester.finish()
     }
 
-    /// Takes digests from outside and checks them against the header's root.
+    /// Verifies untrusted digests against the header's root.
     ///
     /// # Errors
     /// [`LayoutError::Root`] unless they are exactly the digests that give `root`.
@@ -178,7 +178,7 @@ impl SegmentDigests {
     /// Checks one piece.
     ///
     /// # Errors
-    /// [`LayoutError::Piece`] names it.
+    /// [`LayoutError::Piece`] if the digest does not match.
     pub fn check_piece(&self, index: u32, piece: &[u8]) -> Result<(), LayoutError> {
         let mut hash = piece_hash(index);
         hash.update(piece);
@@ -192,27 +192,26 @@ pub fn segment_nonce(number: u32, last: bool) -> [u8; 12] {
     [0, 0, 0, 0, 0, 0, 0, a, b, c, d, u8::from(last)]
 }
 
-/// What the digest of a piece begins with.
 fn piece_hash(index: u32) -> Hasher {
     Hasher::new(&[domain::SEGMENTS.as_bytes(), &[PIECE], &index.to_be_bytes()])
 }
 
-/// Why a body is not the header's.
+/// Why an envelope body does not match its header.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LayoutError {
     /// Wrong length.
     #[error("envelope body has {len} bytes, not {expected}")]
     Length {
-        /// Bytes offered.
+        /// The actual length.
         len: u64,
         /// Bytes that the header implies.
         expected: u64,
     },
-    /// Digests or body do not give the header's root.
-    #[error("envelope body is not the one that the header names")]
+    /// The digests or the body do not match the header's root.
+    #[error("envelope body does not match its header")]
     Root,
-    /// A piece does not have its digest.
+    /// A piece does not match its digest.
     #[error("piece {0} of an envelope body is damaged")]
     Piece(u32),
 }

@@ -1,4 +1,4 @@
-//! Stanzas, and the contexts to which keys are bound.
+//! Stanzas (keys encrypted to one recipient with HPKE) and key derivation contexts.
 
 use std::fmt;
 
@@ -35,7 +35,7 @@ impl fmt::Debug for Stanza {
     }
 }
 
-/// Position of a hub's stanza: stanzas of a grant, and of a direct envelope that is padded, stand in ascending hub id.
+/// Position of a hub's stanza. In grants and padded direct envelopes, stanzas are sorted by hub id.
 pub fn stanza_position(hubs: &[HubId], hub: &HubId) -> Option<usize> {
     hubs.binary_search(hub).ok()
 }

@@ -47,14 +47,13 @@ pub(super) struct HeaderMap {
     pub(super) segment_root: Option<SegmentRoot>,
 }
 
-/// Extension entries, kept as they came: they stand behind every known key, so they are the tail of the map.
+/// Raw extension entries. Their keys sort after all known keys, so they form the tail of the map.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Extensions {
     count: u64,
     entries: Vec<u8>,
 }
 
-/// Decodes a header map and separates its extensions.
 pub(super) fn decode_map(bytes: &[u8]) -> Result<(HeaderMap, Extensions), HeaderError> {
     let decoded = Canonical::<HeaderMap>::decode(bytes, HEADER_BYTES_MAX)?;
     let known = codec::encode(decoded.value());
@@ -65,7 +64,7 @@ pub(super) fn decode_map(bytes: &[u8]) -> Result<(HeaderMap, Extensions), Header
     Ok((decoded.into_value(), extensions))
 }
 
-/// Encodes a header map with its extensions behind.
+/// Encodes a header map followed by its extensions.
 pub(super) fn encode_map(map: &HeaderMap, extensions: &Extensions) -> Vec<u8> {
     let known = codec::encode(map);
     match split_map(&known) {
@@ -76,14 +75,14 @@ pub(super) fn encode_map(map: &HeaderMap, extensions: &Extensions) -> Vec<u8> {
     }
 }
 
-/// The full form of a header in wire form, whatever else it holds: puts keys 0 and 1 in front.
+/// Converts a wire-form header to the full form by prepending keys 0 and 1, without interpreting the other entries.
 pub(super) fn full_from_wire(wire: &[u8], consortium: &ConsortiumId, log: &LogId) -> Result<Vec<u8>, HeaderError> {
     if wire.len() > HEADER_BYTES_MAX {
         return Err(codec::CodecError::TooLarge { len: wire.len(), max: HEADER_BYTES_MAX }.into());
     }
     codec::check_canonical(wire)?;
     let (count, entries) = split_map(wire)?;
-    // Keys ascend, so a foreign consortium or log id can only stand first. Encoded keys 0 and 1 are these bytes.
+    // Keys are sorted, so a forbidden key 0 (consortium) or 1 (log) would be the first byte.
     if matches!(entries.first(), Some(0 | 1)) {
         return Err(HeaderError::ImpliedKey);
     }
@@ -107,7 +106,7 @@ fn join_map(count: u64, parts: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-/// Why bytes are no header, or a header not the leaf's.
+/// Why a header is malformed or does not match its leaf.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum HeaderError {
@@ -120,7 +119,7 @@ pub enum HeaderError {
     /// A header on the wire states its consortium or log itself.
     #[error("header on the wire names a consortium or log")]
     ImpliedKey,
-    /// Keys that the kind does not have, or lacks.
+    /// A map key is missing, or not allowed for this envelope kind.
     #[error("header keys do not fit its kind")]
     Keys,
     /// A kind that this version does not know.
@@ -133,13 +132,13 @@ pub enum HeaderError {
     #[error("unknown relay rule {0}")]
     Relay(u8),
     /// Not a padded length, or beyond the limit.
-    #[error("{0} is not an admissible padded length")]
+    #[error("invalid padded length {0}")]
     Padded(u64),
-    /// Another segment size than the suite's.
-    #[error("segments of {0} bytes")]
+    /// The segment size differs from the suite's.
+    #[error("unsupported segment size of {0} bytes")]
     SegmentBytes(u32),
     /// No stanza, or too many.
-    #[error("{0} stanzas")]
+    #[error("invalid number of stanzas: {0}")]
     Stanzas(u16),
     /// The leaf binds another header.
     #[error("leaf does not bind this header")]

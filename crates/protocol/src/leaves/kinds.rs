@@ -1,17 +1,17 @@
-//! The table of kinds: what each record is, what X of its leaf means, who carries its opening, who may erase it.
+//! Record kinds and their rules: the meaning of the leaf's binding X, how the opening is delivered, and who may erase it.
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 use crate::leaves::leaf::LeafKind;
 
-/// What a record really says. Codes below 32 are those of the leaf; the others hide behind PRIVATE leaves.
+/// The kind of a log record. Codes below 32 equal the leaf kind; all other records use PRIVATE leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 #[non_exhaustive]
 pub enum RecordKind {
-    /// First leaf of a log, twice.
+    /// The first leaf of a log, written twice.
     Genesis = 1,
-    /// A key changed, as the roster said.
+    /// A key was rotated in accordance with the roster.
     KeyEpoch = 2,
     /// A policy bundle came into force.
     Policy = 3,
@@ -27,13 +27,13 @@ pub enum RecordKind {
     Continues = 8,
     /// The hub destroyed an opening or payload of its own.
     Erase = 9,
-    /// A view of an object; behind a PRIVATE leaf if it goes to named hubs only.
+    /// Publishes a view of an object. Uses a PRIVATE leaf if the view is delivered directly to named hubs.
     Publish = 16,
     /// An audience key for its members.
     KeyGrant = 17,
-    /// The owner takes a view back; behind a PRIVATE leaf for a view that was.
+    /// The owner withdraws a view. Uses a PRIVATE leaf if the publication did.
     Withdraw = 18,
-    /// Everything that the hub states about foreign objects in one slot.
+    /// The hub's statements about other hubs' objects during one time slot.
     Slot = 33,
     /// A decision to release: inputs and outcome per hub.
     Release = 34,
@@ -55,12 +55,12 @@ pub enum RecordKind {
     Fetch = 42,
 }
 
-/// What X of a leaf is.
+/// The meaning of a leaf's binding field, X.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BindingMeaning {
     /// Digest of the log's manifest, that is the log id.
     LogId,
-    /// 32 zero bytes: the opening is public and says it all.
+    /// 32 zero bytes, because the public opening contains all information.
     Zero,
     /// Root over the heads of all other logs.
     HeadsRoot,
@@ -72,14 +72,14 @@ pub enum BindingMeaning {
     Random,
 }
 
-/// Where the opening of a record travels.
+/// How the opening of a record is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpeningCarrier {
     /// In the entry, to every member.
     Entry,
     /// In the envelope that X names, to its audience.
     Envelope,
-    /// Nowhere by itself: hub, auditor, and the backup of the next slot.
+    /// Not sent to peers. Only the hub, its auditor and the next slot's encrypted backup have it.
     Backup,
 }
 
@@ -94,12 +94,12 @@ pub enum Erasable {
     AfterRetention,
 }
 
-/// One line of the table.
+/// The rules for one combination of record kind and leaf kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KindRule {
     /// The record.
     pub kind: RecordKind,
-    /// The leaf that shows it.
+    /// The kind of leaf that commits to the record.
     pub leaf: LeafKind,
     /// Meaning of X.
     pub binding: BindingMeaning,
@@ -165,12 +165,12 @@ impl RecordKind {
         self as u8
     }
 
-    /// Looks a code up.
+    /// Parses the wire code.
     pub fn from_code(code: u8) -> Option<Self> {
         KIND_RULES.iter().copied().map(|rule| rule.kind).find(|kind| kind.code() == code)
     }
 
-    /// The rule for this record behind a leaf of that kind; `None` if it cannot stand there.
+    /// The rule for this record in a leaf of the given kind, or `None` if the combination is not allowed.
     pub fn rule(self, leaf: LeafKind) -> Option<KindRule> {
         KIND_RULES.iter().copied().find(|rule| rule.kind == self && rule.leaf == leaf)
     }
@@ -197,7 +197,7 @@ impl<C, const CODE: u8> Encode<C> for KindTag<CODE> {
 impl<'b, C, const CODE: u8> Decode<'b, C> for KindTag<CODE> {
     fn decode(d: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
         let at = d.position();
-        if d.u8()? == CODE { Ok(Self) } else { Err(decode::Error::message("share of another kind").at(at)) }
+        if d.u8()? == CODE { Ok(Self) } else { Err(decode::Error::message("unexpected record kind").at(at)) }
     }
 }
 

@@ -14,13 +14,13 @@ pub const LEAF_MAGIC: [u8; 4] = *b"CRL1";
 /// Length of a leaf in bytes.
 pub const LEAF_BYTES: usize = 80;
 
-/// What a leaf says. PRIVATE hides everything that peers need not know; its share names the real kind.
+/// The publicly visible kind of a leaf. PRIVATE hides the record kind, which only the leaf's share reveals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum LeafKind {
     /// First leaf of a log: its manifest. Written twice, so that no inclusion path is empty.
     Genesis,
-    /// A log or encryption key changed, as the roster said.
+    /// A log or encryption key was rotated in accordance with the roster.
     KeyEpoch,
     /// A policy bundle came into force.
     Policy,
@@ -34,15 +34,15 @@ pub enum LeafKind {
     Close,
     /// The log continues a predecessor.
     Continues,
-    /// An opening or payload of one's own was destroyed.
+    /// The hub destroyed one of its own openings or payloads.
     Erase,
     /// A view of an object; X is its envelope header.
     Publish,
     /// Audience keys for their members; X is the grant's header.
     KeyGrant,
-    /// The owner takes a leaf back; X is the target's leaf hash.
+    /// The owner withdraws a publication; X is the target's leaf hash.
     Withdraw,
-    /// Anything else.
+    /// Any record whose kind is hidden from peers.
     Private,
     /// A kind or a flag from a later version. Such a leaf is verified, stored and passed on, and never interpreted: an unknown
     /// flag may change what a known kind means.
@@ -105,7 +105,7 @@ impl LeafKind {
         }
     }
 
-    /// Looks the byte of a known kind up.
+    /// Parses the wire code of a known kind.
     pub fn from_code(code: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.code() == code)
     }
@@ -197,9 +197,9 @@ impl LeafFlags {
 /// One leaf of a log: what is hashed into the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Leaf {
-    /// What it says.
+    /// The kind of leaf.
     pub kind: LeafKind,
-    /// How to treat it.
+    /// The flags.
     pub flags: LeafFlags,
     /// When the origin wrote it, by the origin's clock.
     pub time: UnixSeconds,
@@ -222,7 +222,7 @@ impl Leaf {
         out.try_into().expect("the fields above add up to LEAF_BYTES")
     }
 
-    /// Parses the one encoding of a leaf.
+    /// Parses the canonical encoding of a leaf.
     ///
     /// # Errors
     /// A [`LeafError`] names the first field that is wrong.
@@ -258,7 +258,7 @@ impl Leaf {
     }
 }
 
-/// Whether the bits with a meaning in this version are as a known kind demands.
+/// Whether the known flag bits are valid for `kind`.
 fn flags_fit(kind: LeafKind, bits: u16) -> bool {
     (bits & FLAG_HEADER != 0) == kind.has_header() && (bits & WITHDRAW_MASK != 0) == (kind == LeafKind::Withdraw)
 }
@@ -285,7 +285,7 @@ impl<'b, C> Decode<'b, C> for Leaf {
     }
 }
 
-/// Why bytes are no leaf.
+/// Why a leaf cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LeafError {

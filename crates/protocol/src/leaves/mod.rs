@@ -1,4 +1,4 @@
-//! Leaves and the records that they commit to: what logs, envelopes and objects all build on. Their public paths are in [`crate::log`].
+//! Leaves and the records that they commit to, used by logs, envelopes and objects. Re-exported from [`crate::log`].
 
 pub mod kinds;
 pub mod leaf;

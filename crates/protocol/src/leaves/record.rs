@@ -1,4 +1,4 @@
-//! Records: what a leaf commits to, and the opening that shows it.
+//! Records, which leaves commit to, and openings, which reveal them.
 //!
 //! C = HMAC-SHA-256(r, label || consortium id || log id || kind || flags || SHA-256(share) || inner MAC), with
 //! inner MAC = HMAC-SHA-256(r2, audit). A leaf copied into another log does not open there; without r it is noise.
@@ -15,12 +15,12 @@ use crate::ids::{Commitment, ConsortiumId, LogId};
 use crate::leaves::leaf::{Leaf, LeafFlags, LeafKind};
 use crate::limits::{RELEASE_AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
 
-/// 32 random bytes that hide what a commitment covers. Destroying them turns the leaf into noise.
+/// The random blinding factor of a commitment. Once it is destroyed, the leaf can no longer be opened.
 #[derive(Clone, PartialEq, Eq, Zeroize, ZeroizeOnDrop)]
 pub struct Blinding([u8; 32]);
 
 impl Blinding {
-    /// Takes 32 random bytes.
+    /// Wraps 32 random bytes.
     pub const fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
@@ -57,7 +57,7 @@ impl<'b, C> Decode<'b, C> for Blinding {
     }
 }
 
-/// Shows what a leaf says: the share part, its blinding and the MAC of the audit part.
+/// Reveals the record that a leaf commits to: its shareable part, the blinding factor, and the MAC of its audit part.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
 pub struct Opening {
@@ -67,7 +67,7 @@ pub struct Opening {
     /// Canonical bytes of the share part: what recipients may know.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub share: Vec<u8>,
-    /// MAC of the audit part, which stays with the hub and its auditor. Always there, also over nothing.
+    /// MAC of the audit part, which only the hub and its auditor see. Present even if the audit part is empty.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub inner_mac: [u8; 32],
 }
@@ -85,12 +85,12 @@ impl Opening {
     /// Checks that this is what `leaf` commits to.
     ///
     /// # Errors
-    /// [`OpeningError`] if the share is over its limit or the commitment another.
+    /// [`OpeningError`] if the share is too large or the commitment does not match.
     pub fn check(&self, consortium: &ConsortiumId, log: &LogId, leaf: &Leaf) -> Result<(), OpeningError> {
         if self.share.len() > SHARE_BYTES_MAX {
             return Err(OpeningError::ShareSize(self.share.len()));
         }
-        // The commitment is public, so nothing is learnt from the time that this comparison takes.
+        // The commitment is public, so the comparison need not be constant-time.
         if self.commitment(consortium, log, leaf.kind, leaf.flags) == leaf.commitment {
             Ok(())
         } else {
@@ -99,7 +99,7 @@ impl Opening {
     }
 }
 
-/// The part of a record that stays at home: blinding and canonical bytes.
+/// The part of a record that only the hub and its auditor see.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
 pub struct AuditPart {
@@ -120,7 +120,7 @@ impl AuditPart {
     /// Checks that an opening commits to this audit part.
     ///
     /// # Errors
-    /// [`OpeningError`] if it is over every limit or not the one.
+    /// [`OpeningError`] if the audit part is too large or its MAC does not match.
     pub fn check(&self, opening: &Opening) -> Result<(), OpeningError> {
         if self.audit.len() > RELEASE_AUDIT_BYTES_MAX {
             return Err(OpeningError::AuditSize(self.audit.len()));
@@ -129,12 +129,12 @@ impl AuditPart {
     }
 }
 
-/// The audit part of a record that has none: it still blinds, so that nobody sees which records have one.
+/// An empty audit part. It is still blinded, to hide which records have an audit part.
 pub const fn empty_audit(r2: Blinding) -> AuditPart {
     AuditPart { r2, audit: Vec::new() }
 }
 
-/// Why an opening or audit part is not the leaf's.
+/// Why an opening or audit part does not match its leaf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum OpeningError {
@@ -144,11 +144,11 @@ pub enum OpeningError {
     /// Audit part over its limit.
     #[error("audit part of {0} bytes is over the limit")]
     AuditSize(usize),
-    /// Another record, another log, or another leaf.
-    #[error("opening does not give the leaf's commitment")]
+    /// The opening belongs to a different record, log or leaf.
+    #[error("opening does not match the leaf's commitment")]
     Commitment,
-    /// Another audit part.
-    #[error("audit part does not give the opening's inner MAC")]
+    /// The audit part belongs to a different opening.
+    #[error("audit part does not match the opening's inner MAC")]
     Audit,
 }
 

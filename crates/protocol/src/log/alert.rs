@@ -21,7 +21,7 @@ pub struct AlertShare {
     /// The alert.
     #[n(2)]
     pub alert: ObjectUuid,
-    /// The early warning that passes it on, if the step is about that.
+    /// The early warning that forwards the alert, if the step concerns one.
     #[n(3)]
     pub warning: Option<ObjectUuid>,
     /// The version of the warning, or else of the alert.
@@ -30,16 +30,16 @@ pub struct AlertShare {
     /// What happened.
     #[n(5)]
     pub step: AlertStep,
-    /// The time of awareness that the alert states.
+    /// When the sender became aware of the incident, according to the alert.
     #[n(6)]
     pub aware: Option<UnixSeconds>,
     /// Whether it is part of an exercise.
     #[n(7)]
     pub exercise: bool,
-    /// Of an acknowledgement: the hub that gave it.
+    /// For an acknowledgement, the acknowledging hub.
     #[n(8)]
     pub hub: Option<HubId>,
-    /// Of a delivery: the operator's name for the address.
+    /// For a delivery, the configured name of the destination.
     #[n(9)]
     pub channel: Option<String>,
 }
@@ -74,7 +74,7 @@ impl AlertShare {
     /// Decodes canonical bytes.
     ///
     /// # Errors
-    /// Anything but the one encoding, which includes the steps of a later release.
+    /// The encoding is not canonical, or the step is unknown to this release.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode(bytes, SHARE_BYTES_MAX)
     }

@@ -1,7 +1,7 @@
-//! Opening backups: what a hub's own disk alone knows of its log, encrypted to its recovery key and kept by other hubs.
+//! Backups of a hub's private openings, encrypted to its recovery key and stored by other hubs.
 //!
-//! Each slot leaf binds one, also when there is nothing to back up. This module makes and reads the content; the envelope
-//! around it is a direct one (`protocol-spec/02-log.md`, "Opening backups").
+//! Each slot leaf binds a backup, even an empty one. This module encodes and decodes the content, which is sent in a direct
+//! envelope (`protocol-spec/02-log.md`, "Opening backups").
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -20,15 +20,15 @@ pub struct Backup {
     /// First leaf covered.
     #[n(0)]
     pub from: LeafIndex,
-    /// Size of the log up to which it covers.
+    /// End of the covered range, exclusive.
     #[n(1)]
     pub to: TreeSize,
-    /// What was held of these leaves, ascending.
+    /// The private data of the leaves in the range, sorted by index.
     #[n(2)]
     pub leaves: Vec<BackedUpLeaf>,
 }
 
-/// What a hub knows of one of its leaves and the log does not tell.
+/// The private data of one leaf, which cannot be recovered from the public log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct BackedUpLeaf {
@@ -48,8 +48,8 @@ const PLAINTEXT_BYTES_MIN: usize = 4_096;
 const LENGTH_BYTES: usize = 4;
 
 impl Backup {
-    /// Frames and pads: u32 length || encoding || zeros, so that the plaintext of the envelope has a power of two of octets,
-    /// whatever is in it. `share_bytes` is the length of the slot leaf's share, which travels in the same envelope.
+    /// Encodes as u32 length || encoding || zeros, padded so that the envelope's plaintext length is a power of two. `share_bytes`
+    /// is the length of the slot leaf's share, which is sent in the same envelope.
     ///
     /// # Errors
     /// [`BackupError::TooLarge`].
@@ -71,7 +71,7 @@ impl Backup {
     /// Reads what [`Backup::to_payload`] made.
     ///
     /// # Errors
-    /// [`BackupError`] if it is anything else.
+    /// [`BackupError`] if the payload is malformed.
     pub fn from_payload(payload: &[u8]) -> Result<Self, BackupError> {
         let (length, rest) = payload.split_first_chunk::<LENGTH_BYTES>().ok_or(BackupError::Padding)?;
         let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| BackupError::Padding)?;
@@ -86,12 +86,12 @@ impl Backup {
     }
 }
 
-/// Length of a payload of at least `needed` octets with which the plaintext has a power of two of them.
+/// The smallest payload length of at least `needed` bytes that makes the plaintext length a power of two.
 fn payload_bytes_for(needed: usize, share_bytes: usize) -> Option<usize> {
     let beside = plaintext_bytes(share_bytes, 0);
     let mut plaintext = PLAINTEXT_BYTES_MIN;
     while plaintext <= BACKUP_BYTES_MAX {
-        // The head of the payload's byte string grows with it, so that one of the lengths near the power fits exactly.
+        // The size of the CBOR head depends on the payload length, so try the nearby lengths for an exact fit.
         let longest = plaintext.saturating_sub(beside);
         let fitting = (longest.saturating_sub(8)..=longest).find(|len| plaintext_bytes(share_bytes, *len) == plaintext);
         if let Some(len) = fitting.filter(|len| *len >= needed) {
@@ -102,8 +102,8 @@ fn payload_bytes_for(needed: usize, share_bytes: usize) -> Option<usize> {
     None
 }
 
-/// The hubs that keep a log's backups: the highest ranks by SHA-256(label || log id || hub id) among `hubs`, which do not
-/// include the log's own. A hub that joins or leaves changes as few as possible.
+/// Selects the hubs that store a log's backups, by rendezvous hashing: the highest values of SHA-256(label || log id || hub id)
+/// win. `hubs` must not include the log's owner.
 pub fn keepers(log: &LogId, hubs: impl IntoIterator<Item = HubId>) -> Vec<HubId> {
     let mut ranked: Vec<([u8; 32], HubId)> =
         hubs.into_iter().map(|hub| (domain::KEEPER.digest(&[&log.0, &hub.0]), hub)).collect();
@@ -115,7 +115,7 @@ pub fn keepers(log: &LogId, hubs: impl IntoIterator<Item = HubId>) -> Vec<HubId>
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// More than one backup takes.
+    /// Too much data for one backup.
     #[error("{leaves} leaves with {bytes} bytes of openings are too many for one backup")]
     TooLarge {
         /// Leaves.

@@ -1,7 +1,6 @@
 //! The audit bundle: names and contents of the files that a hub exports and `cresset-audit` replays offline.
 //!
-//! Per log the static layout of C2SP tlog-tiles, with what that layout has no place for beside it. Pure functions: who
-//! reads and writes files is not here.
+//! Each log uses the static layout of C2SP tlog-tiles, plus sidecar files for additional data. This module does no I/O.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -26,14 +25,14 @@ pub fn roster_path(version: RosterVersion) -> String {
     format!("roster/{:08}.cbor", version.0)
 }
 
-/// Path of a further roster of the same version, numbered from 1 on. It comes after the first one's.
+/// Path of a conflicting roster with the same version, numbered from 1. It sorts after the first roster's path.
 pub fn twin_path(version: RosterVersion, number: usize) -> String {
     format!("roster/{:08}.twin-{number}.cbor", version.0)
 }
 
 /// Path of the officers' suspensions that the exporting hub acted on: an array of them.
 pub const SUSPENSIONS_PATH: &str = "officers/suspensions.cbor";
-/// Its largest size.
+/// Maximum size of the suspensions file.
 pub const SUSPENSIONS_BYTES_MAX: usize = 64 << 20;
 
 /// Path of a policy bundle.
@@ -66,7 +65,7 @@ impl LogPaths {
         self.under(&format!("tile/entries/{}", number_path(n, width)))
     }
 
-    /// What stands beside those leaves: a [`Sidecar`].
+    /// Path of the [`Sidecar`] for the same range as [`Self::leaves`].
     pub fn sidecar(&self, n: u64, width: u64) -> String {
         self.under(&format!("beside/{}", number_path(n, width)))
     }
@@ -123,16 +122,16 @@ pub fn decode_leaves(bytes: &[u8]) -> Result<Vec<Leaf>, BundleError> {
     if leaves.len() as u64 > TILE_WIDTH { Err(BundleError::Count(leaves.len())) } else { Ok(leaves) }
 }
 
-/// What stands beside 256 leaves: headers, and the openings that the bundle has.
+/// The envelope headers and available openings for a group of 256 leaves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Sidecar {
-    /// In ascending position.
+    /// The items, sorted by position.
     #[n(0)]
     pub items: Vec<SidecarItem>,
 }
 
-/// What stands beside one leaf.
+/// The envelope header and opening of one leaf.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SidecarItem {
@@ -151,7 +150,7 @@ impl Sidecar {
     /// Largest encoding: every leaf with header and opening.
     pub const BYTES_MAX: usize = TILE_WIDTH as usize * crate::limits::ENTRY_BYTES_MAX;
 
-    /// The one encoding.
+    /// Returns the canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)
     }
@@ -167,7 +166,7 @@ impl Sidecar {
         if ascending && filled { Ok(sidecar) } else { Err(BundleError::Sidecar) }
     }
 
-    /// What stands beside the leaf at this position.
+    /// The item for the leaf at `position`.
     pub fn get(&self, position: u8) -> Option<&SidecarItem> {
         self.items.binary_search_by_key(&position, |item| item.position).ok().and_then(|at| self.items.get(at))
     }
@@ -254,8 +253,7 @@ pub fn file_digest(content: &[u8]) -> [u8; 32] {
 }
 
 impl BundleManifest {
-    /// The one encoding: `[canonical manifest, its digest]`. The seal shows damage of the one file that no other digests;
-    /// against forgery it proves no more than any list of digests does.
+    /// Encodes as `[canonical manifest, its digest]`. The digest detects corruption of the manifest, but not forgery.
     pub fn to_bytes(&self) -> Vec<u8> {
         let manifest = codec::encode(self);
         let digest = file_digest(&manifest);
@@ -286,7 +284,7 @@ impl BundleManifest {
     }
 }
 
-/// Relative, of plain names only: nothing that any file system could take for a way up or a device.
+/// Whether `path` is relative and uses only safe names, which rules out directory traversal.
 fn is_plain_path(path: &str) -> bool {
     let plain = |part: &str| {
         !part.is_empty()
@@ -302,7 +300,7 @@ const PATH_BYTES_MAX: usize = 160;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BundleError {
-    /// Not canonical, or not what it should be.
+    /// The encoding is not canonical or has the wrong structure.
     #[error("malformed bundle file")]
     Codec(#[from] CodecError),
     /// An entry bundle ends inside an entry.
@@ -311,7 +309,7 @@ pub enum BundleError {
     /// Not a leaf.
     #[error("malformed leaf in an entry bundle")]
     Leaf(#[from] LeafError),
-    /// More than allowed.
+    /// Too many leaves or files.
     #[error("{0} items are over the limit")]
     Count(usize),
     /// Positions out of order, or an item with nothing in it.
@@ -320,13 +318,13 @@ pub enum BundleError {
     /// A layout that this version does not know.
     #[error("unknown bundle layout {0}")]
     Layout(u16),
-    /// A path with anything but plain names.
-    #[error("`{0}` is not a path of a bundle")]
+    /// A path is not relative or contains unsafe characters.
+    #[error("invalid bundle path `{0}`")]
     Path(String),
     /// The manifest was altered after it was made.
-    #[error("manifest is not the one that was sealed")]
+    #[error("manifest does not match its digest")]
     Seal,
-    /// Files or logs out of order or doubled.
+    /// Files or logs are unsorted or duplicated.
     #[error("manifest is out of order")]
     Order,
 }

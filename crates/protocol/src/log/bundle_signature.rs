@@ -11,7 +11,7 @@ use crate::signing::{LogKeys, LogSignatures, SignatureVerifier};
 
 /// Path of the signature. The manifest does not list it.
 pub const SIGNATURE_PATH: &str = "signature.cbor";
-/// Its largest size.
+/// Maximum size of the signature file.
 pub const SIGNATURE_BYTES_MAX: usize = 64 << 10;
 
 /// A span of time, both ends included. An absent end is open.
@@ -37,8 +37,8 @@ impl Period {
         self.since.is_none_or(|since| since <= time) && self.until.is_none_or(|until| time <= until)
     }
 
-    /// The leaves of the period, given the time of every leaf of a log: from the first that is not dated before it to the last that is
-    /// not dated after it. A leaf between those two counts whatever its date, so a false date cannot take it out.
+    /// Returns the range of leaves from the first dated at or after `since` to the last dated at or before `until`. Leaves in
+    /// between are included whatever their date, so that a false date cannot hide a leaf.
     pub fn leaves(&self, times: impl IntoIterator<Item = UnixSeconds>) -> Range<u64> {
         let mut start = None;
         let mut end = 0;
@@ -57,7 +57,7 @@ impl Period {
     }
 }
 
-/// What a hub says about a bundle that it exported.
+/// The statement that a hub signs when it exports an audit bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ExportStatement {
@@ -70,7 +70,7 @@ pub struct ExportStatement {
     /// Private records outside this period were left out.
     #[n(2)]
     pub period: Period,
-    /// Private records that concern none of these hubs were left out; empty if none was left out for that reason.
+    /// If not empty, only private records that concern these hubs were exported.
     #[n(3)]
     pub hubs: Vec<HubId>,
 }

@@ -22,8 +22,7 @@ pub const LONG_ID_ML_DSA_65: &str = "cresset.invalid/log-ml-dsa-65/1";
 const COSIGNED_LABEL: &[u8; 12] = b"subtree/v1\n\0";
 const GENERATION_SEPARATOR: &str = "/prov/";
 
-/// Name of a log generation: `<hub domain>/prov/<generation>`; also the name of its keys in notes. Every checkpoint has one, so
-/// clones share it.
+/// The name of a log and of its keys in signed notes: `<hub domain>/prov/<generation>`. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
     text: Arc<str>,
@@ -35,12 +34,12 @@ impl Origin {
     /// Builds an origin from its parts.
     ///
     /// # Errors
-    /// [`OriginError`] if the domain is not one.
+    /// [`OriginError`] if the domain or generation is invalid.
     pub fn new(domain: &str, generation: u32) -> Result<Self, OriginError> {
         Self::parse(&format!("{domain}{GENERATION_SEPARATOR}{generation}"))
     }
 
-    /// Parses the one text of an origin: lower-case DNS name, decimal generation from 1 without leading zeroes.
+    /// Parses the canonical form: a lower-case DNS name and a decimal generation from 1 without leading zeroes.
     ///
     /// # Errors
     /// [`OriginError`] for anything else.
@@ -73,7 +72,7 @@ impl Origin {
     /// The origin of the next generation.
     ///
     /// # Errors
-    /// [`OriginError`] after the last number.
+    /// [`OriginError`] if the generation overflows.
     pub fn next_generation(&self) -> Result<Self, OriginError> {
         let next = self.generation.checked_add(1).ok_or_else(|| OriginError(self.text.to_string()))?;
         Self::new(self.domain(), next)
@@ -84,7 +83,6 @@ fn is_domain(text: &str) -> bool {
     text.len() <= DOMAIN_BYTES_MAX && text.split('.').all(is_label)
 }
 
-/// Whether it is a DNS label in lower case.
 pub(crate) fn is_label(text: &str) -> bool {
     const LABEL_BYTES_MAX: usize = 63;
     let allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
@@ -124,19 +122,19 @@ impl<'b, C> Decode<'b, C> for Origin {
     }
 }
 
-/// Text that is no origin.
+/// An invalid log origin.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("`{0}` is not a log origin (`<domain>/prov/<generation>`)")]
 pub struct OriginError(String);
 
-/// What a log says about itself at one moment.
+/// The size and root hash of a log at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Checkpoint {
     /// Which log.
     pub origin: Origin,
     /// How many leaves.
     pub size: TreeSize,
-    /// Root over them.
+    /// The Merkle root hash.
     pub root: NodeHash,
 }
 
@@ -146,7 +144,7 @@ impl Checkpoint {
         format!("{}\n{}\n{}\n", self.origin, self.size, data_encoding::BASE64.encode(&self.root.0))
     }
 
-    /// Parses the one text of a checkpoint. Extension lines are refused: the signatures would not cover them.
+    /// Parses the canonical text of a checkpoint. Rejects extension lines, which the signatures would not cover.
     ///
     /// # Errors
     /// [`NoteError::Checkpoint`] or [`NoteError::Origin`].
@@ -202,14 +200,14 @@ impl AsRef<[u8]> for CheckpointBytesToSign {
     }
 }
 
-/// A checkpoint with the two signatures of its log. That they verify is for [`SignedCheckpoint::verify`] to say.
+/// A checkpoint with the two signatures of its log. Unverified until [`SignedCheckpoint::verify`] succeeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedCheckpoint {
     /// What is signed.
     pub checkpoint: Checkpoint,
-    /// When, by the log's clock; under both signatures.
+    /// The signing time by the signer's clock, covered by both signatures.
     pub timestamp: UnixSeconds,
-    /// Both halves.
+    /// The ECDSA and ML-DSA signatures.
     pub signatures: LogSignatures,
 }
 
@@ -231,10 +229,10 @@ impl SignedCheckpoint {
 
     /// Parses a note of the log named `expected_origin` under one key period, without verifying the signatures.
     ///
-    /// Lines of unknown keys are passed over, as signed-note demands; [`SignedCheckpoint::to_note`] leaves them out.
+    /// Lines of unknown keys are ignored, as signed-note requires; [`SignedCheckpoint::to_note`] omits them.
     ///
     /// # Errors
-    /// A [`NoteError`]; among others if either line is missing, doubled, or dated differently from the other.
+    /// A [`NoteError`], for example if a signature line is missing or duplicated, or the time stamps differ.
     pub fn parse(note: &str, expected_origin: &Origin, keys: &LogKeys) -> Result<Self, NoteError> {
         let note = Note::parse(note)?;
         let checkpoint = Checkpoint::from_text(note.text)?;
@@ -257,7 +255,7 @@ impl SignedCheckpoint {
     /// Verifies both signatures.
     ///
     /// # Errors
-    /// [`NoteError::Signature`] if either half fails.
+    /// [`NoteError::Signature`] if either signature is invalid.
     pub fn verify(&self, keys: &LogKeys, verifier: &dyn SignatureVerifier) -> Result<(), NoteError> {
         let message = self.checkpoint.bytes_to_sign(self.timestamp);
         if keys.verify(verifier, message.as_bytes(), &self.signatures) { Ok(()) } else { Err(NoteError::Signature) }
@@ -278,8 +276,7 @@ impl SignedCheckpoint {
         Ok(signed)
     }
 
-    /// What a note claims before any key is known: its checkpoint and the time stamp of its ML-DSA-65 line, with which
-    /// to look the key period up.
+    /// Returns a note's unverified checkpoint and the time stamp of its ML-DSA-65 line, for looking up the key period.
     ///
     /// # Errors
     /// A [`NoteError`] if the note is malformed or has no line of that length under its own origin.
@@ -302,7 +299,7 @@ fn hints(name: &str, keys: &LogKeys) -> (KeyHint, KeyHint) {
     )
 }
 
-/// The one line of a known key: its time stamp and signature.
+/// Returns the time stamp and signature from the key's signature line, which must occur exactly once.
 fn the_line<'n>(note: &'n Note<'_>, origin: &Origin, hint: KeyHint) -> Result<(UnixSeconds, &'n [u8]), NoteError> {
     let mut of_key = note.lines.iter().filter(|line| line.name == origin.as_str() && line.hint == hint);
     match (of_key.next(), of_key.next()) {
@@ -327,11 +324,11 @@ pub enum NoteError {
     /// Not the three lines of a checkpoint.
     #[error("note text is not a checkpoint of three lines")]
     Checkpoint,
-    /// The first line is no origin.
+    /// The first line is not a valid origin.
     #[error("checkpoint names no valid origin")]
     Origin(#[from] OriginError),
     /// The checkpoint of another log.
-    #[error("checkpoint is of `{0}`")]
+    #[error("checkpoint belongs to a different log, `{0}`")]
     OtherLog(Origin),
     /// The line of one of the two keys is missing.
     #[error("signature line of a log key is missing")]

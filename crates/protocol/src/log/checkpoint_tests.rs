@@ -66,7 +66,7 @@ fn signed_bytes_are_the_cosigned_message() {
     assert_eq!(sample().checkpoint.bytes_to_sign(UnixSeconds(1_790_000_000)).as_bytes(), expected);
 }
 
-// A foreign line, in front or behind, neither helps nor harms.
+// A signature line of an unknown key is ignored in any position.
 #[test]
 fn lines_of_unknown_keys_are_passed_over() {
     let note = sample().to_note(&keys(1));

@@ -1,4 +1,4 @@
-//! Entries: a leaf with what travels beside it, and the checks that hold wherever one arrives.
+//! Log entries (a leaf with its header and opening) and their validation.
 
 use std::sync::Arc;
 
@@ -18,14 +18,14 @@ use crate::log::record::{Opening, OpeningError};
 pub struct Entry {
     /// The leaf.
     pub leaf: Leaf,
-    /// Envelope header in wire form; exactly where flag bit 0 says so.
+    /// Envelope header in wire form. Present if and only if flag bit 0 is set.
     pub header: Option<Vec<u8>>,
-    /// Opening; exactly for public kinds.
+    /// The opening. Present if and only if the leaf's kind is public.
     pub opening: Option<Opening>,
 }
 
 impl Entry {
-    /// An entry that is a leaf alone.
+    /// Creates an entry without header or opening.
     pub const fn bare(leaf: Leaf) -> Self {
         Self { leaf, header: None, opening: None }
     }
@@ -33,15 +33,15 @@ impl Entry {
     /// Decodes one entry.
     ///
     /// # Errors
-    /// Anything but the one encoding.
+    /// The encoding is malformed or not canonical.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode(bytes, ENTRY_BYTES_MAX)
     }
 
-    /// Checks header against X, opening against C, and that each is there exactly if the leaf's kind has it.
+    /// Checks the header against the leaf's binding and the opening against its commitment, and that neither is missing or surplus.
     ///
     /// # Errors
-    /// An [`EntryError`] names what does not fit.
+    /// An [`EntryError`] for the first failed check.
     pub fn check(self, consortium: &ConsortiumId, log: &LogId) -> Result<CheckedEntry, EntryError> {
         let header = match (&self.header, self.leaf.flags.header_follows) {
             (Some(wire), true) => check_header(&self.leaf, wire, consortium, log)?,
@@ -74,11 +74,11 @@ fn check_header(
     if header_digest_of_wire(wire, consortium, log)?.0 != leaf.binding.0 {
         return Err(EntryError::HeaderDigest);
     }
-    // A header that this version cannot read replicates all the same: only opening needs to understand it.
+    // Accept headers that this version cannot parse, so that they still replicate. Only decryption needs their fields.
     Ok(EnvelopeHeader::from_wire(wire, consortium, log).ok())
 }
 
-/// An entry whose header and opening are those that its leaf commits to. Clones share it.
+/// An entry whose header and opening have been verified against its leaf. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckedEntry(Arc<Checked>);
 
@@ -101,7 +101,7 @@ impl CheckedEntry {
         self.0.header.as_ref()
     }
 
-    /// What a leaf of a public kind says, where this version can read it.
+    /// The decoded record of a public leaf, if this version can parse it.
     pub fn share(&self) -> Option<&PublicShare> {
         self.0.share.as_ref()
     }
@@ -116,7 +116,7 @@ impl CheckedEntry {
         &self.0.entry
     }
 
-    /// Gives the entry up.
+    /// Returns the underlying entry.
     pub fn into_entry(self) -> Entry {
         Arc::try_unwrap(self.0).map_or_else(|shared| shared.entry.clone(), |checked| checked.entry)
     }
@@ -137,7 +137,7 @@ impl<'b, C> Decode<'b, C> for Entry {
     fn decode(d: &mut Decoder<'b>, ctx: &mut C) -> Result<Self, decode::Error> {
         let at = d.position();
         if d.array()? != Some(MEMBERS) {
-            return Err(decode::Error::message("an entry has three members").at(at));
+            return Err(decode::Error::message("an entry must be an array of three items").at(at));
         }
         Ok(Self { leaf: Leaf::decode(d, ctx)?, header: minicbor::bytes::decode(d, ctx)?, opening: d.decode_with(ctx)? })
     }
@@ -151,7 +151,7 @@ pub enum EntryError {
     #[error("envelope header is missing")]
     HeaderMissing,
     /// A header that the leaf does not announce.
-    #[error("envelope header where none belongs")]
+    #[error("unexpected envelope header")]
     HeaderSurplus,
     /// Header over its limit.
     #[error("envelope header of {0} bytes is over the limit")]
@@ -160,16 +160,16 @@ pub enum EntryError {
     #[error("malformed envelope header")]
     Header(#[from] HeaderError),
     /// The header of another leaf, log or consortium.
-    #[error("envelope header does not give the leaf's binding")]
+    #[error("envelope header does not match the leaf's binding")]
     HeaderDigest,
     /// A public kind without its opening.
     #[error("opening is missing")]
     OpeningMissing,
     /// An opening that is not public.
-    #[error("opening where none belongs")]
+    #[error("unexpected opening for a non-public leaf")]
     OpeningSurplus,
     /// The opening of another leaf, log or consortium.
-    #[error("opening does not fit")]
+    #[error("opening does not match its leaf")]
     Opening(#[from] OpeningError),
 }
 
@@ -183,7 +183,7 @@ mod tests {
 
     const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);
     const LOG: LogId = LogId([2; 32]);
-    // A canonical map of a version to come: no header that this version reads.
+    // A canonical map that this version cannot parse as a header, as a future version might send.
     const WIRE: &[u8] = &[0xa1, 0x02, 0x18, 0x63];
 
     fn public() -> Entry {

@@ -1,4 +1,4 @@
-//! Evidence of a fork: two checkpoints of one log, each with both signatures, that no single log can have made.
+//! Evidence of a fork: two signed checkpoints of one log that contradict each other.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -14,7 +14,7 @@ use crate::log::merkle::{
 use crate::signing::{LogKeys, SignatureVerifier};
 use crate::suite::Suite;
 
-/// EVIDENCE: transferable, judged by anybody who knows the log's keys.
+/// An EVIDENCE record: proof of a fork that anyone with the log's public keys can verify.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EvidenceShare {
@@ -30,14 +30,13 @@ pub struct EvidenceShare {
     /// Note of the smaller checkpoint (of either, for equal sizes).
     #[n(3)]
     pub older: String,
-    /// Note of the larger one.
+    /// Note of the larger checkpoint.
     #[n(4)]
     pub newer: String,
-    /// Without a fork point: consistency transcript with explicit seed from the older size to the newer root. Empty for
-    /// equal sizes, and with a fork point.
+    /// Consistency proof with explicit seed from the older size to the newer root. Empty if the sizes are equal or `fork` is set.
     #[n(5)]
     pub transcript: Vec<NodeHash>,
-    /// Where the histories part, if somebody holds both.
+    /// Where the histories diverge, if known.
     #[n(6)]
     pub fork: Option<ForkPoint>,
 }
@@ -52,7 +51,7 @@ pub struct ForkPoint {
     /// The leaf under the older checkpoint.
     #[n(1)]
     pub older: LeafPath,
-    /// The leaf under the newer one.
+    /// The leaf under the newer checkpoint.
     #[n(2)]
     pub newer: LeafPath,
 }
@@ -72,17 +71,16 @@ pub struct LeafPath {
 /// The two checkpoints that contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProvenFork {
-    /// The smaller one.
+    /// The checkpoint with fewer leaves.
     pub older: SignedCheckpoint,
-    /// The larger one.
+    /// The checkpoint with more leaves.
     pub newer: SignedCheckpoint,
-    /// The leaves that both have, if the evidence shows how many.
+    /// The frontier of the common prefix, if the evidence has a fork point.
     pub common: Option<Frontier>,
 }
 
 impl EvidenceShare {
-    /// Up to which size the log counts, if this holds: up to where the histories part, or as far as the larger note while
-    /// nobody has shown that. `TREE_SIZE_MAX` if there is no such note.
+    /// The size at which the log is frozen: the fork point if known, else the size in `newer` (`TREE_SIZE_MAX` if malformed).
     pub fn freezes_at(&self) -> TreeSize {
         match &self.fork {
             Some(fork) => TreeSize(fork.index.0),
@@ -93,7 +91,7 @@ impl EvidenceShare {
     /// Verifies that the log's keys of *one* period signed both notes and that they contradict each other.
     ///
     /// # Errors
-    /// An [`EvidenceError`] says why this convicts nobody.
+    /// An [`EvidenceError`] if the evidence does not prove a fork.
     pub fn verify(
         &self,
         origin: &Origin,
@@ -116,7 +114,7 @@ impl EvidenceShare {
         Ok(ProvenFork { older, newer, common })
     }
 
-    /// The transcript shows which prefix the newer root commits to; a fork if that is not what was signed.
+    /// Derives the prefix root that `new` commits to. A fork is proven if it differs from the root of `old`.
     fn verify_transcript(&self, old: &Checkpoint, new: &Checkpoint) -> Result<(), EvidenceError> {
         let contradiction = if old.size == new.size {
             if !self.transcript.is_empty() {
@@ -135,7 +133,7 @@ impl EvidenceShare {
 }
 
 impl ForkPoint {
-    /// Verifies that the two histories agree before this leaf and not in it, and gives what they agree in.
+    /// Verifies that this is the first leaf in which the histories differ, and returns the frontier of their common prefix.
     fn verify(&self, old: &Checkpoint, new: &Checkpoint) -> Result<Frontier, EvidenceError> {
         if old.size > new.size {
             return Err(MerkleError::SizeOrder { from: old.size.0, to: new.size.0 }.into());
@@ -159,10 +157,10 @@ impl LeafPath {
         Ok(Self { leaf, proof })
     }
 
-    /// Verifies that the leaf stands there under a checkpoint, and gives the leaves before it.
+    /// Verifies the leaf's inclusion at `index`, and returns the frontier of the preceding leaves.
     ///
     /// # Errors
-    /// A [`MerkleError`] names what does not fit.
+    /// A [`MerkleError`] if the proof is invalid.
     pub fn frontier_before(&self, index: LeafIndex, checkpoint: &Checkpoint) -> Result<Frontier, MerkleError> {
         if root_from_inclusion(&self.leaf, index, checkpoint.size, &self.proof)? != checkpoint.root {
             return Err(MerkleError::Root);
@@ -171,24 +169,24 @@ impl LeafPath {
     }
 }
 
-/// Why evidence convicts nobody.
+/// Why evidence does not prove a fork.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EvidenceError {
-    /// A note is not the log's.
-    #[error("a note of the evidence is refused")]
+    /// A note is malformed or not signed by the log.
+    #[error("the evidence contains an invalid signed checkpoint")]
     Note(#[from] NoteError),
     /// The transcript does not lead to the newer root.
     #[error("transcript does not lead to the newer checkpoint")]
     Merkle(#[from] MerkleError),
-    /// Both checkpoints are of one history.
+    /// The checkpoints are consistent with each other.
     #[error("the two checkpoints do not contradict each other")]
     Consistent,
     /// No one key period of the roster covers both notes.
     #[error("the roster names no keys of the log that cover both notes")]
     Keys,
     /// The histories differ before the fork point that the evidence names.
-    #[error("the two histories part before the leaf that the evidence names")]
+    #[error("the two histories diverge before the claimed fork point")]
     PartEarlier,
 }
 

@@ -16,7 +16,7 @@ fn note(tree: &MemoryTree, time: u64) -> String {
     sign(checkpoint, time, &keys(1)).to_note(&keys(1))
 }
 
-/// As a hub makes it that holds the newer history only.
+/// Evidence from a hub that has only the newer history.
 fn by_transcript(older: &MemoryTree, newer: &MemoryTree) -> EvidenceShare {
     let transcript = match older.size() == newer.size() {
         true => Vec::new(),
@@ -27,7 +27,7 @@ fn by_transcript(older: &MemoryTree, newer: &MemoryTree) -> EvidenceShare {
     EvidenceShare { kind: KindTag, suite: Suite::Hybrid2026, log: LogId([1; 32]), older, newer, transcript, fork: None }
 }
 
-/// As a hub makes it that could ask for both.
+/// Evidence from a hub that has both histories.
 fn by_fork_point(older: &MemoryTree, newer: &MemoryTree, at: u64) -> EvidenceShare {
     let path = |tree: &MemoryTree| LeafPath::of(tree, LeafIndex(at), tree.size()).unwrap();
     let fork = ForkPoint { index: LeafIndex(at), older: path(older), newer: path(newer) };
@@ -118,7 +118,7 @@ fn every_wrong_fork_point_is_refused_by_name() {
         },
         MerkleError::SizeOrder { from: 13, to: 8 }.into(),
     );
-    // An earlier point would hold back what both histories have, a later one is not where they part.
+    // Only the exact fork point is accepted: an earlier one would freeze leaves that both histories share.
     assert_eq!(verify(&by_fork_point(&old, &new, 4)), Err(EvidenceError::Consistent));
     assert_eq!(verify(&by_fork_point(&old, &new, 6)), Err(EvidenceError::PartEarlier));
 }

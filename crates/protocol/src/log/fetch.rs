@@ -35,7 +35,7 @@ impl FetchShare {
     /// Decodes canonical bytes.
     ///
     /// # Errors
-    /// Anything but the one encoding.
+    /// The encoding is malformed or not canonical.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode(bytes, SHARE_BYTES_MAX)
     }

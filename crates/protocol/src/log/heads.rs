@@ -1,4 +1,4 @@
-//! Heads of other logs: what a HEADS leaf states, and the root over all of them that its X is.
+//! The heads of other logs that a HEADS leaf confirms, and the Merkle root over them, which is the leaf's binding X.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -30,15 +30,14 @@ pub struct LogHead {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeadsTable {
     heads: BTreeMap<LogId, Row>,
-    /// Where the last choice of [`HeadsTable::name_moved`] ended because there was no more room.
+    /// The round-robin cursor of [`HeadsTable::name_moved`], set if the last call reached its limit.
     named_until: Option<LogId>,
 }
 
 #[derive(Clone, Debug)]
 struct Row {
     head: LogHead,
-    /// What digests are made of, once one is: comparing two tables takes several over the same heads, and most heads are
-    /// succeeded before any.
+    /// The cached leaf hash. Computed lazily, because most heads are replaced before they are hashed.
     leaf: OnceLock<NodeHash>,
 }
 
@@ -51,12 +50,12 @@ impl PartialEq for Row {
 impl Eq for Row {}
 
 impl HeadsTable {
-    /// No heads.
+    /// Creates an empty table.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes a head over. False, without effect, if it is no progress: the same size or a smaller one.
+    /// Stores `head` if it is larger than the known head of its log, and returns whether it did.
     pub fn advance(&mut self, head: LogHead) -> bool {
         match self.heads.entry(head.log) {
             Entry::Occupied(held) if held.get().head.size >= head.size => return false,
@@ -65,9 +64,8 @@ impl HeadsTable {
         true
     }
 
-    /// Takes over the heads that moved since they were last named, `max` at most, and gives them in ascending log id: what
-    /// the next HEADS leaf states. Where there is no room for all, the next call goes on with the logs after these, so that
-    /// a busy network leaves no log unconfirmed.
+    /// Selects and stores up to `max` heads that have advanced, for the next HEADS leaf, and returns them sorted by log id. If
+    /// there are more, the next call continues round-robin, so that no log stays unconfirmed in a busy network.
     pub fn name_moved(&mut self, heads: impl IntoIterator<Item = LogHead>, max: usize) -> Vec<LogHead> {
         let moved = heads.into_iter().filter(|head| self.get(&head.log).is_none_or(|named| named.size < head.size));
         let moved: BTreeMap<LogId, LogHead> = moved.map(|head| (head.log, head)).collect();
@@ -92,7 +90,7 @@ impl HeadsTable {
         self.heads.values().map(|row| row.head)
     }
 
-    /// The heads of logs whose id lies after one and not after the other, ascending.
+    /// The heads with a log id in `(after, through]`, ascending.
     pub fn between(&self, after: Option<LogId>, through: LogId) -> impl Iterator<Item = LogHead> + '_ {
         self.rows_between(after, through).map(|row| row.head)
     }
@@ -102,14 +100,14 @@ impl HeadsTable {
         Binding(digest(self.heads.values()).0)
     }
 
-    /// The same root over the heads of a range alone.
+    /// Like [`Self::root`], but only over log ids in `(after, through]`.
     pub fn root_between(&self, after: Option<LogId>, through: LogId) -> NodeHash {
         digest(self.rows_between(after, through))
     }
 
     fn rows_between(&self, after: Option<LogId>, through: LogId) -> impl Iterator<Item = &Row> {
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Included(through));
-        // A range that ends before it begins is empty here, and a panic in `range`.
+        // `BTreeMap::range` panics on a reversed range.
         let rows = after.is_none_or(|after| after < through).then(|| self.heads.range(range));
         rows.into_iter().flatten().map(|(_, row)| row)
     }

@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 use crate::ids::UnixSeconds;
 use crate::signing::LogKeys;
 
-/// Keys of a log from a moment on. Periods of one log do not overlap.
+/// The signing keys of a log and their validity period. Periods of one log do not overlap.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LogKeyPeriod {
@@ -15,13 +15,13 @@ pub struct LogKeyPeriod {
     /// End of the period, exclusive; open for the current keys.
     #[n(1)]
     pub until: Option<UnixSeconds>,
-    /// The pair.
+    /// The ECDSA and ML-DSA public keys.
     #[n(2)]
     pub keys: LogKeys,
 }
 
 impl LogKeyPeriod {
-    /// One pair for all time.
+    /// Creates a period without start or end.
     pub fn from_the_start(keys: LogKeys) -> Self {
         Self { from: UnixSeconds(0), until: None, keys }
     }
@@ -31,8 +31,8 @@ impl LogKeyPeriod {
         self.from <= timestamp && self.until.is_none_or(|until| timestamp < until)
     }
 
-    /// Whether a checkpoint of time `later` may cover more leaves than one of time `known`. Keys whose successors have signed
-    /// sign no new leaves: else a thief of old keys could go on with the log by dating his checkpoints back.
+    /// Whether a checkpoint dated `later` may extend one dated `known`. Once newer keys have signed, older keys may not sign new
+    /// leaves. Otherwise a thief of old keys could extend the log with backdated checkpoints.
     pub fn may_extend(periods: &[Self], known: UnixSeconds, later: UnixSeconds) -> bool {
         periods.iter().find(|period| period.covers(known)).is_none_or(|period| period.from <= later)
     }

@@ -1,4 +1,4 @@
-//! The manifest of a log: what its id is the digest of.
+//! The manifest of a log. Its digest is the log id.
 
 use minicbor::{Decode, Encode};
 
@@ -9,14 +9,14 @@ use crate::limits::LOG_MANIFEST_BYTES_MAX;
 use crate::log::checkpoint::Origin;
 use crate::signing::LogKeys;
 
-/// What a log is, fixed when it is made. Recovery is the quorum of the consortium, so no officer is named here.
+/// The immutable description of a log. It lists no recovery officers, because the consortium's quorum authorises recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LogManifest {
     /// The consortium that it belongs to.
     #[n(0)]
     pub consortium: ConsortiumId,
-    /// Whose log.
+    /// The hub that owns the log.
     #[n(1)]
     pub hub: HubId,
     /// Name of the log; its last part is the generation.
@@ -33,7 +33,7 @@ pub struct LogManifest {
     pub created: UnixSeconds,
 }
 
-/// Where the generation before ended.
+/// The final state of a log's previous generation.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Prologue {
@@ -43,13 +43,13 @@ pub struct Prologue {
     /// Its origin.
     #[n(1)]
     pub origin: Origin,
-    /// Its last size that counts.
+    /// The last valid size of the previous log.
     #[n(2)]
     pub size: TreeSize,
     /// The root at that size.
     #[n(3)]
     pub root: NodeHash,
-    /// Why it did not go on.
+    /// Why the previous log ended.
     #[n(4)]
     pub reason: EndReason,
 }
@@ -76,7 +76,7 @@ impl LogManifest {
     /// Decodes a manifest.
     ///
     /// # Errors
-    /// Anything but the one encoding.
+    /// The encoding is malformed or not canonical.
     pub fn decode(bytes: &[u8]) -> Result<Canonical<Self>, CodecError> {
         Canonical::decode(bytes, LOG_MANIFEST_BYTES_MAX)
     }
@@ -86,7 +86,7 @@ impl LogManifest {
         log_id_of(manifest.bytes())
     }
 
-    /// Whether generation and prologue fit: the first has none, a later one continues the generation before it.
+    /// Whether the prologue refers to the preceding generation, or is absent for generation 1.
     pub fn is_coherent(&self) -> bool {
         match &self.prologue {
             None => self.origin.generation() == 1,

@@ -27,7 +27,7 @@ impl KeyHint {
 pub struct SignatureLine<'a> {
     /// Key name.
     pub name: &'a str,
-    /// Which of the name's keys.
+    /// Identifies the key among those with this name.
     pub hint: KeyHint,
     /// What follows the hint; for checkpoints a time stamp and the signature.
     pub payload: Vec<u8>,
@@ -41,7 +41,7 @@ impl SignatureLine<'_> {
     }
 }
 
-/// A note taken apart. Nothing in it is verified.
+/// A parsed but unverified signed note.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note<'a> {
     /// The signed text, with its last line feed.
@@ -51,14 +51,14 @@ pub struct Note<'a> {
 }
 
 impl<'a> Note<'a> {
-    /// Takes a note apart.
+    /// Splits a note into its text and signature lines.
     ///
     /// # Errors
     /// The first [`NoteSyntaxError`] met.
     pub fn parse(note: &'a str) -> Result<Self, NoteSyntaxError> {
         ensure(note.len() <= NOTE_BYTES_MAX, NoteSyntaxError::TooLarge(note.len()))?;
         ensure(!note.bytes().any(|b| b < b' ' && b != b'\n'), NoteSyntaxError::ControlCharacter)?;
-        // The last blank line. Signature lines are long and few: going back line by line is cheaper than a search for both.
+        // Find the last blank line. Signature lines are long and few, so this is cheaper than a substring search.
         let is_blank = |at: &usize| note.get(..*at).is_some_and(|before| before.ends_with('\n'));
         let split = note.rmatch_indices('\n').map(|(at, _)| at).find(is_blank).ok_or(NoteSyntaxError::NoSignatures)?;
         let (text, rest) = note.split_at_checked(split).ok_or(NoteSyntaxError::NoSignatures)?;
@@ -81,12 +81,12 @@ fn parse_line(line: &str) -> Result<SignatureLine<'_>, NoteSyntaxError> {
     Ok(SignatureLine { name, hint: KeyHint(*hint), payload: payload.to_vec() })
 }
 
-/// Standard base64 with padding, and only the one encoding of each byte string.
+/// Decodes standard padded base64 and rejects non-canonical encodings.
 pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
     data_encoding::BASE64.decode(text.as_bytes()).ok()
 }
 
-/// Why text is no signed note.
+/// Why a signed note cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NoteSyntaxError {
@@ -106,7 +106,7 @@ pub enum NoteSyntaxError {
     #[error("signature is not canonical base64")]
     Base64,
     /// More lines than allowed.
-    #[error("{0} signature lines")]
+    #[error("too many signature lines: {0}")]
     TooManySignatures(usize),
 }
 

@@ -32,12 +32,12 @@ pub struct Package {
     pub proof: Vec<NodeHash>,
 }
 
-/// What a verified package leaves behind, to be stored in one batch.
+/// The result of verifying a package, to be stored in one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedPackage {
     /// The entries.
     pub entries: Vec<CheckedEntry>,
-    /// Compact range after the last of them.
+    /// The frontier after the last entry.
     pub frontier: Frontier,
 }
 
@@ -59,7 +59,7 @@ impl Package {
         entries.iter().take_while(fits).count().max(1)
     }
 
-    /// Packs entries for somebody who holds a checkpoint of `size`; takes as many as fit.
+    /// Packs as many entries as fit, with a consistency proof to the checkpoint of size `size`.
     ///
     /// # Errors
     /// No entries, entries beyond `size`, or a missing node.
@@ -79,7 +79,7 @@ impl Package {
         Ok(Self { start, entries, proof: prove_consistency(nodes, TreeSize(end), size)? })
     }
 
-    /// The one encoding.
+    /// Returns the canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)
     }
@@ -97,11 +97,10 @@ impl Package {
         Ok(package)
     }
 
-    /// Verifies every entry against its leaf, and the leaves between `frontier` (the verified log so far) and a verified
-    /// checkpoint.
+    /// Verifies that the leaves extend `frontier` consistently with the verified `checkpoint`, and each entry against its leaf.
     ///
     /// # Errors
-    /// A [`PackageError`] names what does not fit; then nothing of the package may be used.
+    /// A [`PackageError`] for the first failed check. The whole package must then be discarded.
     pub fn verify(
         self,
         consortium: &ConsortiumId,
@@ -116,8 +115,7 @@ impl Package {
         if end > checkpoint.size.0 {
             return Err(PackageError::BeyondCheckpoint { end, size: checkpoint.size.0 });
         }
-        // Leaves first: once they are known to be the log's, a bad header or opening is the origin's doing or damage on
-        // the way, and costs no more than the comparison.
+        // Verify the leaves first, so that headers and openings are only parsed for authentic leaves.
         let mut after = frontier.clone();
         for entry in &self.entries {
             after.append(entry.leaf.hash());
@@ -140,9 +138,9 @@ pub enum PackageError {
     #[error("malformed package")]
     Codec(#[from] CodecError),
     /// No entries, too many, or across a multiple of 256.
-    #[error("package of {0} entries")]
+    #[error("invalid number of entries in a package: {0}")]
     Count(usize),
-    /// Not the continuation of what is there.
+    /// The package does not start at the end of the verified log.
     #[error("package starts at {found}, not at {expected}")]
     Start {
         /// Size of the verified log.
@@ -158,19 +156,19 @@ pub enum PackageError {
         /// Size of the checkpoint.
         size: u64,
     },
-    /// The leaves are not the checkpoint's.
-    #[error("leaves do not lead to the checkpoint")]
+    /// The leaves are inconsistent with the checkpoint.
+    #[error("leaves are inconsistent with the checkpoint")]
     Merkle(#[from] MerkleError),
-    /// An entry does not fit its leaf.
-    #[error("entry {index} does not fit its leaf")]
+    /// An entry does not match its leaf.
+    #[error("entry {index} does not match its leaf")]
     Entry {
-        /// Which.
+        /// The entry's index.
         index: LeafIndex,
-        /// How.
+        /// The cause.
         source: EntryError,
     },
     /// The proof cannot be made.
-    #[error("no consistency proof")]
+    #[error("cannot build a consistency proof")]
     Prove(#[from] ProveError),
 }
 

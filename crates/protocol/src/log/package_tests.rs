@@ -58,7 +58,7 @@ impl Log {
     }
 }
 
-// A mirror that was cut off anywhere goes on from there.
+// An interrupted mirror can resume at any index.
 #[test]
 fn a_log_replicates_package_by_package_from_any_start() {
     let log = log((0..700).map(bare).collect());

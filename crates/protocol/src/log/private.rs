@@ -1,4 +1,4 @@
-//! Shares and audit parts of records whose opening stays private. Objects' own are with `object` and `envelope`.
+//! Records whose opening stays private. The records of objects and key grants are in `object` and `envelope`.
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
@@ -36,7 +36,7 @@ pub struct ReleaseShare {
     /// Roster version against which it was decided.
     #[n(4)]
     pub roster_version: RosterVersion,
-    /// Its digest.
+    /// The digest of that roster.
     #[n(5)]
     pub roster_digest: RosterDigest,
     /// Policy bundles in force, in order of evaluation.
@@ -62,7 +62,7 @@ pub struct PublishAudit {
     pub strictest: Marking,
 }
 
-/// WITHDRAW: the owner takes a view back. X (or, behind a PRIVATE leaf, `target_leaf`) is the target's leaf hash.
+/// WITHDRAW: the owner withdraws a view. The target's leaf hash is in the binding X, or only in `target_leaf` for a PRIVATE leaf.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct WithdrawShare {
@@ -81,7 +81,7 @@ pub struct WithdrawShare {
     /// The log of the target, if it is not this one.
     #[n(4)]
     pub target_log: Option<LogId>,
-    /// Why; equals the leaf's flags where the leaf shows it.
+    /// The reason. In a WITHDRAW leaf it must match the leaf's flags.
     #[n(5)]
     pub reason: WithdrawCode,
 }
@@ -106,7 +106,7 @@ impl<'b, C> Decode<'b, C> for WithdrawCode {
         let at = d.position();
         let code = d.u8()?;
         let reason = WithdrawReason::ALL.into_iter().find(|reason| *reason as u8 == code);
-        reason.map(Self).ok_or_else(|| decode::Error::message("unknown reason of a withdrawal").at(at))
+        reason.map(Self).ok_or_else(|| decode::Error::message("unknown withdrawal reason").at(at))
     }
 }
 
@@ -121,7 +121,7 @@ macro_rules! share_bytes {
             /// Decodes canonical bytes.
             ///
             /// # Errors
-            /// Anything but the one encoding.
+            /// The encoding is malformed or not canonical.
             pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
                 codec::decode(bytes, $limit)
             }

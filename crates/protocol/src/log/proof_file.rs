@@ -1,6 +1,6 @@
-//! Proof files (C2SP tlog-proof): one leaf's way to a signed checkpoint, checkable offline by anybody's tools.
+//! Proof files (C2SP tlog-proof): an inclusion proof with a signed checkpoint, verifiable offline by third-party tools.
 //!
-//! The leaf itself stands in the `extra` line, since nobody could hash it otherwise.
+//! The `extra` line contains the leaf, which a verifier needs to compute the leaf hash.
 
 use thiserror::Error;
 
@@ -12,7 +12,7 @@ use crate::log::merkle::{MerkleError, verify_inclusion};
 use crate::log::note::decode_base64;
 
 const FIRST_LINE: &str = "c2sp.org/tlog-proof@v1";
-/// Largest file: the note, and a line of 45 octets for each hash, the leaf and the index.
+/// Maximum size of a proof file: the note, 45 bytes per hash, the leaf and the index.
 pub const PROOF_FILE_BYTES_MAX: usize = NOTE_BYTES_MAX + 45 * PROOF_HASHES_MAX + 256;
 
 /// A leaf with its inclusion proof and the note of the checkpoint that it leads to.
@@ -45,7 +45,7 @@ impl ProofFile {
     /// Reads a file back. Nothing is verified yet.
     ///
     /// # Errors
-    /// [`ProofFileError`] for the first line that is not as it must be.
+    /// [`ProofFileError`] for the first invalid line.
     pub fn parse(text: &str) -> Result<Self, ProofFileError> {
         if text.len() > PROOF_FILE_BYTES_MAX {
             return Err(ProofFileError::TooLarge(text.len()));
@@ -65,8 +65,7 @@ impl ProofFile {
         Ok(Self { leaf, index, path: path.ok_or(ProofFileError::Line("hash"))?, note: note.to_owned() })
     }
 
-    /// Checks that the leaf is under the checkpoint that the note claims, and returns it. The note's signatures are for the
-    /// caller to verify.
+    /// Verifies the inclusion proof and returns the note's checkpoint. The caller must verify the note's signatures.
     ///
     /// # Errors
     /// A malformed note, or a path that does not lead to its root.
@@ -93,7 +92,7 @@ pub enum ProofFileError {
     /// Not a checkpoint.
     #[error("no checkpoint follows the proof")]
     Note(#[from] NoteError),
-    /// The path leads elsewhere.
+    /// The inclusion proof is invalid.
     #[error("the leaf is not in the checkpointed tree")]
     Merkle(#[from] MerkleError),
 }
@@ -124,8 +123,7 @@ mod tests {
         ProofFile { leaf: leaf(index), index: LeafIndex(index), path, note }
     }
 
-    /// The file as a stranger reads it, who has C2SP tlog-proof, tlog-checkpoint and RFC 6962 section 2.1.1 before him and
-    /// nothing of this crate: the root is computed from the end of the tree inwards, by the definition of a path.
+    /// An independent verifier, written from C2SP tlog-proof, tlog-checkpoint and RFC 6962 section 2.1.1 without using this crate.
     fn stranger_accepts(text: &str) -> bool {
         fn hash(prefix: u8, parts: &[&[u8]]) -> Vec<u8> {
             parts

@@ -1,4 +1,4 @@
-//! Shares of public kinds: what a log tells every member about itself.
+//! Public log records, which every member can read.
 //!
 //! Every share is a map with its kind under key 0 and its suite under key 1.
 
@@ -37,7 +37,7 @@ pub struct GenesisShare {
     pub manifest: Vec<u8>,
 }
 
-/// KEY_EPOCH: from here on the log is signed, or its hub addressed, with another key of the roster.
+/// KEY_EPOCH: the hub switches to another signing or encryption key that the roster lists.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct KeyEpochShare {
@@ -53,15 +53,15 @@ pub struct KeyEpochShare {
     /// Its digest.
     #[n(3)]
     pub roster_digest: RosterDigest,
-    /// Log keys that sign from the next checkpoint on, if it is they that change.
+    /// The new log keys, if they change. They sign from the next checkpoint on.
     #[n(4)]
     pub log_keys: Option<LogKeys>,
-    /// Encryption-key period in use from now on, if it is that which changes.
+    /// The new encryption key period, if it changes.
     #[n(5)]
     pub encryption_period: Option<KeyPeriod>,
 }
 
-/// POLICY: a bundle came into force here.
+/// POLICY: the hub activated a policy bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PolicyShare {
@@ -79,7 +79,7 @@ pub struct PolicyShare {
     pub engine: String,
 }
 
-/// ROSTER: a version was accepted here.
+/// ROSTER: the hub accepted a roster version.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RosterShare {
@@ -95,7 +95,7 @@ pub struct RosterShare {
     /// Its digest.
     #[n(3)]
     pub digest: RosterDigest,
-    /// The version that this hub agrees to let follow, where the quorum that would sign it is lost.
+    /// The digest of a rescue roster that this hub consents to, if the officers' quorum is lost.
     #[n(4)]
     pub successor: Option<RosterDigest>,
 }
@@ -131,25 +131,25 @@ pub struct CloseShare {
     /// Suite.
     #[n(1)]
     pub suite: Suite,
-    /// Why.
+    /// Why the log ends.
     #[n(2)]
     pub reason: EndReason,
-    /// The log that goes on, if any.
+    /// The log that continues this one, if any.
     #[n(3)]
     pub successor: Option<LogId>,
-    /// What became of what the hub held of others; it leaves the consortium. The slots before say it object by object.
+    /// Set if the hub leaves the consortium: whether it destroyed other hubs' data. Earlier slots list the individual objects.
     #[n(4)]
     pub destruction: Option<Destruction>,
 }
 
-/// What a hub that leaves declares to all: payloads, envelopes and keys of other hubs are destroyed.
+/// A leaving hub's declaration that it destroyed the payloads, envelopes and keys of other hubs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Destruction {
-    /// All of them.
+    /// Everything was destroyed.
     #[n(0)]
     Complete,
-    /// All but some that the hub keeps on a legal ground.
+    /// Some data is retained on legal grounds.
     #[n(1)]
     SomeKept,
 }
@@ -170,7 +170,7 @@ pub struct ContinuesShare {
     /// Its origin.
     #[n(3)]
     pub origin: Origin,
-    /// Its last size that counts.
+    /// The last valid size of the previous log.
     #[n(4)]
     pub size: TreeSize,
     /// The root at that size.
@@ -203,10 +203,10 @@ pub struct EraseShare {
     /// The log of the target, if it is not this one.
     #[n(3)]
     pub target_log: Option<LogId>,
-    /// What is gone.
+    /// What was destroyed.
     #[n(4)]
     pub extent: ErasedExtent,
-    /// Why.
+    /// The reason for the erasure.
     #[n(5)]
     pub cause: EraseCause,
     /// When it was destroyed.
@@ -221,7 +221,7 @@ pub enum ErasedExtent {
     /// The payload: object and envelope.
     #[n(0)]
     Payload,
-    /// Payload and opening: the leaf is noise from now on.
+    /// Payload and opening, so the leaf can no longer be opened.
     #[n(1)]
     PayloadAndOpening,
 }
@@ -272,10 +272,10 @@ pub enum PublicShare {
 }
 
 impl PublicShare {
-    /// Decodes the share of a public leaf and checks what it says against the leaf as far as the leaf alone can tell.
+    /// Decodes the share of a public leaf and checks it against the leaf.
     ///
     /// # Errors
-    /// A [`ShareError`] names what does not fit.
+    /// A [`ShareError`] if the share is malformed or does not match the leaf.
     pub fn decode(leaf: &Leaf, log: &LogId, share: &[u8]) -> Result<Self, ShareError> {
         let decoded = match leaf.kind {
             LeafKind::Genesis => Self::Genesis(of(leaf, share)?),
@@ -366,17 +366,17 @@ impl HeadsShare {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ShareError {
-    /// Not the share of this kind.
+    /// The share does not decode as the leaf's kind.
     #[error("malformed {0} share")]
     Codec(LeafKind, #[source] CodecError),
     /// A kind whose share is not public.
     #[error("{0} has no public share")]
     NotPublic(LeafKind),
-    /// X is not what the share says.
-    #[error("binding of the {0} leaf does not fit its share")]
+    /// The leaf's binding does not match the share.
+    #[error("binding of the {0} leaf does not match its share")]
     Binding(LeafKind),
     /// Neither the first nor the second leaf of a log.
-    #[error("GENESIS share is out of bounds")]
+    #[error("GENESIS share has an invalid copy number or an oversized manifest")]
     Genesis,
     /// The manifest of another log.
     #[error("GENESIS names another log")]
@@ -384,7 +384,7 @@ pub enum ShareError {
     /// A KEY_EPOCH without a key.
     #[error("KEY_EPOCH changes nothing")]
     NothingChanges,
-    /// Heads out of order, doubled, too many, or the log's own.
+    /// The heads are unsorted, duplicated or too many, or include the log itself.
     #[error("HEADS are out of order, too many, or name their own log")]
     Heads,
 }

@@ -1,7 +1,7 @@
-//! Slot leaves: what a hub states about other hubs' objects, once per fixed interval, also when it is nothing.
+//! Slot leaves: a hub's statements about other hubs' objects, written at a fixed interval even if there are none.
 //!
-//! The leaf commits to a Merkle root over salted statements, padded to a power of two and ordered by hash, so that
-//! neither time nor number nor order tells anything. Each owner gets the statements about its own objects with paths.
+//! The leaf commits to a Merkle root over salted statements. They are padded to a power of two and sorted by hash, to hide their
+//! time, number and order. Each owner receives the statements about its own objects, with inclusion proofs.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -30,7 +30,7 @@ pub struct LeafRef {
     /// Index in it.
     #[n(1)]
     pub index: LeafIndex,
-    /// Leaf hash, so that the statement holds whatever the log becomes.
+    /// The leaf hash, which keeps the reference unambiguous if the log forks.
     #[n(2)]
     pub leaf: NodeHash,
 }
@@ -53,7 +53,7 @@ pub enum Outcome {
     RefusedInvalid,
 }
 
-/// One statement to one owner.
+/// A hub's statement to an object's owner about how it handled the object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(flat)]
 pub enum Statement {
@@ -63,42 +63,42 @@ pub enum Statement {
         /// The PUBLISH, or the PRIVATE leaf of a direct delivery.
         #[n(0)]
         target: LeafRef,
-        /// What became of it.
+        /// Whether the object was admitted, held or rejected.
         #[n(1)]
         outcome: Outcome,
-        /// When.
+        /// The time of receipt.
         #[n(2)]
         at: UnixSeconds,
-        /// Rule or fault in a word, where the outcome is not admission.
+        /// A short name of the rule or error, if the object was not admitted.
         #[n(3)]
         reason: Option<String>,
     },
-    /// An object was destroyed, or is kept on a named ground.
+    /// An object was destroyed, or is retained on a stated legal ground.
     #[n(1)]
     Erase {
         /// The leaf of the object.
         #[n(0)]
         target: LeafRef,
-        /// What is gone.
+        /// What was destroyed.
         #[n(1)]
         extent: ErasedExtent,
-        /// Why.
+        /// The reason for the erasure.
         #[n(2)]
         cause: EraseCause,
-        /// When.
+        /// The time of the erasure.
         #[n(3)]
         at: UnixSeconds,
-        /// Legal ground on which a copy is kept all the same.
+        /// The legal ground, if a copy is retained.
         #[n(4)]
         kept_on: Option<String>,
     },
-    /// A withdrawal or an alert was noted.
+    /// A withdrawal or an alert was acknowledged.
     #[n(2)]
     Ack {
         /// The leaf that is acknowledged.
         #[n(0)]
         target: LeafRef,
-        /// When.
+        /// The time of the acknowledgement.
         #[n(1)]
         at: UnixSeconds,
     },
@@ -155,7 +155,7 @@ impl SlotAudit {
     /// Decodes canonical bytes.
     ///
     /// # Errors
-    /// Anything but the one encoding, or over the limit.
+    /// The encoding is not canonical or too large.
     pub fn decode(bytes: &[u8]) -> Result<Self, SlotError> {
         Ok(codec::decode(bytes, SLOT_AUDIT_BYTES_MAX)?)
     }
@@ -224,7 +224,7 @@ impl Slot {
     /// The statements about leaves of one log, for its owner. `None` if there are none.
     ///
     /// # Errors
-    /// [`SlotError::Prove`] never happens for a slot that was built; it is passed on all the same.
+    /// [`SlotError::Prove`], which cannot occur for a slot from [`Slot::build`].
     pub fn statements_about(&self, log: &LogId) -> Result<Option<Vec<ProvenStatement>>, SlotError> {
         let prove = |placed: &Placed| {
             let path = prove_inclusion(&self.tree, placed.index, self.tree.size())?;
@@ -254,7 +254,7 @@ pub struct ProvenStatement {
     pub path: Vec<NodeHash>,
 }
 
-/// What an owner is given for one slot: the slot leaf's place and opening, and its own statements.
+/// The receipt that an object's owner gets for one slot: the slot leaf's index and opening, and the statements about its objects.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SlotReceipt {
@@ -264,7 +264,7 @@ pub struct SlotReceipt {
     /// Index of the slot leaf.
     #[n(1)]
     pub index: LeafIndex,
-    /// Opening of the slot leaf; its share tells nothing but start, root and padded count.
+    /// Opening of the slot leaf. It reveals only the start time, root and padded count.
     #[n(2)]
     pub opening: Opening,
     /// The statements.
@@ -273,7 +273,7 @@ pub struct SlotReceipt {
 }
 
 impl SlotReceipt {
-    /// The one encoding.
+    /// Returns the canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)
     }
@@ -286,11 +286,10 @@ impl SlotReceipt {
         Ok(codec::decode(bytes, SLOT_RECEIPT_BYTES_MAX)?)
     }
 
-    /// Verifies the receipt against the slot leaf, which the caller has from its verified mirror of the log, and gives
-    /// the statements out.
+    /// Verifies the receipt against the slot leaf, which must come from a verified mirror, and returns the statements.
     ///
     /// # Errors
-    /// A [`SlotError`] names what does not fit; then no statement counts.
+    /// A [`SlotError`] for the first failed check. All statements must then be discarded.
     pub fn verify(&self, consortium: &ConsortiumId, leaf: &Leaf) -> Result<Vec<&Statement>, SlotError> {
         self.opening.check(consortium, &self.log, leaf)?;
         let share: SlotShare = codec::decode(&self.opening.share, SHARE_BYTES_MAX)?;
@@ -330,27 +329,27 @@ fn derive_salt(seed: &Blinding, number: u64) -> [u8; 32] {
     HmacKey::new(seed.as_bytes()).mac(&[domain::SLOT.as_bytes(), &number.to_be_bytes()])
 }
 
-/// Why a slot cannot be made, or a receipt proves nothing.
+/// Why a slot cannot be built, or a receipt is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SlotError {
-    /// More statements than a slot takes.
+    /// Too many statements for one slot.
     #[error("{0} statements are over the limit of one slot")]
     Count(usize),
     /// The tree lacks a node.
-    #[error("no path in the slot's tree")]
+    #[error("cannot build an inclusion proof in the slot's tree")]
     Prove(#[from] ProveError),
-    /// Not canonical, or not what it should be.
+    /// The encoding is not canonical or has the wrong structure.
     #[error("malformed slot share or receipt")]
     Codec(#[from] CodecError),
     /// The opening of another leaf.
-    #[error("slot leaf does not open")]
+    #[error("opening does not match the slot leaf")]
     Opening(#[from] OpeningError),
-    /// Not a padded count.
-    #[error("{0} is not a padded count of statements")]
+    /// The count is not a power of two, or too large.
+    #[error("invalid padded statement count {0}")]
     PaddedCount(u64),
     /// A statement is not under the root.
-    #[error("statement is not under the slot's root")]
+    #[error("invalid inclusion proof for a slot statement")]
     Merkle(#[from] MerkleError),
 }
 

@@ -34,10 +34,10 @@ impl TileId {
         format!("tile/{}/{}", self.level, number_path(self.index, width))
     }
 
-    /// Reads a path back: the tile and its width.
+    /// Parses a path into the tile and its width.
     ///
     /// # Errors
-    /// [`TilePathError`] for anything but the one path of a tile.
+    /// [`TilePathError`] if the path is not a canonical tile path.
     pub fn parse_path(path: &str) -> Result<(Self, u64), TilePathError> {
         let error = || TilePathError(path.chars().take(64).collect());
         let (level, number) = path.strip_prefix("tile/").and_then(|rest| rest.split_once('/')).ok_or_else(error)?;
@@ -62,7 +62,7 @@ pub fn number_path(index: u64, width: u64) -> String {
     path
 }
 
-/// Reads `<N>[.p/<W>]` back.
+/// Parses `<N>[.p/<W>]`.
 pub fn parse_number_path(path: &str) -> Option<(u64, u64)> {
     let (number, width) = match path.split_once(".p/") {
         Some((number, width)) => (number, width.parse().ok().filter(|w| (1..TILE_WIDTH).contains(w))?),
@@ -87,13 +87,13 @@ pub fn tiles_of(size: TreeSize) -> impl Iterator<Item = (TileId, u64)> {
     })
 }
 
-/// Answers for every node out of tiles, partial ones included.
+/// A [`NodeSource`] that computes nodes from full and partial tiles.
 pub struct TileNodes<F> {
     tile: F,
 }
 
 impl<F: Fn(TileId) -> Option<Vec<NodeHash>>> TileNodes<F> {
-    /// `tile` gives as many hashes of a tile as there are.
+    /// Creates a source from a function that returns the hashes of a tile.
     pub const fn new(tile: F) -> Self {
         Self { tile }
     }
@@ -128,7 +128,7 @@ pub fn tile_root(hashes: &[NodeHash]) -> Option<NodeHash> {
     if hashes.len() as u64 == TILE_WIDTH { perfect_root(hashes) } else { None }
 }
 
-/// A path that names no tile.
+/// An invalid tile path.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("`{0}` is not a tile path")]
 pub struct TilePathError(String);

@@ -22,7 +22,7 @@ pub enum Verdict {
     /// The hub may join.
     #[n(0)]
     Approve,
-    /// It may not.
+    /// The hub may not join.
     #[n(1)]
     Reject,
 }
@@ -31,7 +31,7 @@ pub enum Verdict {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ApprovalBody {
-    /// Where.
+    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// Digest of the request.
@@ -40,16 +40,16 @@ pub struct ApprovalBody {
     /// Decision.
     #[n(2)]
     pub verdict: Verdict,
-    /// Why; needed to reject.
+    /// The reason. Required for a rejection.
     #[n(3)]
     pub reason: Option<String>,
-    /// When.
+    /// The time of the decision.
     #[n(4)]
     pub issued: UnixSeconds,
     /// Role id of the officer.
     #[n(5)]
     pub role: String,
-    /// When the hub is to be vetted again; with every approval.
+    /// When the hub must be vetted again. Required for an approval.
     #[n(6)]
     pub vet_again: Option<UnixSeconds>,
     /// What the officer has seen beyond the request's own evidence.
@@ -57,14 +57,14 @@ pub struct ApprovalBody {
     pub evidence: Vec<Evidence>,
 }
 
-/// A decision as it travels between officers.
+/// An officer's signed decision.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Approval {
     /// Canonical bytes of an [`ApprovalBody`].
     #[cbor(n(0), with = "minicbor::bytes")]
     pub body: Vec<u8>,
-    /// Both halves of the officer's signature.
+    /// The officer's ECDSA and ML-DSA signatures.
     #[n(1)]
     pub signatures: OfficerSignatures,
 }
@@ -140,8 +140,7 @@ impl Approval {
 }
 
 impl CheckedRequest {
-    /// Counts the officers' decisions. A rejection among them stops the request until the officer withdraws it by not
-    /// handing it in: it is for people to settle, not to outvote.
+    /// Checks that a quorum of officers approved. A rejection cannot be outvoted: it blocks the request until it is withdrawn.
     ///
     /// # Errors
     /// The first decision that does not verify, a rejection, too few approvals, or a clash with the roster.
@@ -160,15 +159,14 @@ impl CheckedRequest {
     }
 }
 
-/// What a quorum of the officers agreed to.
 pub(super) struct Agreement {
     /// Roles, ascending.
     pub(super) approved_by: Vec<String>,
-    /// The earliest date on which one of them wants another vetting.
+    /// The earliest re-vetting date requested by any of the officers.
     pub(super) vet_again: UnixSeconds,
 }
 
-/// Counts decisions about the request with this digest.
+/// Verifies the decisions on the request with this digest, and requires a quorum of approvals.
 pub(super) fn agreement(
     request: &[u8; 32],
     created: UnixSeconds,
@@ -225,39 +223,39 @@ pub enum ApprovalError {
     /// Not canonical.
     #[error("approval: {0}")]
     Codec(#[from] CodecError),
-    /// The request itself is not fit.
+    /// The request itself is invalid.
     #[error(transparent)]
     Request(super::enrolment::EnrolmentError),
-    /// Another consortium's.
+    /// The decision is for a different consortium.
     #[error("approval of another consortium")]
     Consortium,
     /// About another request.
     #[error("approval of `{0}` is about another request")]
     OtherRequest(String),
-    /// Dated after our clock.
-    #[error("approval is dated after our clock")]
+    /// Dated in the future.
+    #[error("approval is dated in the future")]
     FromTheFuture,
     /// A rejection without, or with a badly formed, reason.
-    #[error("decision gives no well-formed reason")]
+    #[error("the decision's reason is missing or invalid")]
     Reason,
     /// An approval without a date for the next vetting, or with one that has passed.
-    #[error("approval names no later date for the next vetting")]
+    #[error("approval must set a future date for the next vetting")]
     VettingDate,
-    /// Too much evidence, or without a name.
-    #[error("evidence of the decision is too long or badly named")]
+    /// There are too many evidence items, or one has an invalid name.
+    #[error("the decision has too many evidence items, or one with an invalid name")]
     Evidence,
-    /// Signed by no officer.
+    /// The signer is not an officer.
     #[error("`{0}` is not an officer")]
     UnknownOfficer(String),
-    /// One or both halves fail.
+    /// The ECDSA or ML-DSA signature is invalid.
     #[error("signature of `{0}` does not verify")]
     BadSignature(String),
     /// An officer has rejected.
     #[error("`{role}` has rejected the request: {reason}")]
     Rejected {
-        /// Who.
+        /// The officer's role id.
         role: String,
-        /// Why.
+        /// The officer's reason.
         reason: String,
     },
     /// Too few approvals.

@@ -1,8 +1,7 @@
 //! Associates: members without a log (`protocol-spec/05-membership.md` section 16).
 //!
-//! A coordinator, an EU body, a partner or an auditor belongs to the consortium and is no hub. It stands in a list of its own, so that
-//! nothing that counts, connects, confirms or relays hubs ever meets one. All that it can have is an encryption key, and its role says
-//! what hubs encrypt to it.
+//! Coordinators, EU bodies, partners and auditors are members but not hubs. The roster lists them separately, so that code for hubs
+//! never includes them. An associate has only an encryption key, and its role determines what hubs encrypt to it.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -22,7 +21,7 @@ use crate::ids::{ConsortiumId, Country, UnixSeconds};
 use crate::limits::{EVIDENCE_MAX, STATEMENT_BYTES_MAX};
 use crate::signing::{EncryptionPublicKey, SignatureVerifier};
 
-/// What hubs may encrypt to associates.
+/// A category of data that hubs may encrypt to associates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Matter {
     /// Openings of private records: the backups that each hub's slot leaves bind.
@@ -32,10 +31,10 @@ pub enum Matter {
 }
 
 impl AssociateRole {
-    /// All of them.
+    /// All roles.
     pub const ALL: [Self; 4] = [Self::Coordinator, Self::EuBody, Self::Partner, Self::Auditor];
 
-    /// The word for people and on the command line.
+    /// The name used in output and on the command line.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Coordinator => "coordinator",
@@ -45,7 +44,7 @@ impl AssociateRole {
         }
     }
 
-    /// The whole table of rights. What it does not name is denied.
+    /// Whether this role may read the given category of data. Denies by default.
     pub const fn may_read(self, matter: Matter) -> bool {
         matches!(
             (self, matter),
@@ -53,7 +52,7 @@ impl AssociateRole {
         )
     }
 
-    /// The same in words.
+    /// Describes what this role may read, for display.
     pub const fn rights(self) -> &'static str {
         match self {
             Self::Coordinator | Self::EuBody => "contacts of the hubs",
@@ -63,9 +62,9 @@ impl AssociateRole {
     }
 }
 
-/// What an associate asks for. The canonical bytes are the request file.
+/// An associate's request to join. Its canonical encoding is the request file.
 ///
-/// There is no proof of possession: an encryption key cannot sign, and who names somebody else's gains nothing that it could read.
+/// There is no proof of possession: an encryption key cannot sign, and submitting someone else's key gives no access.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct AssociateRequest {
@@ -84,15 +83,15 @@ pub struct AssociateRequest {
     /// HPKE key.
     #[n(4)]
     pub encryption: EncryptionPublicKey,
-    /// When it was made; the request lives 14 days.
+    /// The creation time. The request is valid for 14 days.
     #[n(5)]
     pub created: UnixSeconds,
-    /// Vetting evidence by digest, the mandate among it.
+    /// Digests of the vetting documents, including the mandate.
     #[n(6)]
     pub evidence: Vec<Evidence>,
 }
 
-/// Evidence that every associate needs: the document by which it takes part.
+/// The kind of evidence that every associate must supply: the document that authorises its participation.
 pub const MANDATE: &str = "mandate";
 
 /// A request whose form and age have been checked.
@@ -149,7 +148,7 @@ impl CheckedAssociate {
         &self.digest
     }
 
-    /// Checks its age again, where time may have passed.
+    /// Checks that the request has not expired since it was read.
     ///
     /// # Errors
     /// [`AssociateError::Age`].
@@ -157,10 +156,10 @@ impl CheckedAssociate {
         check_age(self.request.created, now).map_err(|_| AssociateError::Age)
     }
 
-    /// Checks that name and key are nobody else's. An associate that is listed already asks for another key, and for nothing else.
+    /// Checks that the name and key are not in use. An existing associate may change only its key.
     ///
     /// # Errors
-    /// [`AssociateError::Taken`], or [`AssociateError::Entry`] for a key that serves somebody.
+    /// [`AssociateError::Taken`], or [`AssociateError::Entry`] if the key is already in use.
     pub fn check_against(&self, roster: &VerifiedRoster) -> Result<(), AssociateError> {
         let body = roster.body();
         let request = &self.request;
@@ -194,7 +193,7 @@ impl CheckedAssociate {
 }
 
 impl RosterBody {
-    /// Lists an associate, in place of what stood under its name.
+    /// Adds an associate, replacing any entry with the same name.
     pub fn admit_associate(&mut self, associate: Associate) {
         self.associates.retain(|known| known.name != associate.name);
         self.associates.push(associate);
@@ -203,7 +202,7 @@ impl RosterBody {
 }
 
 impl RosterChain {
-    /// Associates in force: those of the version in force that no twin of a newer one takes out or changes.
+    /// The associates of the effective roster, except those that a newer conflicting roster removes or changes.
     pub fn associates(&self) -> Vec<Associate> {
         let newest = self.newest();
         let stays = |associate: &&Associate| newest.iter().all(|roster| roster.body().associates.contains(associate));
@@ -218,27 +217,27 @@ pub enum AssociateError {
     /// Not canonical.
     #[error("associate's request: {0}")]
     Codec(#[from] CodecError),
-    /// Another consortium's.
+    /// The request is for a different consortium.
     #[error("request to join consortium {found}, not {expected}")]
     Consortium {
-        /// Ours.
+        /// The local consortium.
         expected: ConsortiumId,
-        /// Theirs.
+        /// The consortium in the request.
         found: ConsortiumId,
     },
     /// Not lower-case letters, digits and inner hyphens.
-    #[error("associate name `{0}` is not well-formed")]
+    #[error("invalid associate name `{0}`")]
     Name(String),
-    /// No mandate among the evidence, too much of it, or without a name.
+    /// The mandate is missing, there are too many evidence items, or one has an invalid name.
     #[error("evidence `{MANDATE}` is missing, or the evidence is too long or badly named")]
     Evidence,
-    /// Older than 14 days, or dated after our clock.
-    #[error("the request is older than 14 days or dated after our clock")]
+    /// Older than 14 days, or dated in the future.
+    #[error("the request is older than 14 days or dated in the future")]
     Age,
     /// An officer, or an associate of another role or jurisdiction.
-    #[error("`{0}` is an officer, or an associate with another role or jurisdiction, already")]
+    #[error("the name `{0}` is already used by an officer, or by an associate with another role or jurisdiction")]
     Taken(String),
-    /// The key serves somebody.
+    /// The key is already in use.
     #[error(transparent)]
     Entry(#[from] RosterFault),
     /// The officers have not agreed.

@@ -35,7 +35,7 @@ fn approval(request: &CheckedAssociate, consortium: ConsortiumId, role: &str) ->
     body.sign_with(signatures)
 }
 
-/// Three hubs in version 1, and what `change` does.
+/// Version 1 with three hubs, modified by `change`.
 fn roster_with(change: impl FnOnce(&mut RosterBody)) -> Result<VerifiedRoster, RosterError> {
     let founding = founding();
     let mut body = with_hubs(&founding);
@@ -122,7 +122,7 @@ fn a_roster_with_a_wrong_associate_is_refused() {
     check(&many, RosterFault::TooMany { what: "associates", count: 33, max: 32 });
 }
 
-/// Whatever counts hubs gives the same with and without associates from further countries.
+/// Associates from additional countries do not change any count of hubs.
 #[test]
 fn associates_never_count_as_hubs() {
     let plain = roster_with(|_| {}).unwrap();
@@ -147,7 +147,7 @@ fn what_no_role_names_is_denied() {
     assert_eq!(readers(Matter::Contacts), [AssociateRole::Coordinator, AssociateRole::EuBody]);
 }
 
-/// Two versions 2: one drops the auditor, the other admits a partner. Neither has a say until the twins are resolved.
+/// Of two conflicting rosters, one removes the auditor and one adds a partner. Neither has access until the conflict is resolved.
 #[test]
 fn twins_only_take_associates() {
     let founding = founding();

@@ -1,4 +1,4 @@
-//! The chain of accepted rosters, from version 0, and what happens when a version has a twin.
+//! The chain of accepted rosters from version 0, including conflicts (different valid rosters with the same version).
 
 use std::sync::Arc;
 
@@ -16,33 +16,32 @@ use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, ROSTER_CHAIN_MAX};
 use crate::signing::SignatureVerifier;
 
-/// More than an officer's signature takes with its role, and than a root's endorsement does.
+/// Upper bound on the encoded size of an officer's signature or a root endorsement.
 const SIGNATURE_BYTES: usize = 8 << 10;
 
-/// Verified rosters from version 0 on, with the twins that a reader needs to follow them.
+/// The verified rosters from version 0 on, including the conflicting rosters needed to verify the chain.
 #[derive(Clone, Debug)]
 pub struct RosterChain {
     founding: Arc<VerifiedRoster>,
-    /// What followed, by version from 1 on.
+    /// The rosters of each version from 1 on.
     later: Vec<Siblings>,
 }
 
-/// What accepting a roster did.
+/// The result of adding a roster to the chain.
 #[derive(Clone, Debug)]
 pub enum Accepted {
-    /// It is the newest version now.
+    /// The roster is now the newest version.
     Newer(Arc<VerifiedRoster>),
-    /// It was known.
+    /// The roster was already in the chain.
     Known,
-    /// The newest version was known as signed by the old quorum; hubs and root key stand behind it too.
+    /// A known roster, signed by the old quorum, now also has a rescue proof from the hubs and the root key.
     Rescued(Arc<VerifiedRoster>),
-    /// It is a twin: alarm, and pass it on. A twin of the newest version leaves only what was in force before it, and what either takes
-    /// from a hub; one that a quorum has followed since changes nothing.
+    /// The roster conflicts with another of the same version: raise an alarm and forward the evidence. If that is the newest
+    /// version, the previous one applies, minus any rights that either roster removes. An older conflict changes nothing.
     Twin(TwinEvidence),
 }
 
-/// A chain as a file or a message: signed rosters in ascending version, from 0 or from wherever the reader stands. Twins
-/// stand in the order in which they were accepted.
+/// All or part of a chain as a file or message, sorted by version. Conflicting rosters appear in order of acceptance.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RosterFile {
@@ -64,7 +63,7 @@ impl RosterChain {
         Ok(Self { founding: Arc::new(verify_founding(consortium, founding, verifier)?), later: Vec::new() })
     }
 
-    /// Verifies a whole file from version 0 on. If its newest version has a twin in it, so has the chain.
+    /// Verifies a whole file from version 0 on. An unresolved conflict in the file is kept in the chain.
     ///
     /// # Errors
     /// [`ChainError::Empty`], or the first roster that is refused.
@@ -84,11 +83,10 @@ impl RosterChain {
         Ok(chain)
     }
 
-    /// Verifies and takes in one roster: the next version, one already held, a twin of any version, or a version that
-    /// resolves twins, both of which must be held.
+    /// Verifies and adds a roster: the next version, a known one, a conflicting one, or one that resolves a known conflict.
     ///
     /// # Errors
-    /// Anything else, with the rule that it breaks, or [`RosterError::ChainFull`]; the chain is then unchanged.
+    /// The violated rule, or [`RosterError::ChainFull`]. The chain is then unchanged.
     pub fn accept(
         &mut self,
         signed: &SignedRoster,
@@ -112,7 +110,7 @@ impl RosterChain {
         Ok(Accepted::Newer(roster))
     }
 
-    /// Verifies a roster where its predecessors put it, and changes nothing.
+    /// Verifies a roster against its predecessors, without adding it.
     ///
     /// # Errors
     /// The rule that it breaks.
@@ -126,12 +124,12 @@ impl RosterChain {
         verify_in(&self.place(&body)?, body, signed, now, verifier)
     }
 
-    /// Where a body wants to stand, by the predecessors that it names.
+    /// Finds a roster's position in the chain from the predecessors that it lists.
     ///
     /// # Errors
-    /// [`RosterError::UnresolvedTwin`] for the successor of one twin alone: it would let whoever made the twins carry on.
-    /// [`RosterError::Predecessor`] if it names twins that are not both held: the succession from a twin unseen cannot be judged, and a
-    /// made-up digest must not stand in for a successor signed by the newest officers.
+    /// [`RosterError::UnresolvedTwin`] if it follows only one of two conflicting rosters, which would let an attacker carry on.
+    /// [`RosterError::Predecessor`] if it claims to resolve a conflict whose rosters are not both known, because an invented
+    /// conflict would bypass the newest officers' signatures.
     pub(super) fn place(&self, body: &RosterBody) -> Result<Place<'_>, RosterError> {
         if let [a, b] = body.predecessors.as_slice() {
             let twins = self.later.iter().find(|siblings| a < b && siblings.hold(a) && siblings.hold(b));
@@ -147,13 +145,13 @@ impl RosterChain {
         };
         match parent {
             Some(parent) if has_twins(parent) => Err(RosterError::UnresolvedTwin(parent.version())),
-            // With an unknown predecessor it is no successor of the newest version either, which says best what is wrong.
+            // If the predecessor is unknown, checking against the newest version gives the clearest error.
             parent => Ok(Place::after(parent.unwrap_or(self.newest_accepted()))),
         }
     }
 
-    /// The newest accepted version. With twins about, callers honour [`RosterChain::taken_out_by_twins`] too, and
-    /// give no rights that the version before them did not give.
+    /// The newest accepted version. During a conflict, callers must also apply [`RosterChain::taken_out_by_twins`] and grant no
+    /// rights beyond those of the previous version.
     pub fn current(&self) -> Arc<VerifiedRoster> {
         Arc::clone(self.newest_accepted())
     }
@@ -163,33 +161,33 @@ impl RosterChain {
         &self.founding
     }
 
-    /// Whether the newest version has a twin: then it is not in force, and has to be resolved.
+    /// Whether the newest version has an unresolved conflict, and therefore is not in force.
     pub fn is_disputed(&self) -> bool {
         self.later.last().is_some_and(Siblings::are_twins)
     }
 
-    /// The newest version, for whoever grants something under it.
+    /// The newest version, provided that it is undisputed. Use this before granting any right.
     ///
     /// # Errors
-    /// [`RosterError::UnresolvedTwin`]: no twin gives any right.
+    /// [`RosterError::UnresolvedTwin`] during a conflict.
     pub fn settled(&self) -> Result<Arc<VerifiedRoster>, RosterError> {
         let current = self.current();
         if self.is_disputed() { Err(RosterError::UnresolvedTwin(current.version())) } else { Ok(current) }
     }
 
-    /// The newest version, or all of its twins that are held.
+    /// All known rosters of the newest version: one, or several during a conflict.
     pub fn newest(&self) -> Vec<Arc<VerifiedRoster>> {
         self.later.last().map_or_else(|| vec![self.current()], |newest| newest.iter().cloned().collect())
     }
 
-    /// The roster whose membership counts: the newest, or the one in force before while twins are unresolved.
+    /// The roster that determines membership: the newest, or the previous one during a conflict.
     pub fn effective(&self) -> Arc<VerifiedRoster> {
         let current = self.newest_accepted();
         let before = self.is_disputed().then(|| self.before(current)).flatten();
         Arc::clone(before.unwrap_or(current))
     }
 
-    /// A version by number; of twins the one accepted first.
+    /// Looks up a version. Among conflicting rosters, returns the first accepted.
     pub fn version(&self, version: RosterVersion) -> Option<&Arc<VerifiedRoster>> {
         self.iter().find(|roster| roster.version() == version)
     }
@@ -199,8 +197,8 @@ impl RosterChain {
         self.iter().find(|roster| roster.digest() == *digest)
     }
 
-    /// All rosters, ascending by version, twins in the order in which they were accepted, but those last that the next version names: what
-    /// a reader needs to verify the chain, however many other twins it has.
+    /// All rosters by version. Conflicting rosters come in order of acceptance, except that predecessors of the next version come
+    /// last, so that a reader can verify the chain however many other conflicting rosters it has.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<VerifiedRoster>> {
         let in_order = self.later.iter().enumerate().flat_map(|(level, siblings)| {
             let next = self.later.get(level.saturating_add(1));
@@ -210,7 +208,7 @@ impl RosterChain {
         std::iter::once(&self.founding).chain(in_order)
     }
 
-    /// The versions that were in force one after the other, ascending: without twins, be they unresolved or set aside.
+    /// The rosters that have been in force, in ascending order. Excludes all conflicting rosters, resolved or not.
     pub fn in_force(&self) -> Vec<&Arc<VerifiedRoster>> {
         let mut all = Vec::with_capacity(self.later.len().saturating_add(1));
         let mut wanted = self.newest_accepted().digest();
@@ -220,7 +218,7 @@ impl RosterChain {
             if counts {
                 all.push(roster);
             }
-            // What resolves twins continues the version before them.
+            // A roster that resolves a conflict continues the version before the conflict.
             match roster.body().predecessors.as_slice() {
                 [twin, _] => (wanted, counts) = (*twin, false),
                 before => (wanted, counts) = (before.first().copied().unwrap_or(wanted), true),
@@ -231,7 +229,7 @@ impl RosterChain {
         all
     }
 
-    /// Hubs active in the effective roster that one of several unresolved twins does not list as active.
+    /// Hubs that are active in the effective roster, but not in all of the unresolved conflicting rosters.
     pub fn taken_out_by_twins(&self) -> Vec<HubId> {
         if !self.is_disputed() {
             return Vec::new();
@@ -264,8 +262,7 @@ impl RosterChain {
         RosterFile { rosters: self.iter().map(|roster| roster.signed().clone()).collect() }
     }
 
-    /// The version that a roster of this chain continues and whose officers signed it: its predecessor, or what was in force before the
-    /// twins that it names. None for version 0.
+    /// The roster whose officers signed `roster`: its predecessor, or the version before the conflict that it resolves.
     pub fn before(&self, roster: &VerifiedRoster) -> Option<&Arc<VerifiedRoster>> {
         match roster.body().predecessors.as_slice() {
             [twin, _] => self.before(self.by_digest(twin)?),
@@ -277,8 +274,9 @@ impl RosterChain {
         self.later.last().map_or(&self.founding, Siblings::first)
     }
 
-    /// A rescue's proof replaces that of the old quorum: else thieves of the quorum would sign a rescue's own body, and then resolve
-    /// it against a twin of theirs. What has a successor stays: the successor was judged by the proof that was there.
+    /// Replaces a known roster's quorum signatures with a rescue proof. Otherwise thieves of the officers' keys could sign the
+    /// rescue's body and then discard it through a conflict. A roster with a successor keeps its proof, which the successor relies
+    /// on.
     fn accept_proof(
         &mut self,
         held: &VerifiedRoster,
@@ -296,7 +294,7 @@ impl RosterChain {
         Ok(Accepted::Rescued(rescued))
     }
 
-    /// Whether the chain can still be read from a file with another roster in it. Thieves of a quorum can sign twins without an end.
+    /// Whether adding `signed` keeps the chain within the file limits. Stolen keys can sign any number of conflicting rosters.
     fn has_room_for(&self, signed: &SignedRoster) -> bool {
         let (count, bytes) = self
             .iter()
@@ -304,7 +302,7 @@ impl RosterChain {
         count <= ROSTER_CHAIN_MAX && bytes <= ROSTER_CHAIN_BYTES_MAX
     }
 
-    /// Where a version stands that no quorum has followed yet.
+    /// The index of `version` in `later`, unless a successor has already made that version final.
     fn unsettled_level(&self, version: RosterVersion) -> Option<usize> {
         if Some(version) <= self.before(self.newest_accepted()).map(|roster| roster.version()) {
             return None;
@@ -312,7 +310,7 @@ impl RosterChain {
         self.later.iter().position(|siblings| siblings.first().version() == version)
     }
 
-    /// The old quorum cannot set a rescue aside, so it has not: whoever reads a chain with the rescue in it refuses what resolved its twins.
+    /// Drops later rosters by which the old quorum resolved this conflict, because a quorum cannot override a rescue.
     fn make_way_for_rescue(&mut self, level: usize) {
         let next = level.saturating_add(1);
         let is_rescue = |roster: &Arc<VerifiedRoster>| roster.signed().rescue.is_some();
@@ -321,7 +319,7 @@ impl RosterChain {
         }
     }
 
-    /// A quorum has followed what was the newest version. Of the twins below it a reader needs those that are named, and no other.
+    /// After a regular successor is accepted, drops the earlier conflicting rosters that no roster lists as a predecessor.
     fn settle(&mut self) {
         let named_by = |siblings: &Siblings| siblings.iter().flat_map(|one| one.body().predecessors.clone()).collect();
         let mut named: Vec<RosterDigest> = self.later.last().map_or_else(Vec::new, named_by);
@@ -334,8 +332,8 @@ impl RosterChain {
         }
     }
 
-    /// Two valid rosters of one version prove misuse whenever they show up. Those are kept that whoever resolves them may name: what a
-    /// quorum has followed since is settled, and a key that leaks years later changes nothing.
+    /// Returns evidence of the conflict. Stores the roster only if its version is not yet final, so that a key that leaks years
+    /// later cannot change the chain.
     fn accept_twin(&mut self, twin: Arc<VerifiedRoster>) -> TwinEvidence {
         let held = self.version(twin.version()).unwrap_or(&self.founding);
         let evidence = TwinEvidence::new(held.signed().clone(), twin.signed().clone());
@@ -350,7 +348,7 @@ impl RosterChain {
     }
 }
 
-/// What a signed roster takes of a file, at most.
+/// Upper bound on the encoded size of a signed roster.
 fn file_bytes(signed: &SignedRoster) -> usize {
     let consents = signed.rescue.as_ref().map_or(0, |rescue| rescue.consents.len());
     signed.body.len() + signed.signatures.len() * SIGNATURE_BYTES + consents * PROVEN_LEAF_BYTES_MAX + SIGNATURE_BYTES
@@ -393,16 +391,16 @@ pub enum ChainError {
     Refused {
         /// Position in the file.
         position: usize,
-        /// Why.
+        /// The cause.
         source: RosterError,
     },
     /// Expired at first contact.
     #[error("roster version {0} has expired")]
     Expired(RosterVersion),
-    /// Too few of its own hubs name it.
-    #[error("only {agreeing} of {active} active hubs name this roster")]
+    /// Too few of the roster's hubs confirm it.
+    #[error("only {agreeing} of {active} active hubs confirm this roster")]
     NoMajority {
-        /// Hubs that name it.
+        /// The number of hubs that confirm the roster.
         agreeing: usize,
         /// Active hubs.
         active: usize,
@@ -410,10 +408,10 @@ pub enum ChainError {
 }
 
 impl TwinEvidence {
-    /// Checks evidence from anywhere: two different rosters of one version, each valid in this chain.
+    /// Verifies that the rosters differ, have the same version, and are both valid in `chain`.
     ///
     /// # Errors
-    /// [`RosterError`] of the half that has no place in the chain, or [`RosterError::Predecessor`] if they are no twins.
+    /// The [`RosterError`] of an invalid roster, or [`RosterError::Predecessor`] if the two do not conflict.
     pub fn verify(
         &self,
         chain: &RosterChain,

@@ -1,7 +1,7 @@
-//! Whom to call at a hub, at any hour (`protocol-spec/05-membership.md` section 17).
+//! The emergency contacts of hubs (`protocol-spec/05-membership.md` section 17).
 //!
-//! Personal data, and the only kind that members hold of each other's people. So nothing here is ever hashed into a leaf, listed in a
-//! roster or printed by `Debug`: a card travels encrypted, is replaced as a whole, and is gone once its data key is.
+//! Contacts are personal data, so they are never hashed into a leaf, listed in a roster or printed by `Debug`. A card is sent
+//! encrypted, replaced as a whole, and erased by destroying its data key.
 
 use std::fmt;
 
@@ -17,14 +17,14 @@ use crate::limits::{CONTACT_LIST_MAX, CONTACTS_BYTES_MAX, CONTACTS_PER_HUB_MAX, 
 use crate::log::kinds::{KindTag, RecordKind};
 use crate::suite::Suite;
 
-/// A person or desk.
+/// Contact details of a person or team.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Contact {
-    /// What for: a role id, for example `duty-officer`.
+    /// The contact's role id, for example `duty-officer`.
     #[n(0)]
     pub role: String,
-    /// Name of the person or desk.
+    /// Name of the person or team.
     #[n(1)]
     pub name: String,
     /// Telephone numbers, international.
@@ -33,7 +33,7 @@ pub struct Contact {
     /// E-mail addresses.
     #[n(3)]
     pub emails: Vec<String>,
-    /// When somebody answers, for example `24/7`.
+    /// Hours of availability, for example `24/7`.
     #[n(4)]
     pub hours: String,
     /// Languages spoken, two or three lower-case letters (ISO 639).
@@ -45,7 +45,7 @@ pub struct Contact {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ContactCard {
-    /// When somebody at the hub last said that it is right.
+    /// When the hub last confirmed that the card is correct.
     #[n(0)]
     pub confirmed: UnixSeconds,
     /// The contacts.
@@ -53,7 +53,7 @@ pub struct ContactCard {
     pub contacts: Vec<Contact>,
 }
 
-/// Share of the record that carries a card: it says when, and nothing of the content.
+/// The log record for a contact card. It contains only the time, and none of the content.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ContactsShare {
@@ -77,11 +77,11 @@ pub struct ContactDirectory {
     pub cards: Vec<(HubId, ContactCard)>,
 }
 
-/// A directory on its way to an associate, as a file.
+/// A contact directory, encrypted to an associate.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct DirectoryCopy {
-    /// Where.
+    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// The hub that made it.
@@ -111,10 +111,10 @@ impl Contact {
 }
 
 impl ContactCard {
-    /// Checks what the hub's people wrote.
+    /// Validates all contacts.
     ///
     /// # Errors
-    /// The first thing that is wrong; never the text itself.
+    /// The first invalid field. The error never includes its value.
     pub fn check(&self) -> Result<(), ContactError> {
         if self.contacts.len() > CONTACTS_PER_HUB_MAX {
             return Err(ContactError::TooMany(self.contacts.len()));
@@ -185,7 +185,7 @@ const PHONE_BYTES_MAX: usize = 32;
 /// RFC 5321 section 4.5.3.1.3, without the angle brackets.
 const EMAIL_BYTES_MAX: usize = 254;
 
-/// `+` and digits, grouped as people like.
+/// Accepts `+` followed by digits, with optional separators.
 fn is_phone(text: &str) -> bool {
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
     let grouped =
@@ -209,7 +209,7 @@ impl fmt::Debug for Contact {
     }
 }
 
-/// Why contacts are refused. The texts themselves are personal data and stay out of it.
+/// Why contacts are rejected. Errors omit the values, which are personal data.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ContactError {
@@ -219,14 +219,14 @@ pub enum ContactError {
     /// More than a card holds.
     #[error("{0} contacts are more than the {CONTACTS_PER_HUB_MAX} that a hub may have")]
     TooMany(usize),
-    /// A text is not what it should be.
+    /// The named field is invalid.
     #[error("a contact has a malformed {0}")]
     Malformed(&'static str),
     /// Neither telephone nor e-mail.
     #[error("a contact has neither telephone number nor e-mail address")]
     Unreachable,
     /// Hubs out of order.
-    #[error("cards do not strictly ascend by hub")]
+    #[error("contact cards are not sorted by hub, or contain duplicates")]
     Order,
 }
 

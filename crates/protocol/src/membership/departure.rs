@@ -1,4 +1,4 @@
-//! Departure: a hub has left in order, and shows it to the officers (`protocol-spec/05-membership.md` section 18).
+//! Proof to the officers that a hub has left the consortium (`protocol-spec/05-membership.md` section 18).
 
 use super::proven_leaf::LeafFault;
 use super::roster::{HubEntry, HubStatus, ProvenLeaf};
@@ -15,12 +15,12 @@ pub type Departure = ProvenLeaf;
 pub struct CheckedDeparture {
     /// Who has left.
     pub hub: HubId,
-    /// What it says became of what it held of others.
+    /// The hub's declaration on whether it destroyed other hubs' data.
     pub destruction: Destruction,
 }
 
 impl ProvenLeaf {
-    /// Checks that a hub in standing has ended the log that it writes, and left.
+    /// Verifies that this is the final CLOSE leaf with which a current member left the consortium.
     ///
     /// # Errors
     /// [`LeafFault`] with what is wrong.
@@ -45,7 +45,7 @@ impl ProvenLeaf {
 }
 
 impl CheckedDeparture {
-    /// Lists the hub as gone in a roster issued at `issued`. Its log keys end too: whoever finds them signs nothing after CLOSE.
+    /// Marks the hub as left and ends its log key period at `issued`, so that the keys cannot sign after CLOSE.
     pub fn apply(&self, hub: &mut HubEntry, issued: UnixSeconds) {
         hub.status = HubStatus::Left;
         if let Some(open) = hub.logs.last_mut().and_then(|log| log.keys.last_mut()) {

@@ -1,4 +1,4 @@
-//! A hub that leaves, and what is no departure.
+//! Tests for valid and invalid departure proofs.
 
 use super::super::fixtures::*;
 use super::super::verify::{check_unsigned, verify_next};

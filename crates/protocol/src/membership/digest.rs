@@ -33,8 +33,7 @@ pub fn p384_spki(key: &P384PublicKey) -> Vec<u8> {
     der
 }
 
-/// The P-384 key of a certificate whose digest is known to be right: the one SubjectPublicKeyInfo in it is found by its constant
-/// beginning. Certificates from outside need a parser.
+/// Extracts the P-384 key of a pinned certificate by searching for the constant SPKI prefix. Not safe for untrusted input.
 pub fn p384_key_of_pinned(certificate: &[u8]) -> Option<P384PublicKey> {
     let starts = certificate.windows(P384_SPKI_PREFIX.len()).position(|window| window == P384_SPKI_PREFIX)?;
     let point = certificate.get(starts + P384_SPKI_PREFIX.len()..)?.get(..P384PublicKey::LEN)?;

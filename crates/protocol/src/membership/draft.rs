@@ -1,4 +1,4 @@
-//! The next version before it is signed: what it starts from, and whether it may follow.
+//! Drafting and validating the next roster version before it is signed.
 
 use std::sync::Arc;
 
@@ -11,17 +11,17 @@ use crate::ids::{RosterVersion, UnixSeconds};
 use crate::limits::ROSTER_BYTES_MAX;
 
 impl RosterChain {
-    /// The successor of what is in force, with nothing changed yet and the old dates.
+    /// Drafts the next version as a copy of the effective roster, including its dates.
     ///
-    /// While twins are unresolved it goes back to the version before them. Hubs that one of them took out are suspended until the officers
-    /// have looked; hubs that only a twin lists are left out, and can be admitted again.
+    /// During a conflict, the draft starts from the version before it. Hubs that a conflicting roster deactivated are suspended for
+    /// the officers to review. Hubs that only a conflicting roster lists are omitted, and can be admitted again.
     pub fn draft(&self) -> RosterBody {
         let before = self.effective();
         let newest = self.newest();
         let mut body = before.body().clone();
         body.version = RosterVersion(self.current().version().0.saturating_add(1));
         body.consortium = Some(before.consortium());
-        // Any two show that the version is disputed. The first is what officers and authorities have worked with.
+        // Any two rosters prove the conflict. Include the first, because officers and CAs have already used it.
         body.predecessors = newest.iter().take(2).map(|roster| roster.digest()).collect();
         body.predecessors.sort_unstable();
         if newest.len() > 1 {
@@ -31,7 +31,7 @@ impl RosterChain {
         body
     }
 
-    /// Checks a body that nobody has signed yet as the successor of what is in force: what officers' tools do before they sign.
+    /// Validates an unsigned roster as the next version. Officers' tools call this before signing.
     ///
     /// # Errors
     /// The first rule that is broken.
@@ -47,7 +47,7 @@ impl RosterChain {
     }
 }
 
-/// A removal may have been urgent, or what a thief wanted.
+/// Suspends hubs that a conflicting roster deactivated, because the removal may be either genuine or malicious.
 fn doubt_losses(body: &mut RosterBody, twins: &[Arc<VerifiedRoster>]) {
     for hub in body.hubs.iter_mut().filter(|hub| hub.status == HubStatus::Active) {
         if !twins.iter().all(|twin| twin.is_active(&hub.id)) {

@@ -9,7 +9,7 @@ use thiserror::Error;
 use super::roster::Endpoint;
 use super::syntax::{is_host, is_role};
 
-/// Network of an endpoint that names none.
+/// The network of an endpoint without `@NETWORK`.
 pub const DEFAULT_NETWORK: &str = "internet";
 
 impl FromStr for Endpoint {

@@ -25,14 +25,14 @@ use crate::signing::{
 /// Evidence that every request needs: the act by which the Member State designated the hub.
 pub const DESIGNATION: &str = "designation-act";
 
-/// What a hub asks for.
+/// The content of a hub's request to join.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EnrolmentBody {
     /// The consortium to join.
     #[n(0)]
     pub consortium: ConsortiumId,
-    /// Identity that the hub has drawn: 16 random bytes.
+    /// The id that the hub generated: 16 random bytes.
     #[n(1)]
     pub hub: HubId,
     /// Member State.
@@ -47,7 +47,7 @@ pub struct EnrolmentBody {
     /// How to reach it.
     #[n(5)]
     pub endpoints: Vec<Endpoint>,
-    /// When it was made; the request lives 14 days.
+    /// The creation time. The request is valid for 14 days.
     #[n(6)]
     pub created: UnixSeconds,
     /// TLS key.
@@ -56,22 +56,22 @@ pub struct EnrolmentBody {
     /// PKCS#10 request over the same key, DER. Only its key and its signature count.
     #[cbor(n(8), with = "minicbor::bytes")]
     pub csr: Vec<u8>,
-    /// Authentication key of the hello.
+    /// The key that authenticates the hub in the hello handshake.
     #[n(9)]
     pub authentication_key: MlDsa65PublicKey,
-    /// Canonical bytes of the [`LogManifest`] of the log that the hub brings.
+    /// Canonical bytes of the hub's [`LogManifest`].
     #[cbor(n(10), with = "minicbor::bytes")]
     pub log_manifest: Vec<u8>,
-    /// Encryption keys, a year's worth if the hub likes.
+    /// Encryption keys for the current period and, optionally, later ones.
     #[n(11)]
     pub encryption_keys: Vec<EncryptionKeyEntry>,
     /// Offline recovery key.
     #[n(12)]
     pub recovery_key: EncryptionPublicKey,
-    /// Where post-quantum signature keys live.
+    /// Where the post-quantum signing keys are stored.
     #[n(13)]
     pub pq: PqCustody,
-    /// Vetting evidence by digest.
+    /// Digests of the vetting documents.
     #[n(14)]
     pub evidence: Vec<Evidence>,
 }
@@ -88,14 +88,14 @@ pub struct Evidence {
     pub digest: [u8; 32],
 }
 
-/// Proofs of possession: every signing key over the request digest.
+/// Proofs of possession: a signature over the request digest by each signing key.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Possession {
     /// TLS key.
     #[n(0)]
     pub tls: P384Signature,
-    /// Authentication key; it names the encryption keys by signing the body.
+    /// Signature by the authentication key, which also vouches for the encryption keys.
     #[n(1)]
     pub authentication: MlDsa65Signature,
     /// Log keys.
@@ -115,7 +115,7 @@ pub struct EnrolmentRequest {
     pub possession: Possession,
 }
 
-/// A request whose form, proofs and age have been checked. Its fitness for a roster is [`CheckedRequest::check_against`].
+/// An enrolment request with valid format, proofs and age. [`CheckedRequest::check_against`] checks it against a roster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckedRequest {
     body: EnrolmentBody,
@@ -129,14 +129,13 @@ impl EnrolmentBody {
         request_digest(&codec::encode(self))
     }
 
-    /// Puts the request together.
+    /// Builds the request from this body and its proofs of possession.
     pub fn with_possession(&self, possession: Possession) -> EnrolmentRequest {
         EnrolmentRequest { body: codec::encode(self), possession }
     }
 }
 
-/// What the signing keys of a hub sign to show possession: label, request digest. The only exception to the dedication of
-/// log and authentication keys.
+/// The message signed as proof of possession: label, request digest. The only secondary use of log and authentication keys.
 pub fn possession_bytes(request_digest: &[u8; 32]) -> Vec<u8> {
     domain::POSSESSION.message(&[request_digest])
 }
@@ -157,7 +156,7 @@ impl EnrolmentRequest {
 
     /// Checks form, age and every proof of possession.
     ///
-    /// The PKCS#10 request inside is X.509 matter: `cresset-pki` checks that it is over the same key.
+    /// The embedded PKCS#10 request is checked by `cresset-pki`, not here.
     ///
     /// # Errors
     /// The first rule that is broken.
@@ -194,7 +193,7 @@ impl CheckedRequest {
         &self.body
     }
 
-    /// The manifest of the log that the hub brings.
+    /// The manifest of the hub's log.
     pub fn manifest(&self) -> &LogManifest {
         self.manifest.value()
     }
@@ -209,7 +208,7 @@ impl CheckedRequest {
         &self.digest
     }
 
-    /// Whether it is still alive.
+    /// Checks that the request has not expired.
     ///
     /// # Errors
     /// [`EnrolmentError::Expired`] after 14 days.
@@ -217,10 +216,10 @@ impl CheckedRequest {
         check_age(self.body.created, now)
     }
 
-    /// Whether it could join this roster: new id, domain and keys, and no active hub of its country.
+    /// Checks that the hub's id, domain, log and keys are not already in the roster.
     ///
     /// # Errors
-    /// [`EnrolmentError::Taken`], or that the country has an active hub.
+    /// [`EnrolmentError::Taken`], or [`EnrolmentError::Entry`] for a key that is in use for another purpose.
     pub fn check_against(&self, roster: &VerifiedRoster) -> Result<(), EnrolmentError> {
         let body = &self.body;
         let log = self.manifest();
@@ -251,7 +250,7 @@ impl CheckedRequest {
                 return taken("log key");
             }
         }
-        // Whatever else a key of the request serves in the roster.
+        // Also reject keys that the roster uses for any other purpose.
         Ok(check_new_keys(roster.body(), &self.to_hub_entry())?)
     }
 
@@ -302,7 +301,7 @@ fn check_manifest(body: &EnrolmentBody) -> Result<Canonical<LogManifest>, Enrolm
     if own && log.is_coherent() && log.created <= body.created { Ok(manifest) } else { Err(EnrolmentError::Manifest) }
 }
 
-/// Limits of the lists and what the roster's own rules would not show; the rest is checked with the roster body.
+/// Checks list limits and the rules that apply only to requests. Roster validation covers the rest.
 fn check_form(body: &EnrolmentBody) -> Result<(), EnrolmentError> {
     let fits = !body.csr.is_empty()
         && body.csr.len() <= CERTIFICATE_BYTES_MAX
@@ -334,19 +333,19 @@ pub enum EnrolmentError {
     /// Not canonical.
     #[error("enrolment request: {0}")]
     Codec(#[from] CodecError),
-    /// Another consortium's.
+    /// The request is for a different consortium.
     #[error("request to join consortium {found}, not {expected}")]
     Consortium {
-        /// Ours.
+        /// The local consortium.
         expected: ConsortiumId,
-        /// Theirs.
+        /// The consortium in the request.
         found: ConsortiumId,
     },
     /// A list or document outside its limit.
     #[error("a list or document of the request is empty or over its limit")]
     Limits,
     /// Not a DNS name.
-    #[error("domain `{0}` is not well-formed")]
+    #[error("invalid domain `{0}`")]
     Domain(String),
     /// No designation act among the evidence.
     #[error("evidence `{DESIGNATION}` is missing")]
@@ -355,13 +354,13 @@ pub enum EnrolmentError {
     #[error("the log manifest does not belong to this request")]
     Manifest,
     /// The first encryption key becomes active later.
-    #[error("no encryption key is in force from the start")]
+    #[error("no encryption key is active at the time of the request")]
     NoKeyInForce,
     /// Older than 14 days.
     #[error("request is older than 14 days")]
     Expired,
-    /// Dated after our clock.
-    #[error("request is dated after our clock")]
+    /// Dated in the future.
+    #[error("request is dated in the future")]
     FromTheFuture,
     /// A signature over the request fails.
     #[error("possession of the {0} key is not proven")]
@@ -369,7 +368,7 @@ pub enum EnrolmentError {
     /// The entry that it asks for would break a rule of the roster.
     #[error(transparent)]
     Entry(#[from] RosterFault),
-    /// Something that must be new is in the roster.
+    /// An id, name or key in the request is already in the roster.
     #[error("the request's {0} is in the roster already")]
     Taken(&'static str),
 }

@@ -182,7 +182,6 @@ fn manifest(consortium: ConsortiumId, entry: &HubEntry) -> Vec<u8> {
     })
 }
 
-/// Changes the manifest inside a request.
 pub(super) fn with_manifest(body: &mut EnrolmentBody, change: impl FnOnce(&mut LogManifest)) {
     let mut manifest = LogManifest::decode(&body.log_manifest).unwrap().into_value();
     change(&mut manifest);
@@ -241,7 +240,7 @@ pub(super) fn succession(manifest: &LogManifest, hub: &HubEntry) -> SuccessionRe
     }
 }
 
-/// What hub `number` asks for when everything is to change.
+/// A renewal request of hub `number` with new log and encryption keys.
 pub(super) fn renewal_body(consortium: ConsortiumId, number: u8, hub: &HubEntry) -> RenewalBody {
     let name = format!("hub{number}");
     let last = hub.encryption_keys.last().unwrap();
@@ -280,7 +279,7 @@ pub(super) fn renewal(body: &RenewalBody, hub: &HubEntry) -> RenewalRequest {
     })
 }
 
-/// A leaf of the log that a hub writes, by the hub's place in the roster, as third leaf of the log and with `after` leaves behind it.
+/// Builds a proof for `share` as the third leaf in the log of the roster's `hub`-th hub, followed by `after` more leaves.
 pub(super) fn proven_leaf(roster: &VerifiedRoster, hub: usize, share: &PublicShare, after: usize) -> ProvenLeaf {
     let log = &roster.hubs()[hub].logs[0];
     let opening = Opening { r: Blinding::new([1; 32]), share: share.to_bytes(), inner_mac: [2; 32] };

@@ -1,9 +1,8 @@
-//! Group documents: commitment, padding and the layout of the encrypted form. Ciphers are `cresset-crypto`'s.
+//! Sharing group documents: commitment, padding and encrypted layout. Encryption is in `cresset-crypto`.
 //!
-//! Encrypted form: time of encryption 8, stanza count 2, stanzas of [`STANZA_BYTES`] each, ciphertext of
-//! [`PLAINTEXT_BYTES`] + 16. One stanza per hub in standing (ascending hub id), then per officer (ascending role):
-//! members and officers find the document key in theirs, everyone else 32 zero bytes. Every document of a roster has
-//! the same length, so neither members nor their number show.
+//! Layout: encryption time (8 bytes), stanza count (2), stanzas of [`STANZA_BYTES`] each, ciphertext of [`PLAINTEXT_BYTES`] + 16.
+//! There is one stanza per member hub (by hub id), then per officer (by role). Those of group members and officers contain the
+//! document key, all others 32 zero bytes. All documents of a roster have the same length, which hides the membership.
 
 use thiserror::Error;
 
@@ -27,7 +26,7 @@ pub const TAG_BYTES: usize = 16;
 const HEAD_BYTES: usize = 8 + 2;
 const LENGTH_BYTES: usize = 4;
 
-/// Length of every group document of a roster with so many stanzas.
+/// Length of an encrypted group document with the given number of stanzas.
 pub const fn document_len(stanzas: usize) -> usize {
     HEAD_BYTES + stanzas * STANZA_BYTES + PLAINTEXT_BYTES + TAG_BYTES
 }
@@ -35,7 +34,7 @@ pub const fn document_len(stanzas: usize) -> usize {
 /// Who a stanza is encrypted to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StanzaRecipient {
-    /// A hub in standing.
+    /// An active or suspended hub.
     Hub(HubId),
     /// An officer by role.
     Officer(String),
@@ -44,19 +43,19 @@ pub enum StanzaRecipient {
 /// One stanza to make: recipient, key, and whether it learns the document key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StanzaPlan {
-    /// To whom.
+    /// The recipient.
     pub recipient: StanzaRecipient,
     /// Encryption key in force at the time of encryption.
     pub key: EncryptionPublicKey,
-    /// Member of the group, or officer.
+    /// Whether the recipient gets the document key, as group members and officers do.
     pub entitled: bool,
 }
 
 /// The stanzas of a document under a roster body, in their order.
 ///
 /// # Errors
-/// [`GroupFault::NoKey`] if a hub has no encryption key in force at `at`; [`GroupFault::UnknownMember`] if a member is no
-/// hub in standing; [`GroupFault::RefusedMember`] if the group refuses one.
+/// [`GroupFault::NoKey`] if a hub has no active encryption key at `at`; [`GroupFault::UnknownMember`] if a member is not in the
+/// consortium; [`GroupFault::RefusedMember`] if a member does not meet the key custody requirement.
 pub fn plan_stanzas(
     body: &RosterBody,
     document: &GroupDocument,
@@ -109,7 +108,7 @@ pub fn document_aad(consortium: &ConsortiumId, group: &GroupId, version: u64) ->
 }
 
 impl GroupDocument {
-    /// Whether a hub's post-quantum keys live where the group does not accept them. Such a hub is no member, whatever the list says.
+    /// Whether the hub fails the group's requirement to keep post-quantum keys on a token. If so, it is excluded even if listed.
     pub fn refuses(&self, hub: &HubEntry) -> bool {
         self.demand == Some(CustodyDemand::OnToken) && hub.pq == PqCustody::Software
     }
@@ -119,7 +118,7 @@ impl GroupDocument {
         self.members.contains(&hub.id) && !self.refuses(hub)
     }
 
-    /// Checks that the group lists no hub that it refuses.
+    /// Checks that all listed members meet the key custody requirement.
     ///
     /// # Errors
     /// [`GroupFault::RefusedMember`] with the first one.
@@ -151,7 +150,7 @@ impl GroupDocument {
     /// Parses a decrypted document and checks it against its roster entry.
     ///
     /// # Errors
-    /// Any departure from padding, encoding, commitment, or the entry's id and version.
+    /// Invalid padding or encoding, or a mismatch with the entry's commitment, id or version.
     pub fn from_padded(padded: &[u8], entry: &GroupEntry) -> Result<Self, GroupFault> {
         let (len, rest) = padded.split_first_chunk::<LENGTH_BYTES>().ok_or(GroupFault::Padding)?;
         let len = usize::try_from(u32::from_be_bytes(*len)).map_err(|_| GroupFault::Padding)?;
@@ -170,10 +169,10 @@ impl GroupDocument {
     }
 }
 
-/// An encrypted document taken apart.
+/// The parts of an encrypted group document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealedDocument<'a> {
-    /// When it was encrypted: chooses each hub's encryption key.
+    /// The encryption time, which selects each hub's encryption key.
     pub sealed_at: UnixSeconds,
     /// One per recipient.
     pub stanzas: Vec<&'a [u8]>,
@@ -182,7 +181,7 @@ pub struct SealedDocument<'a> {
 }
 
 impl<'a> SealedDocument<'a> {
-    /// Takes an encrypted document apart.
+    /// Splits an encrypted document into its parts.
     ///
     /// # Errors
     /// [`GroupFault::Layout`] unless every length fits.
@@ -197,7 +196,7 @@ impl<'a> SealedDocument<'a> {
         Ok(Self { sealed_at, stanzas: stanzas.chunks_exact(STANZA_BYTES).collect(), ciphertext })
     }
 
-    /// Puts it together.
+    /// Serialises the document.
     ///
     /// # Errors
     /// [`GroupFault::Layout`] if a part has the wrong length.
@@ -212,7 +211,7 @@ impl<'a> SealedDocument<'a> {
     }
 }
 
-/// Why a group document is no good.
+/// Why a group document is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum GroupFault {

@@ -1,6 +1,6 @@
-//! An officer's offer: the public keys that a new officer brings, made and signed on that officer's own machine.
+//! An officer's offer: a new officer's public keys, generated and self-signed on the officer's own machine.
 //!
-//! It gives no seat. That is for the roster version that lists the officer, and for those who sign it.
+//! An offer grants nothing until a signed roster lists the officer.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -14,17 +14,17 @@ use crate::ids::{ConsortiumId, UnixSeconds};
 use crate::limits::STATEMENT_BYTES_MAX;
 use crate::signing::{OfficerSignatures, SignatureVerifier};
 
-/// What the officer brings.
+/// The signed content of a new officer's key offer.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct OfferBody {
-    /// Where.
+    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// Role and keys.
     #[n(1)]
     pub officer: Officer,
-    /// When it was made; the offer lives 14 days.
+    /// The creation time. The offer is valid for 14 days.
     #[n(2)]
     pub created: UnixSeconds,
 }
@@ -36,7 +36,7 @@ pub struct OfficerOffer {
     /// Canonical bytes of an [`OfferBody`].
     #[cbor(n(0), with = "minicbor::bytes")]
     pub body: Vec<u8>,
-    /// Both signature keys over it.
+    /// Signatures over the body by both offered signing keys.
     #[n(1)]
     pub signatures: OfficerSignatures,
 }
@@ -59,17 +59,17 @@ impl OfficerOffer {
         codec::encode(self)
     }
 
-    /// Parses an offer file. Nothing is checked yet. An approval has the same outer form, so that the body decides.
+    /// Parses an offer file without verifying it. Also decodes the body, because an approval has the same outer structure.
     ///
     /// # Errors
-    /// Not canonical, too large, or no offer.
+    /// The input is not canonical, too large, or not an offer.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, OfferError> {
         let offer: Self = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
         codec::decode::<OfferBody>(&offer.body, STATEMENT_BYTES_MAX)?;
         Ok(offer)
     }
 
-    /// Checks where, when and by whom it was made.
+    /// Verifies the consortium, role id, age and signatures.
     ///
     /// # Errors
     /// The first rule that is broken.
@@ -106,16 +106,16 @@ pub enum OfferError {
     /// For another consortium.
     #[error("offer to consortium {found}, not {expected}")]
     Consortium {
-        /// Ours.
+        /// The local consortium.
         expected: ConsortiumId,
-        /// Theirs.
+        /// The consortium in the offer.
         found: ConsortiumId,
     },
     /// Not a role id.
-    #[error("role `{0}` is not well-formed")]
+    #[error("invalid role `{0}`")]
     Role(String),
-    /// Older than 14 days, or dated after our clock.
-    #[error("the offer is older than 14 days or dated after our clock")]
+    /// Older than 14 days, or dated in the future.
+    #[error("the offer is older than 14 days or dated in the future")]
     Age,
     /// A signature fails.
     #[error("possession of the keys of `{0}` is not proven")]

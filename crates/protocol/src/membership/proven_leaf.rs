@@ -1,5 +1,4 @@
-//! A leaf of a hub's log with everything that proves it: officers have no mirrors, so a hub that tells them something shows that it
-//! stands in its log for all to see.
+//! A log leaf with a self-contained inclusion proof. Officers do not mirror logs, so hubs use it to prove what they logged.
 
 use thiserror::Error;
 
@@ -15,7 +14,7 @@ use crate::signing::{LogKeys, SignatureVerifier};
 /// Largest encoding: a proof file, and an opening of a few short fields.
 pub const PROVEN_LEAF_BYTES_MAX: usize = PROOF_FILE_BYTES_MAX + 1_024;
 
-/// What a proven leaf says, and where it stands.
+/// The verified content of a [`ProvenLeaf`].
 pub(super) struct OpenedLeaf {
     pub(super) share: PublicShare,
     /// Whether it is the last leaf of the signed tree.
@@ -23,7 +22,7 @@ pub(super) struct OpenedLeaf {
 }
 
 impl ProvenLeaf {
-    /// Checks everything. `keys` are those that a checkpoint of a given time has to be signed with.
+    /// Verifies the proof, signatures and opening. `keys` returns the log keys that are valid at a given time.
     pub(super) fn open<'k>(
         &self,
         consortium: &ConsortiumId,
@@ -42,35 +41,35 @@ impl ProvenLeaf {
     }
 }
 
-/// What is wrong with a leaf that a hub shows.
+/// Why a [`ProvenLeaf`] is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LeafFault {
-    /// Not the log that a hub with a say writes.
+    /// The log is not the current log of an eligible hub.
     #[error("no active hub writes this log")]
     NotAnActiveLog,
     /// The proof does not lead from the leaf to a checkpoint.
     #[error(transparent)]
     Proof(#[from] ProofFileError),
-    /// The checkpoint is not the log's.
+    /// The checkpoint is malformed or not signed by the log.
     #[error(transparent)]
     Note(#[from] NoteError),
     /// The roster names no valid origin.
     #[error(transparent)]
     Origin(#[from] OriginError),
-    /// Signed at a time of retired keys, or before the version that is to be followed.
-    #[error("the checkpoint is not of the time of the log's newest keys and of the version before")]
+    /// The checkpoint predates the log's current keys or the previous roster version.
+    #[error("the checkpoint predates the log's current keys or the previous roster version")]
     Outdated,
     /// The leaf does not commit to this opening.
     #[error(transparent)]
     Opening(#[from] OpeningError),
-    /// The leaf is no public one.
+    /// The leaf does not contain a valid public record.
     #[error(transparent)]
     Share(#[from] ShareError),
-    /// It agrees to another version, or to what follows another one.
-    #[error("the leaf agrees to another version")]
+    /// The leaf consents to a different roster, or to a successor of a different roster.
+    #[error("the leaf consents to a different roster version")]
     OtherVersion,
-    /// No CLOSE leaf with which a hub leaves, or something follows it.
-    #[error("the leaf does not end the log of a hub that leaves")]
+    /// The leaf is not a departing hub's CLOSE leaf, or is not the last leaf.
+    #[error("the leaf is not the final CLOSE leaf of a departing hub")]
     NoDeparture,
 }

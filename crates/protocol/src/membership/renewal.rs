@@ -1,6 +1,6 @@
 //! Renewal: an enrolled hub asks for its next keys and for a new certificate (`protocol-spec/05-membership.md` section 13).
 //!
-//! The request shows that the hub holds what it asks to be listed; what makes keys valid is the roster that lists them.
+//! The request only proves possession of the new keys. They become valid when a roster lists them.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -20,7 +20,7 @@ use crate::signing::{
     LogKeys, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, P384PublicKey, P384Signature, SignatureVerifier,
 };
 
-/// What a hub asks for. Without new keys it asks for a new certificate only.
+/// The content of a renewal request. Without new keys, it requests only a new certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RenewalBody {
@@ -30,19 +30,19 @@ pub struct RenewalBody {
     /// The hub.
     #[n(1)]
     pub hub: HubId,
-    /// When it was made; the request lives 14 days.
+    /// The creation time. The request is valid for 14 days.
     #[n(2)]
     pub created: UnixSeconds,
-    /// The TLS key in use, which the roster lists. Of this hub's it goes on listing this one and the next one, no other.
+    /// The TLS key in use. After the renewal, the roster lists only this key and `next_tls_key` for the hub.
     #[n(3)]
     pub tls_key: P384PublicKey,
-    /// The log whose keys are to change, and the keys that follow.
+    /// New log keys, if they change.
     #[n(4)]
     pub log: Option<NextLogKeys>,
-    /// Encryption keys of further periods, a year's worth if the hub likes.
+    /// Encryption keys for later periods.
     #[n(5)]
     pub encryption_keys: Vec<EncryptionKeyEntry>,
-    /// The TLS key that is to follow. Both are good for connections until a later request names it as the one in use.
+    /// The next TLS key. Both keys are accepted until a later request declares this one to be in use.
     #[n(6)]
     pub next_tls_key: Option<P384PublicKey>,
     /// The authentication key that takes the place of the current one.
@@ -54,22 +54,22 @@ pub struct RenewalBody {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct NextLogKeys {
-    /// The log that the hub writes.
+    /// The hub's current log.
     #[n(0)]
     pub log: LogId,
-    /// The pair.
+    /// The new ECDSA and ML-DSA public keys.
     #[n(1)]
     pub keys: LogKeys,
 }
 
-/// Proofs of possession: each key over the digest of the request.
+/// Proofs of possession: a signature over the request digest by each key.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RenewalPossession {
     /// TLS key.
     #[n(0)]
     pub tls: P384Signature,
-    /// Authentication key; it names the encryption keys by signing the body.
+    /// Signature by the authentication key, which also vouches for the encryption keys.
     #[n(1)]
     pub authentication: MlDsa65Signature,
     /// The next log keys, if there are any.
@@ -95,7 +95,7 @@ pub struct RenewalRequest {
     pub possession: RenewalPossession,
 }
 
-/// A request that fits a roster.
+/// A renewal request that has been verified against a roster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckedRenewal {
     body: RenewalBody,
@@ -107,12 +107,12 @@ impl RenewalBody {
         signing_bytes(&codec::encode(self))
     }
 
-    /// Puts the request together.
+    /// Builds the request from this body and its proofs of possession.
     pub fn with_possession(&self, possession: RenewalPossession) -> RenewalRequest {
         RenewalRequest { body: codec::encode(self), possession }
     }
 
-    /// The key that a certificate is asked for: the next one as soon as the roster lists it.
+    /// The TLS key to certify: the next key if the roster already lists it, otherwise the current key.
     pub fn certificate_key(&self, hub: &HubEntry) -> &P384PublicKey {
         let next = self.next_tls_key.as_ref().filter(|next| hub.tls_keys.contains(&p384_spki_digest(next)));
         next.unwrap_or(&self.tls_key)
@@ -129,23 +129,23 @@ impl RenewalRequest {
         codec::encode(self)
     }
 
-    /// Parses a request file. Nothing is checked yet. An enrolment request has the same outer form, so that the body decides.
+    /// Parses a request file without verifying it. Also decodes the body, because an enrolment has the same outer structure.
     ///
     /// # Errors
-    /// Not canonical, too large, or no renewal.
+    /// The input is not canonical, too large, or not a renewal request.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, RenewalError> {
         let request: Self = codec::decode(bytes, ENROLMENT_BYTES_MAX)?;
         codec::decode::<RenewalBody>(&request.body, ENROLMENT_BYTES_MAX)?;
         Ok(request)
     }
 
-    /// What the hub and the officers compare over a second channel.
+    /// The digest that the hub and the officers compare over a second channel.
     pub fn digest(&self) -> [u8; 32] {
         domain::RENEWAL.digest(&[&self.body])
     }
 
-    /// Checks who asks: form, age, TLS key and every proof of possession. Enough for a certificate, before and after the keys
-    /// are listed. Either of the two TLS keys may be the listed one: a hub that lost its files cannot tell which is in use.
+    /// Authenticates the request: format, age, TLS key and proofs of possession. This suffices to issue a certificate. The roster
+    /// may list either of the two TLS keys, because a hub that lost its files cannot know which is in use.
     ///
     /// # Errors
     /// The first rule that is broken.
@@ -169,7 +169,7 @@ impl RenewalRequest {
         Ok(body)
     }
 
-    /// Checks who asks, and that the new keys follow those which the roster lists.
+    /// Authenticates the request, and checks that the new keys are valid successors of those in the roster.
     ///
     /// # Errors
     /// The first rule that is broken.
@@ -202,7 +202,7 @@ impl RenewalRequest {
         let next_tls = |key: &P384PublicKey, proof: &P384Signature| verifier.verify_p384(key, &message, proof);
         let next_authentication =
             |key: &MlDsa65PublicKey, proof: &MlDsa65Signature| verifier.verify_ml_dsa_65(key, &message, proof);
-        // Once the next authentication key is listed, its own proof is the one that counts.
+        // Once the roster lists the next authentication key, the proof of that key is sufficient.
         let is_listed = body.next_authentication_key.as_ref() == Some(&hub.authentication_key);
         let proofs = [
             ("tls", verifier.verify_p384(&body.tls_key, &message, &possession.tls)),
@@ -221,7 +221,7 @@ impl RenewalRequest {
     }
 }
 
-/// A key that is asked for has its proof, and there is no proof without a key.
+/// Whether key and proof are both absent, or both present and valid.
 fn each_proven<K, P>(key: &Option<K>, proof: &Option<P>, verify: impl FnOnce(&K, &P) -> bool) -> bool {
     match (key, proof) {
         (Some(key), Some(proof)) => verify(key, proof),
@@ -234,7 +234,7 @@ fn in_standing<'a>(roster: &'a VerifiedRoster, hub: &HubId) -> Result<&'a HubEnt
     roster.hub(hub).filter(|hub| hub.status.in_standing()).ok_or(RenewalError::UnknownHub(*hub))
 }
 
-/// New keys of connections are nobody's yet; the next TLS key may be listed for this hub already.
+/// Checks that the new TLS and authentication keys are unused. The next TLS key may already be listed for this hub.
 fn check_identity(roster: &VerifiedRoster, hub: &HubEntry, body: &RenewalBody) -> Result<(), RenewalError> {
     let holder = body.next_tls_key.as_ref().and_then(|next| roster.hub_by_spki(&p384_spki_digest(next)));
     if body.next_tls_key.as_ref() == Some(&body.tls_key) || holder.is_some_and(|holder| holder.id != hub.id) {
@@ -247,7 +247,7 @@ fn check_identity(roster: &VerifiedRoster, hub: &HubEntry, body: &RenewalBody) -
     Ok(())
 }
 
-/// The log is the one that the hub writes, and it has not ended.
+/// Checks that new log keys are for the hub's current log, and that this log has not ended.
 fn check_log(hub: &HubEntry, next: Option<&NextLogKeys>) -> Result<(), RenewalError> {
     let Some(next) = next else { return Ok(()) };
     let log = hub.current_log().filter(|log| log.id == next.log).ok_or(RenewalError::NotItsLog)?;
@@ -267,12 +267,12 @@ fn check_encryption(hub: &HubEntry, keys: &[EncryptionKeyEntry]) -> Result<(), R
 }
 
 impl CheckedRenewal {
-    /// What is asked for.
+    /// The request's content.
     pub fn body(&self) -> &RenewalBody {
         &self.body
     }
 
-    /// Whether a TLS key would end that was listed only after the request was made: the hub may be using it by now.
+    /// Whether applying the request would remove a TLS key that was listed after its creation, and may be in use by now.
     pub fn ends_newer_key(&self, chain: &RosterChain) -> bool {
         let roster = chain.effective();
         let stays = self.tls_keys();
@@ -292,9 +292,8 @@ impl CheckedRenewal {
         keys.into_iter().flatten().map(p384_spki_digest).collect()
     }
 
-    /// Lists the new keys in the hub's entry. The log's keys change at `changeover`, which lies ahead: until then the roster
-    /// reaches every hub. New encryption keys take the place of those that would begin after them; where the list is full, the
-    /// oldest make room.
+    /// Adds the new keys to the hub's entry. Log keys change at `changeover`, which must leave time to distribute the roster. New
+    /// encryption keys replace any that start later; if the list is full, the oldest are dropped.
     pub fn apply(&self, hub: &mut HubEntry, changeover: UnixSeconds) {
         hub.tls_keys = self.tls_keys();
         hub.tls_keys.sort_unstable();
@@ -323,35 +322,35 @@ pub enum RenewalError {
     /// Not canonical.
     #[error("renewal request: {0}")]
     Codec(#[from] CodecError),
-    /// Another consortium's.
+    /// The request is for a different consortium.
     #[error("request of consortium {found}, not {expected}")]
     Consortium {
-        /// Ours.
+        /// The local consortium.
         expected: ConsortiumId,
-        /// Theirs.
+        /// The consortium in the request.
         found: ConsortiumId,
     },
     /// The roster does not list the hub, or only as removed.
-    #[error("hub {0} is not in standing")]
+    #[error("hub {0} is not a current member")]
     UnknownHub(HubId),
-    /// Older than 14 days, or dated after our clock.
-    #[error("the request is older than 14 days or dated after our clock")]
+    /// Older than 14 days, or dated in the future.
+    #[error("the request is older than 14 days or dated in the future")]
     Age,
     /// A certificate is asked for a key that the roster does not list for the hub.
     #[error("the request's TLS key is not in the roster")]
     TlsKey,
-    /// The log is not the one that the hub writes.
-    #[error("the new log keys are for another log than the hub writes")]
+    /// The log is not the hub's current log.
+    #[error("the new log keys are not for the hub's current log")]
     NotItsLog,
     /// The log has ended, or no further period fits.
     #[error("no further {0} can be listed: the log has ended, or the list is full")]
     NoFurtherPeriod(&'static str),
-    /// A key that should be new is a hub's already.
+    /// A new key is already in use.
     #[error("the request's next {0} is in the roster already")]
     InUse(&'static str),
-    /// Another request was listed since.
+    /// A later request has already been applied.
     #[error(
-        "the roster has listed another TLS key for this hub since the request was made, which the request would end"
+        "the request is outdated: it would remove a TLS key that was added to the roster after the request was made"
     )]
     Overtaken,
     /// Encryption periods do not follow those of the roster.

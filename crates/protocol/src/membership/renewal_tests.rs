@@ -1,4 +1,4 @@
-//! One test per way for a renewal to be wrong, and the roster that lists a good one.
+//! Tests for each way a renewal can be invalid, and for applying a valid one.
 
 use super::super::fixtures::*;
 use super::super::verify::{check_unsigned, passed_changeover, verify_next};
@@ -32,10 +32,10 @@ fn listed_keys_take_over_at_their_time() {
     let after = &asked.log.as_ref().unwrap().keys;
     assert_eq!([later(0), later(199), changeover].map(|at| log.keys_at(at)), [Some(before), Some(before), Some(after)]);
     assert_eq!(next.hub(&hub.id).unwrap().encryption_keys.len(), 3);
-    // Who signs too late is told.
+    // Signers are warned if the changeover time has passed.
     assert_eq!(passed_changeover(roster.body(), &body, later(199)), None);
     assert_eq!(passed_changeover(roster.body(), &body, changeover), Some((hub.id, changeover)));
-    // The same request fits no more.
+    // The same request cannot be applied twice.
     let again = renewal(&asked, &hub).check(&next, later(100), &FakeVerifier);
     assert_eq!(again, Err(RenewalError::Order));
 }
@@ -126,7 +126,7 @@ fn the_oldest_encryption_keys_make_room() {
     );
 }
 
-/// Two TLS keys stand beside each other until a request names the new one as the one in use; the authentication key is replaced.
+/// Both TLS keys stay listed until a request declares the new one in use. The authentication key is replaced at once.
 #[test]
 fn keys_of_connections_follow_each_other() {
     let first = roster();
@@ -152,7 +152,7 @@ fn keys_of_connections_follow_each_other() {
     assert!([&old, &new].iter().all(|key| listed.tls_keys.contains(&p384_spki_digest(key))));
     assert_eq!(Some(&listed.authentication_key), asked.next_authentication_key.as_ref());
     assert_eq!((asked.certificate_key(&hub), asked.certificate_key(listed)), (&old, &new));
-    // The same request still asks for the certificate, by the new authentication key's own proof, and lists nothing more.
+    // The same request still authenticates for a certificate, using the new key's proof, but cannot change the roster again.
     request.authenticate(&second, later(100), &FakeVerifier).unwrap();
     let again = request.check(&second, later(100), &FakeVerifier);
     assert_eq!(again, Err(RenewalError::InUse("authentication key")));
@@ -178,7 +178,7 @@ fn a_new_key_is_proven_and_nobodys() {
     assert_eq!(check(renewal(&taken, &hub)), RenewalError::InUse("authentication key"));
 }
 
-/// Two requests of one afternoon: the second knows nothing of the key that the first one brings.
+/// Two concurrent requests: the second does not include the key that the first one adds.
 #[test]
 fn a_request_that_another_overtook_ends_no_key() {
     let founding = founding();
@@ -197,7 +197,7 @@ fn a_request_that_another_overtook_ends_no_key() {
     });
     chain.accept(&sign(&body, &OFFICERS[..2]), later(100), &FakeVerifier).unwrap();
     assert!(second.ends_newer_key(&chain));
-    // A later request knows what it does.
+    // A request created after the key was listed may remove it.
     assert!(!check(&RenewalBody { created: later(101), ..plain }).ends_newer_key(&chain));
 }
 

@@ -1,8 +1,7 @@
-//! Rescue: how a consortium goes on when too few officers are left (`protocol-spec/05-membership.md` section 14).
+//! Rescue: issuing a roster when too few officers remain for a quorum (`protocol-spec/05-membership.md` section 14).
 //!
-//! More than half of the active hubs agree to one next version in their logs, the root key signs it, and so does every officer
-//! whom it seats. Neither hubs nor root key suffice alone. The version is agreed to as a whole: nothing can be put into it
-//! afterwards.
+//! More than half of the active hubs must consent in their logs, and the root key and every listed officer must sign. Consent
+//! covers the digest of the whole roster, so nothing can be added afterwards.
 
 use thiserror::Error;
 
@@ -17,8 +16,7 @@ use crate::ids::{ConsortiumId, LogId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::log::public::{PublicShare, RosterShare};
 use crate::signing::SignatureVerifier;
 
-/// Fewer active hubs than this rescue nothing: a consortium's first versions list one or two, and whoever holds their keys later
-/// could branch off there.
+/// Minimum number of active hubs for a rescue. Otherwise the keys of the first one or two hubs could later fork the chain.
 pub const RESCUE_HUBS_MIN: usize = 3;
 
 /// What the root key signs: label, consortium id, version (8 bytes, big-endian), digest.
@@ -44,7 +42,7 @@ impl Rescue {
             last = Some(consent.log);
             consent.agrees_to(before, digest, verifier)?;
         }
-        // Each is of the one log that its hub writes, so there are as many hubs.
+        // Each hub has one current log, so distinct logs mean distinct hubs.
         let agreeing = self.consents.len();
         let active = before.active_hubs().count();
         if active < RESCUE_HUBS_MIN {
@@ -76,7 +74,7 @@ impl Endorsement {
 }
 
 impl ProvenLeaf {
-    /// Checks that an active hub has agreed, in the log that it writes, to let the version with this digest follow `before`.
+    /// Checks that an active hub consented, in its current log, to the roster with `digest` as the successor of `before`.
     ///
     /// # Errors
     /// [`RescueError::Consent`] with what is wrong.
@@ -99,7 +97,7 @@ impl ProvenLeaf {
         if hub.status != HubStatus::Active || hub.current_log() != Some(log) {
             return Err(LeafFault::NotAnActiveLog);
         }
-        // Whoever finds retired keys can date a checkpoint back to their time.
+        // Accept only the newest keys, because retired keys could sign a backdated checkpoint.
         let newest = |time: UnixSeconds| {
             let newest = log.keys.last().filter(|period| period.covers(time) && time >= before.body().issued);
             newest.map(|period| &period.keys)
@@ -119,28 +117,28 @@ impl ProvenLeaf {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RescueError {
-    /// Version 0 has no quorum before it.
-    #[error("version 0 is signed by its officers alone")]
+    /// Version 0 cannot be a rescue.
+    #[error("version 0 cannot be a rescue")]
     NothingToRescue,
-    /// Another certificate than the roster's.
-    #[error("the root certificate is not the roster's")]
+    /// The certificate does not match the digest in the roster.
+    #[error("the root certificate does not match the roster")]
     RootCertificate,
     /// The root key has not signed this version.
     #[error("the root key's signature does not verify")]
     RootSignature,
     /// Consents repeat a log or are out of order.
-    #[error("consents do not strictly ascend by log")]
+    #[error("consents are not sorted by log, or contain duplicates")]
     Order,
-    /// One consent is no good, which spoils the whole: all holders of a digest hold the same proof.
+    /// A consent is invalid. This rejects the whole proof, even if the other consents would suffice.
     #[error("consent in log {log}: {fault}")]
     Consent {
         /// The log.
         log: LogId,
-        /// Why.
+        /// The cause.
         fault: LeafFault,
     },
     /// The version before has fewer than [`RESCUE_HUBS_MIN`] active hubs.
-    #[error("{0} active hubs rescue nothing; it takes a roster with at least {RESCUE_HUBS_MIN}")]
+    #[error("a rescue needs at least {RESCUE_HUBS_MIN} active hubs, but the roster has {0}")]
     FewHubs(usize),
     /// Too few hubs.
     #[error("{agreeing} of {active} active hubs have agreed in their logs; more than half are needed")]

@@ -1,4 +1,4 @@
-//! Three hubs whose officers are gone, and each way in which a rescue does not do.
+//! Tests for valid and invalid rescues of a three-hub consortium that has lost its officers.
 
 use sha2::{Digest, Sha256};
 
@@ -48,7 +48,7 @@ fn endorsement(before: &VerifiedRoster, body: &RosterBody) -> Endorsement {
     Endorsement { root_certificate: certificate(), signature: stretch(root_key().as_bytes(), &message).into() }
 }
 
-/// The agreement of a hub by its place in the roster, after a change to what the leaf says.
+/// The consent of the roster's `hub`-th hub, modified by `change`.
 fn consent(before: &VerifiedRoster, body: &RosterBody, hub: usize, change: impl FnOnce(&mut RosterShare)) -> Consent {
     let mut share = RosterShare {
         kind: KindTag,
@@ -61,7 +61,7 @@ fn consent(before: &VerifiedRoster, body: &RosterBody, hub: usize, change: impl 
     proven_leaf(before, hub, &PublicShare::Roster(share), 0)
 }
 
-/// The version, signed by the officers whom it seats, with root key and the first two hubs behind it.
+/// The roster, signed by its new officers, endorsed by the root key, and with the consent of the first two hubs.
 fn rescued(before: &VerifiedRoster, body: &RosterBody) -> SignedRoster {
     let consents = [0, 1].map(|hub| consent(before, body, hub, |_| {})).to_vec();
     SignedRoster { rescue: Some(Rescue { endorsement: endorsement(before, body), consents }), ..sign(body, &NEW) }
@@ -156,7 +156,7 @@ fn neither_retired_keys_nor_an_earlier_time_agree() {
     }
 }
 
-/// Thieves of the old quorum sign the rescue's own body, a twin, and a version that would resolve both.
+/// Attackers with the old quorum's keys sign the rescue's body, a conflicting roster, and a resolution of the two.
 #[test]
 fn a_stolen_quorum_does_not_set_a_rescue_aside() {
     let founding = founding();
@@ -183,8 +183,8 @@ fn a_stolen_quorum_does_not_set_a_rescue_aside() {
     assert_eq!(reread.current().digest(), digest(&resolution));
 }
 
-/// The thieves were quicker: their twins are resolved by a version of theirs when the rescue arrives, as a third twin or as another proof of
-/// one of the two. Every hub ends up where one does that heard of the rescue first.
+/// Attackers have already resolved their own conflict when the rescue arrives. Every hub must still reach the same state as one
+/// that received the rescue first.
 #[test]
 fn a_rescue_that_comes_late_undoes_what_the_old_quorum_resolved() {
     let founding = founding();
@@ -199,7 +199,7 @@ fn a_rescue_that_comes_late_undoes_what_the_old_quorum_resolved() {
         body.predecessors.sort();
     });
     let old_quorum = |body: &RosterBody| sign(body, &OFFICERS[..2]);
-    // A rescue seats whom it lists.
+    // A rescue is signed by the officers that it lists.
     let third = SignedRoster { signatures: sign(&rescue, &OFFICERS).signatures, ..rescued(&before, &rescue) };
     for late in [third, rescued(&before, &a)] {
         let file = RosterFile { rosters: vec![founding.signed().clone(), before.signed().clone()] };
@@ -211,7 +211,7 @@ fn a_rescue_that_comes_late_undoes_what_the_old_quorum_resolved() {
         chain.accept(&late, NOW, &FakeVerifier).unwrap();
         assert!(chain.is_disputed());
         assert_eq!(chain.effective().digest(), before.digest());
-        // However many twins they sign, the rescue stays in sight.
+        // Further conflicting rosters never evict the rescue.
         for number in 10..20 {
             chain.accept(&old_quorum(&with(number)), NOW, &FakeVerifier).unwrap();
         }

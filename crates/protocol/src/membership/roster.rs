@@ -20,10 +20,10 @@ use crate::suite::Suite;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RosterBody {
-    /// Ascends by exactly one.
+    /// The version number, one higher than its predecessor's.
     #[n(0)]
     pub version: RosterVersion,
-    /// Name of the consortium, for people.
+    /// The display name of the consortium.
     #[n(1)]
     pub name: String,
     /// Version 0: 32 random bytes, so that two consortia never collide. Repeated in every version.
@@ -32,7 +32,7 @@ pub struct RosterBody {
     /// The consortium id; absent in version 0, whose digest it is.
     #[n(3)]
     pub consortium: Option<ConsortiumId>,
-    /// Digests of the predecessor; one, or both twins of a disputed version. Empty in version 0.
+    /// The predecessor's digest, or the digests of two conflicting rosters that this one resolves. Empty in version 0.
     #[n(4)]
     pub predecessors: Vec<RosterDigest>,
     /// When it was issued.
@@ -44,7 +44,7 @@ pub struct RosterBody {
     /// Officers, by role id.
     #[n(7)]
     pub officers: Vec<Officer>,
-    /// Officers whose signatures make the next version valid; more than half of them.
+    /// The number of officers who must sign the next version. Must be more than half.
     #[n(8)]
     pub quorum: u32,
     /// Suites accepted between members.
@@ -65,7 +65,7 @@ pub struct RosterBody {
     /// Lowest and highest protocol version accepted. The lowest is the wire version in force: every hub must speak it.
     #[n(14)]
     pub versions: VersionRange,
-    /// Why one country has more than one active hub, where it has.
+    /// Countries that may have more than one active hub, each as `CC: reason`.
     #[n(15)]
     pub exceptions: Vec<String>,
     /// Members without a log, in ascending name.
@@ -104,7 +104,7 @@ pub struct Officer {
     pub encryption: EncryptionPublicKey,
 }
 
-/// Standing of a hub.
+/// The membership status of a hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum HubStatus {
@@ -117,12 +117,12 @@ pub enum HubStatus {
     /// Removed; its logs stay verifiable.
     #[n(2)]
     Removed,
-    /// Left in order.
+    /// Left voluntarily.
     #[n(3)]
     Left,
 }
 
-/// Where post-quantum signature keys live.
+/// Where post-quantum signing keys are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum PqCustody {
@@ -134,7 +134,7 @@ pub enum PqCustody {
     Software,
 }
 
-/// One hub as the consortium knows it.
+/// A hub's entry in the roster.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct HubEntry {
@@ -150,7 +150,7 @@ pub struct HubEntry {
     /// DNS name; first part of its logs' origins and SAN of its certificate.
     #[n(3)]
     pub domain: String,
-    /// Standing.
+    /// The membership status.
     #[n(4)]
     pub status: HubStatus,
     /// Roster roles (`coordinator`, `auditor`...).
@@ -159,10 +159,10 @@ pub struct HubEntry {
     /// Accepted TLS keys; more than one during a rotation.
     #[n(6)]
     pub tls_keys: Vec<SpkiDigest>,
-    /// Authentication key of the hello.
+    /// The key that authenticates the hub in the hello handshake.
     #[n(7)]
     pub authentication_key: MlDsa65PublicKey,
-    /// Logs in ascending generation; the last one is written.
+    /// Logs in ascending generation. The last is the current log.
     #[n(8)]
     pub logs: Vec<LogEntry>,
     /// Encryption keys in ascending period.
@@ -174,7 +174,7 @@ pub struct HubEntry {
     /// How to reach it.
     #[n(11)]
     pub endpoints: Vec<Endpoint>,
-    /// Where its post-quantum signature keys live.
+    /// Where its post-quantum signing keys are stored.
     #[n(12)]
     pub pq: PqCustody,
     /// When the officers want to vet it again.
@@ -252,7 +252,7 @@ pub struct GroupDocument {
     /// Identity, repeated so that a document cannot be swapped.
     #[n(0)]
     pub id: GroupId,
-    /// Version, repeated likewise.
+    /// The version, repeated from the roster entry to prevent a rollback.
     #[n(1)]
     pub version: u64,
     /// Name, for members.
@@ -261,22 +261,22 @@ pub struct GroupDocument {
     /// Members in ascending hub id.
     #[n(3)]
     pub members: BTreeSet<HubId>,
-    /// From when on members may ask for history.
+    /// The earliest time for which members may request past objects.
     #[n(4)]
     pub history_from: UnixSeconds,
     /// Salt of the commitment.
     #[cbor(n(5), with = "minicbor::bytes")]
     pub salt: [u8; 32],
-    /// What the group demands of its members' post-quantum signature keys, if anything.
+    /// Where members must store their post-quantum signing keys, if restricted.
     #[n(6)]
     pub demand: Option<CustodyDemand>,
 }
 
-/// What a sharing group demands of the place of post-quantum signature keys.
+/// A sharing group's requirement for storing post-quantum signing keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum CustodyDemand {
-    /// They live on a token: hubs with `pq: software` are refused.
+    /// The keys must be on a token, so hubs with `pq: software` are excluded.
     #[n(0)]
     OnToken,
 }
@@ -288,12 +288,12 @@ pub struct RosterSignature {
     /// Role id of the signer.
     #[n(0)]
     pub role: String,
-    /// Both halves.
+    /// The ECDSA and ML-DSA signatures.
     #[n(1)]
     pub signatures: OfficerSignatures,
 }
 
-/// A roster body's canonical bytes with what makes it valid: what travels.
+/// A roster's canonical bytes with its signatures, as sent and stored.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SignedRoster {
@@ -303,7 +303,7 @@ pub struct SignedRoster {
     /// Signatures in ascending role id.
     #[n(1)]
     pub signatures: Vec<RosterSignature>,
-    /// What stands in for the quorum of the version before, where that is lost.
+    /// Replaces the previous officers' signatures if their quorum is lost.
     #[n(2)]
     pub rescue: Option<Rescue>,
 }
@@ -320,10 +320,10 @@ impl SignedRoster {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Associate {
-    /// Its name in the roster, for example `court-of-auditors`; of an organisation, never of a person.
+    /// The organisation's name in the roster, for example `court-of-auditors`. Never a person's name.
     #[n(0)]
     pub name: String,
-    /// What it is, and so what it may read.
+    /// The role, which determines what the associate may read.
     #[n(1)]
     pub role: AssociateRole,
     /// Whose law governs it; `EU` for bodies of the Union.
@@ -337,7 +337,7 @@ pub struct Associate {
     pub vet_again: UnixSeconds,
 }
 
-/// What an associate is.
+/// The role of an associate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum AssociateRole {
@@ -355,7 +355,7 @@ pub enum AssociateRole {
     Auditor,
 }
 
-/// What stands in for the signatures of a quorum that is lost.
+/// The proof that authorises a roster when the officers' quorum is lost.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Rescue {
@@ -382,14 +382,14 @@ pub struct Endorsement {
 /// A hub's agreement: a ROSTER leaf of its log.
 pub type Consent = ProvenLeaf;
 
-/// A public leaf, opened, under a checkpoint of its log.
+/// A public leaf with its opening, inclusion proof and signed checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ProvenLeaf {
-    /// The log that the hub writes.
+    /// The hub's current log.
     #[n(0)]
     pub log: LogId,
-    /// What the leaf says.
+    /// The leaf's opening.
     #[n(1)]
     pub opening: Opening,
     /// Text of a [`ProofFile`](crate::log::proof_file::ProofFile) for the leaf.

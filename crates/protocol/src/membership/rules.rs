@@ -1,4 +1,4 @@
-//! Rules that one roster body must keep by itself (`protocol-spec/05-membership.md` section 3).
+//! Validation of a single roster body, independent of its predecessors (`protocol-spec/05-membership.md` section 3).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::limits::{
 use crate::log::checkpoint::Origin;
 use crate::signing::{EncryptionPublicKey, MlDsa65PublicKey, P384PublicKey};
 
-/// Checks everything that one body shows by itself: form, order, limits, uniqueness, quorum, founding rules.
+/// Validates a roster body: format, order, limits, uniqueness, quorum and founding rules.
 ///
 /// # Errors
 /// The first rule that is broken.
@@ -25,7 +25,7 @@ pub fn check_body(body: &RosterBody) -> Result<(), RosterFault> {
     check_officers(body)?;
     ascending(body.hubs.iter().map(|hub| hub.id), "hubs")?;
     body.hubs.iter().try_for_each(check_hub)?;
-    // No key serves twice, whatever for: TLS, authentication, log, encryption, recovery, officer.
+    // No key may be used twice, even for different purposes.
     SeenKeys::default().body(body)?;
     check_domains(body)?;
     check_countries(body)?;
@@ -33,7 +33,7 @@ pub fn check_body(body: &RosterBody) -> Result<(), RosterFault> {
     check_groups(body)
 }
 
-/// Checks the entry of a hub that asks to join, by itself: form, order, limits, and that no key in it serves twice.
+/// Validates the entry of a joining hub: format, order, limits and uniqueness of its keys.
 ///
 /// # Errors
 /// The first rule that is broken.
@@ -42,7 +42,7 @@ pub fn check_newcomer(hub: &HubEntry) -> Result<(), RosterFault> {
     SeenKeys::default().hub(hub)
 }
 
-/// Checks that no key of a hub that asks to join serves anybody of a roster, whatever for.
+/// Checks that the roster does not already use any key of a joining hub, for any purpose.
 ///
 /// # Errors
 /// [`RosterFault::Reused`].
@@ -52,7 +52,7 @@ pub fn check_new_keys(body: &RosterBody, hub: &HubEntry) -> Result<(), RosterFau
     seen.hub(hub)
 }
 
-/// Checks that an encryption key serves nobody of a roster.
+/// Checks that the roster does not already use an encryption key.
 ///
 /// # Errors
 /// [`RosterFault::Reused`].
@@ -62,18 +62,18 @@ pub fn check_new_encryption_key(body: &RosterBody, key: &EncryptionPublicKey) ->
     seen.encryption(key)
 }
 
-/// Hubs and officers that hold a stanza of every group document: hubs in standing, then officers.
+/// The number of stanzas in each group document: one per active or suspended hub, and one per officer.
 pub fn stanza_count(body: &RosterBody) -> usize {
     body.hubs.iter().filter(|hub| hub.status.in_standing()).count() + body.officers.len()
 }
 
 impl HubStatus {
-    /// Active or suspended: it may become, or is, a member with rights.
+    /// Whether the hub is still a member, either active or suspended.
     pub const fn in_standing(self) -> bool {
         matches!(self, Self::Active | Self::Suspended)
     }
 
-    /// Lower-case word for people.
+    /// The lower-case display name.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Active => "active",
@@ -289,20 +289,20 @@ fn ascending<T: Ord>(items: impl Iterator<Item = T>, what: &'static str) -> Resu
     if items.is_sorted_by(|a, b| a < b) { Ok(()) } else { Err(RosterFault::Order(what)) }
 }
 
-/// Why a roster body breaks a rule by itself.
+/// Why a roster body is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RosterFault {
     /// A text is not of its required form.
-    #[error("{what} `{value}` is not well-formed")]
+    #[error("invalid {what} `{value}`")]
     Syntax {
-        /// Which text.
+        /// The name of the field.
         what: &'static str,
         /// As received.
         value: String,
     },
     /// Not issued before it expires, or longer than the limit.
-    #[error("expiry is not after issue, or later than 400 days after it")]
+    #[error("the roster must expire after it is issued, and within 400 days")]
     Lifetime,
     /// A list that needs a member is empty.
     #[error("{0} are missing")]
@@ -312,22 +312,22 @@ pub enum RosterFault {
     TooMany {
         /// Which list.
         what: &'static str,
-        /// Members offered.
+        /// The actual length.
         count: usize,
         /// The limit.
         max: usize,
     },
-    /// A list does not strictly ascend, so it may repeat a member.
-    #[error("{0} do not strictly ascend")]
+    /// A list is unsorted or contains duplicates.
+    #[error("{0} are not sorted, or contain duplicates")]
     Order(&'static str),
     /// A key, id or name that must be unique occurs twice.
     #[error("a {0} occurs twice")]
     Reused(&'static str),
     /// Version 0 names a consortium, predecessor, hub, group, policy or exception.
-    #[error("version 0 may name neither consortium, predecessor, hub, group, policy nor exception")]
+    #[error("version 0 must not list a consortium id, predecessor, hub, associate, group, policy or exception")]
     Founding,
     /// A later version lacks the consortium or has no or more than two predecessors.
-    #[error("a version after 0 names its consortium and one predecessor, or both twins")]
+    #[error("a version after 0 must list its consortium id and either one predecessor or two conflicting rosters")]
     Lineage,
     /// The quorum is not a majority of the officers, or more than all.
     #[error("a quorum of {quorum} is not a majority of {officers} officers")]
@@ -338,9 +338,9 @@ pub enum RosterFault {
         officers: usize,
     },
     /// Empty or zero-based range of protocol versions.
-    #[error("protocol versions are not a range from 1 up")]
+    #[error("invalid range of protocol versions: expected 1 <= min <= max")]
     ProtocolVersions,
-    /// The log that a hub writes lies outside its domain.
+    /// The origin of a hub's current log is outside the hub's domain.
     #[error("the newest log of `{domain}` has an origin outside this domain")]
     OriginOutsideDomain {
         /// The hub's domain.
@@ -362,7 +362,7 @@ pub enum RosterFault {
         group: crate::ids::GroupId,
         /// Bytes received.
         len: usize,
-        /// Bytes that one stanza per hub in standing and officer give.
+        /// The length implied by the number of hubs and officers.
         expected: usize,
     },
 }

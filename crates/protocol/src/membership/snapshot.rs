@@ -12,7 +12,7 @@ use crate::limits::ROSTER_GRACE_SECONDS;
 use crate::log::key_period::LogKeyPeriod;
 use crate::signing::LogKeys;
 
-/// Fewer countries than this make no Cross-Border Cyber Hub.
+/// A Cross-Border Cyber Hub needs at least this many countries.
 const COUNTRIES_MIN: usize = 3;
 
 /// A roster version whose chain and quorum have been verified. Only [`super::verify`] makes one.
@@ -27,7 +27,7 @@ pub struct VerifiedRoster {
     by_origin: BTreeMap<String, (usize, usize)>,
 }
 
-/// Where a roster stands in its life.
+/// The expiry status of a roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validity {
     /// In force.
@@ -76,7 +76,7 @@ impl VerifiedRoster {
         &self.body
     }
 
-    /// Body bytes and signatures, as they travel.
+    /// The encoded body and its signatures.
     pub fn signed(&self) -> &SignedRoster {
         &self.signed
     }
@@ -96,7 +96,7 @@ impl VerifiedRoster {
         self.consortium
     }
 
-    /// Where it stands in its life.
+    /// The expiry status at `now`.
     pub fn validity(&self, now: UnixSeconds) -> Validity {
         match now.0.checked_sub(self.body.expires.0) {
             None => Validity::Current,
@@ -105,7 +105,7 @@ impl VerifiedRoster {
         }
     }
 
-    /// All hubs in ascending hub id, removed ones among them.
+    /// All hubs, including removed ones, sorted by id.
     pub fn hubs(&self) -> &[HubEntry] {
         &self.body.hubs
     }
@@ -115,7 +115,7 @@ impl VerifiedRoster {
         self.body.hubs.iter().filter(|hub| hub.status == HubStatus::Active)
     }
 
-    /// A hub by id, whatever its standing.
+    /// Looks up a hub by id, regardless of its status.
     pub fn hub(&self, id: &HubId) -> Option<&HubEntry> {
         let index = self.body.hubs.binary_search_by_key(id, |hub| hub.id).ok()?;
         self.body.hubs.get(index)
@@ -146,7 +146,7 @@ impl VerifiedRoster {
         self.entry(*self.by_origin.get(origin)?)
     }
 
-    /// All logs with their hubs, by hub and generation, those of removed hubs among them.
+    /// All logs with their hubs, including removed hubs, sorted by hub and generation.
     pub fn logs(&self) -> impl Iterator<Item = (&HubEntry, &LogEntry)> {
         self.body.hubs.iter().flat_map(|hub| hub.logs.iter().map(move |log| (hub, log)))
     }
@@ -156,13 +156,13 @@ impl VerifiedRoster {
         self.log(log)?.1.keys_at(timestamp)
     }
 
-    /// The hub of a domain: the one in standing if there is any, else the last that had it.
+    /// Looks up a hub by domain, preferring a current member to a former one.
     pub fn hub_by_domain(&self, domain: &str) -> Option<&HubEntry> {
         let of_domain = || self.body.hubs.iter().filter(|hub| hub.domain == domain);
         of_domain().find(|hub| hub.status.in_standing()).or_else(|| of_domain().next_back())
     }
 
-    /// Hubs of a country in standing.
+    /// The active and suspended hubs of a country.
     pub fn hubs_in(&self, country: Country) -> impl Iterator<Item = &HubEntry> {
         self.body.hubs.iter().filter(move |hub| hub.country == country && hub.status.in_standing())
     }
@@ -202,7 +202,7 @@ impl VerifiedRoster {
         self.body.groups.iter().find(|group| group.id == *id)
     }
 
-    /// What people should be told about this valid roster.
+    /// Warnings for operators and officers about this roster.
     pub fn warnings(&self, now: UnixSeconds) -> Vec<RosterWarning> {
         let mut warnings = Vec::new();
         let mut countries = BTreeSet::new();
@@ -251,7 +251,7 @@ impl HubEntry {
     }
 }
 
-/// Why a typed name gives no hub.
+/// Why a name does not identify exactly one hub.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum FindHubError {

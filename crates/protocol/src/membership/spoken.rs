@@ -1,7 +1,7 @@
 //! The consortium id in digits, to be read over a telephone (`protocol-spec/05-membership.md` section 15).
 //!
-//! Sixteen groups of six digits. Each holds 16 bits and a check digit over its place and value, so that a group that was
-//! misheard or left out is named at once instead of the whole id being refused.
+//! Sixteen groups of six digits. Each encodes 16 bits and a check digit over its position and value, so that an error can point to
+//! the group that was misheard or omitted.
 
 use thiserror::Error;
 
@@ -30,8 +30,7 @@ pub fn spoken_groups(id: &ConsortiumId) -> Vec<String> {
     (1..).zip(values).map(|(place, value)| group(place, u16::from_be_bytes(*value))).collect()
 }
 
-/// A consortium id as people hand it over: hexadecimal in either case, or its digits. Spaces, line feeds and hyphens do not
-/// matter.
+/// Parses a consortium id from hexadecimal (either case) or digit groups, ignoring whitespace and hyphens.
 ///
 /// # Errors
 /// [`SpokenError`] names the group that is wrong.
@@ -62,7 +61,7 @@ fn group(place: usize, value: u16) -> String {
     format!("{digits}{check}")
 }
 
-/// Why a text is no consortium id.
+/// Why a consortium id cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum SpokenError {
     /// Neither hexadecimal nor digits.

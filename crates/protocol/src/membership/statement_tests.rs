@@ -1,4 +1,4 @@
-//! Suspensions, enrolment requests and approvals: every way of being wrong.
+//! Tests for invalid suspensions, enrolment requests and approvals.
 
 use sha2::{Digest, Sha256};
 
@@ -65,7 +65,7 @@ fn one_officer_suspends_for_48_hours_once_in_30_days() {
     suspensions.accept(accept(suspension(|body| body.role = OFFICERS[1].to_owned()))).unwrap();
 }
 
-/// The officer was wrong, or the hub is clean again: the same suspension is signed once more with an earlier end.
+/// An officer lifts a suspension by signing it again with an earlier end.
 #[test]
 fn of_one_suspension_the_earliest_end_counts_in_any_order() {
     let chain = chain();
@@ -80,14 +80,14 @@ fn of_one_suspension_the_earliest_end_counts_in_any_order() {
         assert_eq!(changed, [true, order[1] == &lifted]);
         assert!(suspensions.in_force(&hub, UnixSeconds(later.0 - 1)).is_some());
         assert!(suspensions.in_force(&hub, later).is_none());
-        // Hubs that know the later end have to hear of it.
+        // It must still be forwarded to hubs that know only the later end.
         assert!(suspensions.iter().all(|known| known.is_news(later)));
     }
     let at_once = suspension(|body| *body = body.clone().ending(UnixSeconds(0)));
     assert!(at_once.verify(&chain, later, &FakeVerifier).is_ok(), "an end before the beginning is none");
 }
 
-/// The officer's first file went astray. Hubs that heard only one of the two still agree in the end, and either can be lifted.
+/// An officer issues two suspensions. Hubs converge whichever they receive first, and either can be lifted.
 #[test]
 fn of_two_suspensions_by_one_officer_the_one_that_ends_first_counts() {
     let chain = chain();
@@ -111,7 +111,7 @@ fn of_two_suspensions_by_one_officer_the_one_that_ends_first_counts() {
     }
 }
 
-/// A thief with one officer's key states one suspension for each hub.
+/// An attacker with one officer's key tries to suspend every hub.
 #[test]
 fn one_officer_keeps_out_a_third_of_the_hubs_at_most() {
     let chain = chain();
@@ -126,7 +126,7 @@ fn one_officer_keeps_out_a_third_of_the_hubs_at_most() {
     assert!(suspensions.counting(9, UnixSeconds(NOW.0 + 48 * 3_600)).is_empty());
 }
 
-/// One twin puts other officers in place. Until the twins are resolved, the officers of their predecessor have the say.
+/// One conflicting roster replaces the officers. Until the conflict is resolved, the previous officers keep their authority.
 #[test]
 fn neither_twin_gives_or_takes_the_power_to_suspend() {
     let mut chain = chain();
@@ -262,7 +262,7 @@ fn a_request_must_be_new_to_the_roster() {
     check(&|body| with_manifest(body, |log| log.keys = at.logs[0].keys[0].keys.clone()), "log key");
 }
 
-/// What a roster's rules would refuse later is refused when the request is read.
+/// A request whose entry would make the roster invalid is rejected immediately.
 #[test]
 fn the_entry_that_a_request_asks_for_keeps_the_rules() {
     let refused = |change: &dyn Fn(&mut EnrolmentBody), fault: RosterFault| check_request(change, fault.into());
@@ -276,7 +276,7 @@ fn the_entry_that_a_request_asks_for_keeps_the_rules() {
         with_manifest(body, |log| log.keys.p384 = key);
     };
     refused(&log_key, RosterFault::Reused("p-384 key"));
-    // An officer's key is nobody else's, either.
+    // A hub cannot reuse an officer's key.
     let roster = chain().current();
     let mut body = enrolment_body(roster.consortium());
     body.tls_key = officer(OFFICERS[0]).keys.p384;
@@ -314,7 +314,7 @@ fn a_quorum_of_officers_admits_a_hub() {
     let body = next_body(&roster, |body| body.hubs.push(approved.to_hub_entry()));
     let next = verify_next(&roster, &sign(&body, &OFFICERS[..2]), NOW, &FakeVerifier).unwrap();
     assert!(next.is_active(&request.body().hub));
-    // The earlier date counts, and is told once it has come.
+    // The earliest vetting date applies, and causes a warning once reached.
     let due = RosterWarning::VettingDue(request.body().domain.clone());
     assert!(next.warnings(soon).contains(&due) && !next.warnings(UnixSeconds(soon.0 - 1)).contains(&due));
     // Single use: the same approved request does not fit the roster that admitted it.

@@ -1,6 +1,6 @@
 //! Succession: an enrolled hub asks for the next generation of its log (`protocol-spec/05-membership.md` section 12).
 //!
-//! The request shows that the hub has the keys; what makes the new log valid is the roster that lists it.
+//! The request only proves possession of the keys. The new log becomes valid when a roster lists it.
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
@@ -23,15 +23,15 @@ pub struct SuccessionRequest {
     /// Canonical bytes of the new log's [`LogManifest`].
     #[cbor(n(0), with = "minicbor::bytes")]
     pub manifest: Vec<u8>,
-    /// The hub's authentication key over [`SuccessionRequest::signing_bytes`].
+    /// Signature by the hub's authentication key over [`SuccessionRequest::signing_bytes`].
     #[n(1)]
     pub authentication: MlDsa65Signature,
-    /// Both new log keys over the same.
+    /// Signatures by both new log keys over the same bytes.
     #[n(2)]
     pub log: LogSignatures,
 }
 
-/// A request that fits a roster.
+/// A request for a new log generation that has been verified against a roster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckedSuccession {
     manifest: Canonical<LogManifest>,
@@ -125,22 +125,22 @@ pub enum SuccessionError {
     /// Not canonical.
     #[error("request for a next generation: {0}")]
     Codec(#[from] CodecError),
-    /// Another consortium's.
+    /// The request is for a different consortium.
     #[error("request of consortium {found}, not {expected}")]
     Consortium {
-        /// Ours.
+        /// The local consortium.
         expected: ConsortiumId,
-        /// Theirs.
+        /// The consortium in the request.
         found: ConsortiumId,
     },
     /// The roster does not list the hub, or only as removed.
-    #[error("hub {0} is not in standing")]
+    #[error("hub {0} is not a current member")]
     UnknownHub(HubId),
     /// It does not continue the log that the roster lists last for this hub.
     #[error("the new log does not continue the hub's current one")]
     Generation,
-    /// Older than 14 days, or dated after our clock.
-    #[error("the request is older than 14 days or dated after our clock")]
+    /// Older than 14 days, or dated in the future.
+    #[error("the request is older than 14 days or dated in the future")]
     Age,
     /// A signature over the request fails.
     #[error("possession of the {0} key is not proven")]

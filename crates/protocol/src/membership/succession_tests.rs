@@ -1,4 +1,4 @@
-//! One test per way for a request for a next generation to be wrong, and the roster that lists a good one.
+//! Tests for invalid and valid requests for a new log generation.
 
 use super::super::fixtures::*;
 use super::super::verify::{check_unsigned, verify_next};

@@ -1,4 +1,4 @@
-//! Suspension: one officer's statement that takes a hub's rights for at most 48 hours.
+//! Suspensions, with which a single officer revokes a hub's rights for at most 48 hours.
 
 use std::collections::BTreeMap;
 
@@ -15,29 +15,29 @@ use crate::ids::{ConsortiumId, HubId, RosterDigest, UnixSeconds};
 use crate::limits::{CLOCK_SKEW_SECONDS_MAX, STATEMENT_BYTES_MAX, SUSPENSION_INTERVAL_SECONDS, SUSPENSION_SECONDS_MAX};
 use crate::signing::{OfficerSignatures, SignatureVerifier};
 
-/// One officer can keep out one in so many active hubs at a time, and always one.
+/// One officer can suspend at most 1/N of the active hubs at a time, but always at least one.
 const SUSPENDED_SHARE: usize = 3;
 
-/// What the officer states.
+/// The signed content of a suspension.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SuspensionBody {
-    /// Where.
+    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// Roster that makes the signer an officer and the hub a member.
     #[n(1)]
     pub roster: RosterDigest,
-    /// Whom.
+    /// The suspended hub.
     #[n(2)]
     pub hub: HubId,
-    /// When it was stated; in force from then on.
+    /// The time of issue, when the suspension takes effect.
     #[n(3)]
     pub issued: UnixSeconds,
     /// End, exclusive.
     #[n(4)]
     pub until: UnixSeconds,
-    /// Why; no personal data.
+    /// The reason. Must not contain personal data.
     #[n(5)]
     pub reason: String,
     /// Role id of the officer.
@@ -45,23 +45,23 @@ pub struct SuspensionBody {
     pub role: String,
 }
 
-/// A suspension as it travels.
+/// A suspension with the officer's signature.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SignedSuspension {
     /// Canonical bytes of a [`SuspensionBody`].
     #[cbor(n(0), with = "minicbor::bytes")]
     pub body: Vec<u8>,
-    /// Both halves of the officer's signature.
+    /// The officer's ECDSA and ML-DSA signatures.
     #[n(1)]
     pub signatures: OfficerSignatures,
 }
 
-/// Digest of what keeps hubs out beside the roster in force: suspensions, in whatever order they are given, and with unresolved twins the
-/// hubs that they take out, ascending. Two hubs with the same know the same. `None` for nothing.
+/// A digest with which peers compare their known exclusions: `suspensions` (in any order) and the hubs deactivated by conflicting
+/// rosters (`taken_out`, sorted). `None` if there are neither.
 pub fn standing_digest(suspensions: &[SignedSuspension], taken_out: Option<&[HubId]>) -> Option<[u8; 32]> {
     let mut all: Vec<[u8; 32]> = suspensions.iter().map(|one| domain::STANDING.digest(&[&one.body])).collect();
-    // No suspension's body begins like this word.
+    // The prefix cannot collide with an encoded suspension.
     let twins =
         |hubs: &[HubId]| domain::STANDING.digest(&[b"twins", &hubs.iter().flat_map(|hub| hub.0).collect::<Vec<_>>()]);
     all.extend(taken_out.map(twins));
@@ -87,7 +87,7 @@ impl SuspensionBody {
         SignedSuspension { body: codec::encode(&self), signatures }
     }
 
-    /// The same suspension with an earlier end, for the same officer to sign: this is how it is lifted.
+    /// Returns a copy that ends at `now`. The same officer signs it to lift the suspension.
     pub fn ending(self, now: UnixSeconds) -> Self {
         let until = UnixSeconds(now.0.max(self.issued.0.saturating_add(1)).min(self.until.0));
         Self { until, ..self }
@@ -103,8 +103,8 @@ impl SignedSuspension {
         Ok(codec::decode(bytes, STATEMENT_BYTES_MAX)?)
     }
 
-    /// Verifies the statement as a hub does that is to act on it: an officer who was voted out since has no say, so the roster that counts
-    /// must list the same keys. While twins are unresolved that is the version before them: no twin gives or takes an officer's say.
+    /// Verifies a suspension for enforcement. The signer must also be an officer of the effective roster, so neither former
+    /// officers nor those added by a conflicting roster can suspend a hub.
     ///
     /// # Errors
     /// The first rule that is broken.
@@ -165,17 +165,17 @@ impl VerifiedSuspension {
         &self.body
     }
 
-    /// The statement as it travels.
+    /// The suspension with its signature.
     pub fn signed(&self) -> &SignedSuspension {
         &self.signed
     }
 
-    /// Whether a hub may still need it: one that knows only a later end would keep the suspended hub out until then.
+    /// Whether to keep forwarding this statement, because a peer may know only a version with a later end.
     pub fn is_news(&self, now: UnixSeconds) -> bool {
         now.0 < self.body.issued.0.saturating_add(SUSPENSION_SECONDS_MAX)
     }
 
-    /// Whether both are one suspension, perhaps with different ends.
+    /// Whether both statements describe the same suspension, ignoring the end time.
     fn is_same_as(&self, other: &Self) -> bool {
         let key = |one: &Self| (one.body.hub, one.body.issued);
         key(self) == key(other) && self.body.role == other.body.role
@@ -189,16 +189,16 @@ pub struct Suspensions {
 }
 
 impl Suspensions {
-    /// None yet.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes one in; returns whether that changed anything. Of an officer's statements about one hub within 30 days, the one that
-    /// ends first counts, of two with one end that with the lower body, in whatever order they arrive: hubs agree, and a lift always lifts.
+    /// Adds a suspension and returns whether the set changed. Among one officer's suspensions of a hub within 30 days, the earliest
+    /// end wins, with ties broken by encoding. Hubs therefore agree regardless of arrival order, and lifting always works.
     ///
     /// # Errors
-    /// [`SuspensionError::TooOften`] if this officer suspended this hub within 30 days before or after, until no later time.
+    /// [`SuspensionError::TooOften`] if the officer issued another suspension of this hub within 30 days that ends no later.
     pub fn accept(&mut self, suspension: VerifiedSuspension) -> Result<bool, SuspensionError> {
         let known = self.by_hub.entry(suspension.body.hub).or_default();
         let is_close = |other: &VerifiedSuspension| {
@@ -221,8 +221,8 @@ impl Suspensions {
         of_hub.filter(|body| now < body.until).max_by_key(|body| body.until)
     }
 
-    /// The suspensions in force at a moment, by hub. Of one officer's, only the first count: a stolen key must not stop a
-    /// whole consortium of so many active hubs.
+    /// The suspensions enforced at `now`. Each officer's are capped by the number of `active` hubs, so that one stolen key cannot
+    /// stop the consortium.
     pub fn counting(&self, active: usize, now: UnixSeconds) -> BTreeMap<HubId, &SuspensionBody> {
         let mut by_role: BTreeMap<&str, Vec<&SuspensionBody>> = BTreeMap::new();
         for body in self.iter().map(VerifiedSuspension::body).filter(|body| now < body.until) {
@@ -241,12 +241,12 @@ impl Suspensions {
         counting
     }
 
-    /// All of them, by hub.
+    /// All suspensions, sorted by hub.
     pub fn iter(&self) -> impl Iterator<Item = &VerifiedSuspension> {
         self.by_hub.values().flatten()
     }
 
-    /// Forgets those that do not count any more.
+    /// Keeps only the suspensions for which `keep` returns true.
     pub fn retain(&mut self, keep: impl Fn(&VerifiedSuspension) -> bool) {
         self.by_hub.values_mut().for_each(|known| known.retain(&keep));
         self.by_hub.retain(|_, known| !known.is_empty());
@@ -264,28 +264,28 @@ pub enum SuspensionError {
     /// Not canonical.
     #[error("suspension: {0}")]
     Codec(#[from] CodecError),
-    /// Another consortium's.
+    /// The suspension is for a different consortium.
     #[error("suspension of another consortium")]
     Consortium,
     /// It names a roster that we do not hold.
     #[error("suspension names unknown roster {0}")]
     UnknownRoster(RosterDigest),
-    /// It names no hub of that roster.
+    /// The hub is not in the referenced roster.
     #[error("suspension names unknown hub {0}")]
     UnknownHub(HubId),
-    /// Not longer than 0, or longer than 48 hours.
+    /// The duration is zero or exceeds 48 hours.
     #[error("suspension does not end within 48 hours after its issue")]
     Term,
-    /// Dated after our clock.
-    #[error("suspension is dated after our clock")]
+    /// Dated in the future.
+    #[error("suspension is dated in the future")]
     FromTheFuture,
     /// Reason missing or not well-formed.
-    #[error("suspension gives no well-formed reason")]
+    #[error("the suspension's reason is missing or invalid")]
     Reason,
-    /// Signed by no officer.
+    /// The signer is not an officer.
     #[error("`{0}` is not an officer")]
     UnknownOfficer(String),
-    /// One or both halves fail.
+    /// The ECDSA or ML-DSA signature is invalid.
     #[error("signature of `{0}` does not verify")]
     BadSignature(String),
     /// Twice in 30 days.

@@ -23,7 +23,7 @@ pub fn is_name(text: &str) -> bool {
     !text.is_empty() && text.len() <= NAME_BYTES_MAX && text.trim() == text && !text.chars().any(char::is_control)
 }
 
-/// Free text of an officer: as a name, longer.
+/// An officer's free text: like [`is_name`], with a higher length limit.
 pub fn is_reason(text: &str) -> bool {
     !text.is_empty() && text.len() <= REASON_BYTES_MAX && text.trim() == text && !text.chars().any(char::is_control)
 }

@@ -1,5 +1,4 @@
-//! Twins: several rosters of one version, each signed by a quorum. They prove that officers' keys were misused, or that officers made
-//! a grave mistake.
+//! Conflicting rosters: different rosters with the same version, each signed by a quorum. They prove key misuse or a mistake.
 
 use std::sync::Arc;
 
@@ -10,19 +9,19 @@ use super::roster::SignedRoster;
 use super::snapshot::VerifiedRoster;
 use crate::ids::RosterDigest;
 
-/// Rosters of one version that are held. The first two stay: they are what was acted upon. Of the others the newest do, and whoever passes
-/// a resolution on sends its twins right before it: so both are among them, however many thieves have signed.
+/// Maximum number of rosters stored per version: the first two, which were acted on, and the most recent others. A resolution is
+/// always sent right after its two predecessors, so both are present however many rosters an attacker signs.
 const HELD_MAX: usize = 6;
 const ACTED_UPON: usize = 2;
 
-/// Proof that the officers signed two rosters of one version: both bodies, both quorums. Whoever has the chain up to there can check it.
+/// Proof that officers signed two different rosters with the same version. Anyone with the preceding chain can verify it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct TwinEvidence {
-    /// The twin with the lower digest.
+    /// The roster with the lower digest.
     #[n(0)]
     pub first: SignedRoster,
-    /// The other.
+    /// The roster with the higher digest.
     #[n(1)]
     pub second: SignedRoster,
 }
@@ -37,7 +36,7 @@ impl TwinEvidence {
     }
 }
 
-/// The rosters of one version: one, or twins.
+/// The rosters of one version in order of acceptance. There are several only in a conflict.
 #[derive(Clone, Debug)]
 pub(super) struct Siblings {
     first: Arc<VerifiedRoster>,
@@ -49,12 +48,10 @@ impl Siblings {
         Self { first, others: Vec::new() }
     }
 
-    /// The one that was accepted first.
     pub(super) fn first(&self) -> &Arc<VerifiedRoster> {
         &self.first
     }
 
-    /// All, in the order in which they were accepted.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<VerifiedRoster>> {
         std::iter::once(&self.first).chain(&self.others)
     }
@@ -67,12 +64,12 @@ impl Siblings {
         self.iter().any(|roster| roster.digest() == *digest)
     }
 
-    /// Whether one of them names that version as a predecessor.
+    /// Whether any of these rosters lists `digest` as a predecessor.
     pub(super) fn name(&self, digest: &RosterDigest) -> bool {
         self.iter().any(|roster| roster.body().predecessors.contains(digest))
     }
 
-    /// Takes a twin in. What a later version names stays, and so does a rescue: without it the old quorum could go on.
+    /// Adds a conflicting roster. Never evicts a predecessor of a later version, or a rescue, which locks out the old quorum.
     pub(super) fn add(&mut self, twin: Arc<VerifiedRoster>, is_named: impl Fn(&RosterDigest) -> bool) {
         if self.others.len() + 1 >= HELD_MAX {
             let can_go = |roster: &Arc<VerifiedRoster>| !is_named(&roster.digest()) && roster.signed().rescue.is_none();
@@ -85,7 +82,7 @@ impl Siblings {
         self.others.push(twin);
     }
 
-    /// Forgets all but those with these digests, which are held.
+    /// Keeps only the rosters with these digests, if any is present.
     pub(super) fn keep(&mut self, named: &[RosterDigest]) {
         let mut kept = self.iter().filter(|roster| named.contains(&roster.digest())).cloned();
         if let Some(first) = kept.next() {
@@ -93,7 +90,7 @@ impl Siblings {
         }
     }
 
-    /// Puts the same roster in place of itself, with a stronger proof.
+    /// Replaces a stored roster with the same roster under a stronger proof.
     pub(super) fn replace(&mut self, proven: &Arc<VerifiedRoster>) {
         let all = std::iter::once(&mut self.first).chain(&mut self.others);
         all.filter(|roster| roster.digest() == proven.digest()).for_each(|roster| *roster = Arc::clone(proven));

@@ -1,4 +1,4 @@
-//! What thieves with a quorum of officers' keys, or officers who made a mistake, can sign, and how the others go on.
+//! Tests for conflicting rosters, caused by stolen keys or mistakes, and their resolution.
 
 use super::super::chain::{Accepted, RosterChain, RosterFile};
 use super::super::fixtures::*;
@@ -21,7 +21,7 @@ fn chain() -> RosterChain {
 
 fn accept(chain: &mut RosterChain, signed: &SignedRoster) -> Result<Accepted, RosterError> {
     let accepted = chain.accept(signed, NOW, &FakeVerifier);
-    // Whatever is held can be read again: it lies on disk in this form.
+    // The chain must survive a round trip through its on-disk format.
     let file = RosterFile::from_bytes(&chain.to_file().to_bytes()).unwrap();
     let reread = RosterChain::verify_file(&founding().consortium(), &file, NOW, &FakeVerifier).unwrap();
     assert_eq!(reread.to_file(), chain.to_file());
@@ -37,7 +37,7 @@ fn successor(chain: &RosterChain, change: impl FnOnce(&mut RosterBody)) -> Signe
     sign(&next_body(&chain.effective(), change), &OFFICERS[..2])
 }
 
-/// A version of that policy: twins differ in something.
+/// Sets the policy digest, to make otherwise equal rosters differ.
 fn policy(number: u8) -> impl Fn(&mut RosterBody) {
     move |body| body.policy = Some(PolicyDigest([number; 32]))
 }
@@ -50,7 +50,7 @@ fn digest(signed: &SignedRoster) -> RosterDigest {
     roster_digest(&signed.body)
 }
 
-/// A version that names two twins and continues `before`.
+/// A roster that resolves two conflicting rosters and continues `before`.
 fn resolution(
     before: &VerifiedRoster,
     twins: [&SignedRoster; 2],
@@ -80,7 +80,7 @@ fn twins_are_evidence_and_give_nobody_anything() {
     assert_eq!(chain.settled().unwrap_err(), RosterError::UnresolvedTwin(RosterVersion(2)));
     assert!(matches!(accept(&mut chain, &a), Ok(Accepted::Known)));
 
-    // The successor of one of them would let whoever made them carry on.
+    // Following only one of the conflicting rosters would let an attacker carry on.
     let onwards = sign(&next_body(&chain.current(), |_| {}), &OFFICERS[..2]);
     assert_eq!(accept(&mut chain, &onwards).unwrap_err(), RosterError::UnresolvedTwin(RosterVersion(2)));
 
@@ -91,7 +91,7 @@ fn twins_are_evidence_and_give_nobody_anything() {
     assert_eq!(generations.verify(&chain, NOW, &FakeVerifier), Err(RosterError::Predecessor));
 }
 
-/// The old officers are voted out; with a made-up second digest they would come back.
+/// Replaced officers must not regain control by resolving an invented conflict.
 #[test]
 fn a_resolution_is_refused_while_its_twins_are_not_both_held() {
     let mut chain = chain();
@@ -114,7 +114,7 @@ fn a_resolution_is_refused_while_its_twins_are_not_both_held() {
     assert!(chain.settled().is_ok());
 }
 
-/// One twin removes a hub, the other admits one and changes keys: the draft doubts the loss and leaves out the rest.
+/// One roster removes a hub; the other adds a hub and changes keys. The draft suspends the first hub and ignores the rest.
 #[test]
 fn officers_go_on_from_the_version_before_the_twins() {
     let mut chain = chain();
@@ -136,7 +136,7 @@ fn officers_go_on_from_the_version_before_the_twins() {
     assert_eq!(chain.settled().unwrap().version(), RosterVersion(3));
 }
 
-/// Thieves want nobody to be able to follow both of their twins. A hub removed by one of them may also come back.
+/// Rosters crafted to be mutually incompatible can still be resolved, and a hub that one of them removed may return.
 #[test]
 fn twins_made_to_contradict_each_other_are_resolved() {
     let mut chain = chain();
@@ -155,7 +155,7 @@ fn twins_made_to_contradict_each_other_are_resolved() {
     assert!(chain.settled().unwrap().is_active(&REMOVED));
 }
 
-/// Hubs that hold different pairs of three twins, or have seen many more, all follow the one resolution.
+/// Hubs accept the same resolution whichever subset of the conflicting rosters they have seen.
 #[test]
 fn any_two_of_many_twins_lead_to_the_same_resolution() {
     let before = chain().current();
@@ -168,7 +168,7 @@ fn any_two_of_many_twins_lead_to_the_same_resolution() {
     for seen in seen {
         let mut chain = chain();
         accept_all(&mut chain, &seen);
-        // From a hub that has seen just as many.
+        // Sync from a hub that has also seen all conflicting rosters.
         let mut sender = self::chain();
         twins.iter().chain([&end]).for_each(|signed| drop(accept(&mut sender, signed)));
         accept_all(&mut chain, &sender.to_file().rosters.iter().skip(2).collect::<Vec<_>>());
@@ -180,7 +180,7 @@ fn any_two_of_many_twins_lead_to_the_same_resolution() {
     }
 }
 
-/// Thieves answer a resolution with another one, of the same or of other twins. It is a twin in its turn.
+/// Attackers sign a competing resolution, which creates a new conflict.
 #[test]
 fn rival_resolutions_are_twins_and_are_resolved_by_the_next_version() {
     let before = chain().current();
@@ -203,7 +203,7 @@ fn rival_resolutions_are_twins_and_are_resolved_by_the_next_version() {
     }
 }
 
-/// What counted is what was in force: neither twins nor a rival resolution ever were.
+/// Neither conflicting rosters nor competing resolutions appear among the rosters that were in force.
 #[test]
 fn twins_that_were_set_aside_were_never_in_force() {
     let before = chain().current();
@@ -245,7 +245,7 @@ fn a_late_twin_of_an_older_version_is_evidence_and_changes_nothing() {
 mod slow {
     use super::*;
 
-    /// Whoever holds more could not read it again after a restart.
+    /// A chain beyond the file limits could not be loaded after a restart.
     #[test]
     fn a_chain_takes_no_more_than_a_file_does() {
         let mut chain = chain();

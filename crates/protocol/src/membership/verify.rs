@@ -61,28 +61,26 @@ pub fn check_unsigned(prev: &VerifiedRoster, body: &[u8], now: UnixSeconds) -> R
     Ok(body)
 }
 
-/// Where a version stands in its chain.
+/// The position that a roster must occupy in the chain.
 #[derive(Clone, Debug)]
 pub(super) struct Place<'a> {
-    /// What was in force before it: what it continues, and whose officers sign it.
+    /// The roster previously in force, whose officers must sign.
     before: &'a VerifiedRoster,
-    /// What it names, ascending: that version, or two twins that came after it.
+    /// The expected predecessor digests, sorted: that of `before`, or those of two conflicting rosters.
     predecessors: Vec<RosterDigest>,
-    /// Its number.
     version: RosterVersion,
-    /// A twin is a rescue: the old quorum is lost or stolen, and cannot set it aside.
+    /// One of the conflicting rosters is a rescue, so the old quorum cannot resolve the conflict.
     needs_rescue: bool,
 }
 
 impl<'a> Place<'a> {
-    /// Right after a version.
     pub(super) fn after(prev: &'a VerifiedRoster) -> Self {
         let version = RosterVersion(prev.version().0.saturating_add(1));
         Self { before: prev, predecessors: vec![prev.digest()], version, needs_rescue: false }
     }
 
-    /// After twins of a version. Neither was in force: what follows continues the version `before` them, so that nothing that thieves put
-    /// into a twin binds the officers or keeps them from going on.
+    /// The position after a conflict. It continues `before`, so that nothing in a conflicting roster can bind or block the
+    /// officers.
     pub(super) fn after_twins(
         before: &'a VerifiedRoster,
         version: RosterVersion,
@@ -93,7 +91,6 @@ impl<'a> Place<'a> {
         Self { before, predecessors: twins.to_vec(), version, needs_rescue }
     }
 
-    /// The number of the version that stands here.
     pub(super) fn version(&self) -> RosterVersion {
         self.version
     }
@@ -119,8 +116,8 @@ impl<'a> Place<'a> {
     }
 }
 
-/// A hub whose new log keys take over at a moment that has passed, with that moment. Its checkpoints since then count for nothing
-/// until it hears of the version; those who sign should know.
+/// Finds a hub whose log key changeover is already in the past, so that signers can be warned. The hub's checkpoints since that
+/// time are invalid until it receives the new roster.
 pub fn passed_changeover(old: &RosterBody, new: &RosterBody, now: UnixSeconds) -> Option<(HubId, UnixSeconds)> {
     new.hubs.iter().flat_map(|hub| hub.logs.iter().map(move |log| (hub.id, log))).find_map(|(hub, log)| {
         let known = old.hubs.iter().flat_map(|hub| &hub.logs).find(|known| known.id == log.id)?;
@@ -129,7 +126,7 @@ pub fn passed_changeover(old: &RosterBody, new: &RosterBody, now: UnixSeconds) -
     })
 }
 
-/// Verifies a version where it stands.
+/// Verifies a roster and its signatures for the given position in the chain.
 pub(super) fn verify_in(
     place: &Place<'_>,
     body: RosterBody,
@@ -156,7 +153,7 @@ pub(super) fn verify_in(
     Ok(VerifiedRoster::new(body, signed.clone(), digest, before.consortium()))
 }
 
-/// What may not change from one version to the next. Officers, quorum, policy, suites and the like may.
+/// Checks the fields that must not change between versions.
 fn check_succession(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     if new.nonce != old.nonce {
         return Err(RosterError::Changed("nonce"));
@@ -184,7 +181,7 @@ fn check_succession(old: &RosterBody, new: &RosterBody) -> Result<(), RosterErro
     Ok(())
 }
 
-/// Logs and their past keys stay.
+/// Checks that no log or past log key is changed or removed.
 fn check_logs(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     for hub in &old.hubs {
         let logs = new.hubs.iter().find(|next| next.id == hub.id).map_or(&[][..], |next| &next.logs);
@@ -196,8 +193,8 @@ fn check_logs(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     Ok(())
 }
 
-/// Log keys of the past stay: a period may only gain its end, and new periods follow. The end is not before the version
-/// that still showed the period open: checkpoints of that time were rightly signed with its keys.
+/// Whether `new` only closes the open key period or appends periods. The period must not end before `old_issued`, which would
+/// invalidate checkpoints that were correctly signed.
 fn continues(old: &LogEntry, new: &LogEntry, old_issued: UnixSeconds) -> bool {
     let same_end = |new: Option<UnixSeconds>, old: Option<UnixSeconds>| match old {
         Some(_) => new == old,
@@ -212,8 +209,7 @@ fn continues(old: &LogEntry, new: &LogEntry, old_issued: UnixSeconds) -> bool {
         && new.keys.iter().zip(&old.keys).all(same_period)
 }
 
-/// At least `needed` distinct officers, no stranger, no signature that fails: a body with one bad signature is refused
-/// whole, so that every holder of the digest holds the same proof.
+/// Requires valid signatures from at least `needed` distinct officers. Any unknown signer or bad signature rejects the roster.
 fn check_quorum(
     signed: &SignedRoster,
     message: &[u8],
@@ -247,41 +243,41 @@ pub enum RosterError {
     /// Not canonical.
     #[error("roster: {0}")]
     Codec(#[from] CodecError),
-    /// The body breaks a rule by itself.
+    /// The roster body is invalid.
     #[error(transparent)]
     Fault(#[from] RosterFault),
-    /// What stands in for a lost quorum does not do.
+    /// The rescue proof is invalid.
     #[error(transparent)]
     Rescue(#[from] RescueError),
-    /// Another version than the next.
-    #[error("roster version {found} where {expected} is next")]
+    /// The version number is not the next one.
+    #[error("unexpected roster version {found}: expected {expected}")]
     Version {
         /// The next version.
         expected: RosterVersion,
         /// The version offered.
         found: RosterVersion,
     },
-    /// Another consortium's.
+    /// The roster belongs to a different consortium.
     #[error("roster of consortium {found}, not {expected}")]
     Consortium {
-        /// Ours.
+        /// The local consortium.
         expected: ConsortiumId,
-        /// Theirs.
+        /// The consortium in the roster.
         found: ConsortiumId,
     },
-    /// It does not continue the version that we hold.
+    /// The roster does not follow an accepted version.
     #[error("roster does not name the accepted version as its predecessor")]
     Predecessor,
-    /// Issued after our clock.
-    #[error("roster is issued at {issued}, after our clock ({now})")]
+    /// The time of issue is in the future.
+    #[error("roster is dated in the future: issued at {issued}, but the time is {now}")]
     FromTheFuture {
         /// Time of issue.
         issued: UnixSeconds,
         /// Our clock.
         now: UnixSeconds,
     },
-    /// Something that must stay was changed.
-    #[error("roster changes what must stay: {0}")]
+    /// An immutable field was changed.
+    #[error("roster makes a forbidden change: {0}")]
     Changed(&'static str),
     /// A hub of the predecessor is missing; removed hubs stay listed so that their logs verify.
     #[error("hub {0} of the predecessor is missing")]
@@ -301,22 +297,22 @@ pub enum RosterError {
         needed: usize,
     },
     /// Signatures repeat a role or are out of order.
-    #[error("signatures do not strictly ascend by role")]
+    #[error("signatures are not sorted by role, or contain duplicates")]
     SignatureOrder,
     /// Signed by a role that the predecessor does not list.
     #[error("`{0}` is not an officer of the predecessor")]
     UnknownOfficer(String),
-    /// One or both halves fail.
+    /// The ECDSA or ML-DSA signature is invalid.
     #[error("signature of `{0}` does not verify")]
     BadSignature(String),
-    /// It continues one of two twins; only a version that names both may follow.
-    #[error("version {0} has a twin; only a version that names both may follow")]
+    /// The version has conflicting rosters, so its successor must list both as predecessors.
+    #[error("version {0} has conflicting rosters; the next version must list both as predecessors")]
     UnresolvedTwin(RosterVersion),
     /// The chain has as many versions or bytes as a file may have.
-    #[error("the chain of rosters has no room for another one")]
+    #[error("the roster chain has reached its size limit")]
     ChainFull,
-    /// The old quorum cannot set a rescue aside.
-    #[error("one of the twins is a rescue, so only a rescue resolves them")]
+    /// The old quorum cannot override a rescue.
+    #[error("one of the conflicting rosters is a rescue, so only another rescue can resolve the conflict")]
     RescueNeeded,
 }
 

@@ -16,7 +16,7 @@ fn refuse(prev: &VerifiedRoster, signed: &SignedRoster) -> RosterError {
     verify_next(prev, signed, NOW, &FakeVerifier).unwrap_err()
 }
 
-/// A change to a good successor that must be refused with the given fault.
+/// Asserts that applying `change` to a valid successor causes the expected error.
 fn refuse_change(prev: &VerifiedRoster, change: impl FnOnce(&mut RosterBody), expected: impl Into<RosterError>) {
     assert_eq!(refuse(prev, &sign(&next_body(prev, change), &OFFICERS[..2])), expected.into());
 }
@@ -272,7 +272,7 @@ fn log_keys_rotate_by_ending_one_period() {
     let log = LogId([1; 32]);
     assert_eq!(next.log_keys(&log, NOW), prev.log_keys(&log, NOW));
     assert_ne!(next.log_keys(&log, change), prev.log_keys(&log, change));
-    // Ending the period before the version that shows it open would disown checkpoints that were in order.
+    // Ending the key period before the previous roster was issued would invalidate correct checkpoints.
     let dated = next_body(&next, |body| {
         body.issued = UnixSeconds(NOW.0 + 200);
         body.expires = UnixSeconds(NOW.0 + 86_400);

@@ -16,7 +16,7 @@ const CERTIFICATES_MAX: usize = 4;
 /// HPKE encapsulation and tag, and the CBOR around them.
 const OVERHEAD_BYTES_MAX: usize = 4 << 10;
 
-/// What is inside.
+/// The decrypted content of a welcome bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct WelcomeContent {
@@ -41,10 +41,10 @@ pub struct CertificateDer(
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Welcome {
-    /// Where.
+    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
-    /// For whom.
+    /// The recipient.
     #[n(1)]
     pub hub: HubId,
     /// Key that it is encrypted to.

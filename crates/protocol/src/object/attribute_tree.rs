@@ -19,7 +19,7 @@ use crate::object::units::Units;
 /// From this many leaves on, a second thread hashes the padding while the first hashes the units.
 const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;
 
-/// Measures what is written, and keeps it if it is little.
+/// A writer that counts bytes and buffers them up to `KEPT_BYTES_MAX`.
 #[derive(Default)]
 pub(super) struct Measured {
     pub(super) len: u64,
@@ -33,7 +33,7 @@ pub struct AttributeTree<'a> {
     pub(super) seed: AttributeSeed,
     pub(super) salts: Salts,
     pub(super) layout: Layout,
-    /// The largest subtrees without any unit, which are the same in every view: padding is half of a tree or more.
+    /// The hashes of the padding and system subtrees. Cached, because they are large and the same in every view.
     frame: Vec<Node>,
     root: ObjectRoot,
     /// The encoded full view, which the owner's copy and every unrestricted audience share.
@@ -44,7 +44,7 @@ impl<'a> AttributeTree<'a> {
     /// Commits to an object under a fresh seed.
     ///
     /// # Errors
-    /// An [`ObjectError`] for an object beyond its limits or with two attributes at one place.
+    /// An [`ObjectError`] if the object exceeds a limit or has duplicate paths.
     pub fn build(object: &'a CtiObject, seed: AttributeSeed) -> Result<Self, ObjectError> {
         Self::from_units(&object.units, object.native_digest, seed)
     }
@@ -84,8 +84,8 @@ impl<'a> AttributeTree<'a> {
         is_it && self.layout.regions.iter().all(|region| share.marking.at_least_as_strict_as(&region.marking))
     }
 
-    /// Hashes of the largest subtrees without a disclosed leaf, from left to right. `shown` tells of each unit, and then of each of its
-    /// attributes, whether it is disclosed.
+    /// Hashes of the maximal hidden subtrees, left to right. `shown` has one flag per unit, followed by one per attribute of that
+    /// unit.
     pub(super) fn hidden(&self, shown: &[bool]) -> Vec<NodeHash> {
         let mut shown = shown.iter();
         let hidden =
@@ -94,10 +94,10 @@ impl<'a> AttributeTree<'a> {
     }
 }
 
-/// Hashes the leaves of the units and attributes that are wanted; asks in document order.
+/// Hashes the unit and attribute leaves selected by `is_wanted`, which is called in document order.
 fn unit_nodes(units: &Units, layout: &Layout, salts: &Salts, is_wanted: &mut dyn FnMut() -> bool) -> Vec<Node> {
     let mut hasher = LeafHasher::default();
-    // Units of one region come in the order of its leaves, those of different regions mixed.
+    // Units of different regions are interleaved, but each region's units arrive in leaf order.
     let mut regions: Vec<(Subtrees, u64)> =
         layout.regions.iter().map(|region| (Subtrees::default(), region.start)).collect();
     for (unit, number) in units.iter().zip(&layout.of_units) {
@@ -120,7 +120,7 @@ fn unit_nodes(units: &Units, layout: &Layout, salts: &Salts, is_wanted: &mut dyn
     regions.into_iter().flat_map(|(nodes, _)| nodes.into_nodes()).collect()
 }
 
-/// Joins the nodes of units with those around them, as far as both children of a parent are known.
+/// Merges the unit nodes with the padding and system nodes into maximal complete subtrees.
 fn join(mut nodes: Vec<Node>, frame: &[Node]) -> Subtrees {
     nodes.extend(frame);
     nodes.sort_unstable_by_key(Node::start);
@@ -129,7 +129,7 @@ fn join(mut nodes: Vec<Node>, frame: &[Node]) -> Subtrees {
     all
 }
 
-/// Joins the system leaves and all padding.
+/// Hashes the system leaves and all padding.
 fn frame(layout: &Layout, salts: &Salts, native_digest: &[u8; 32]) -> Vec<Node> {
     let mut hasher = LeafHasher::default();
     let mut nodes = Subtrees::default();
@@ -158,7 +158,7 @@ fn unit_leaf<'a>(unit: &'a Unit, marking: &'a [u8]) -> LeafContent<'a> {
 }
 
 impl PublishedObject {
-    /// What an object and the tree over it say.
+    /// Collects the fields from an object and its attribute tree.
     pub fn new(object: &CtiObject, tree: &AttributeTree<'_>) -> Self {
         Self {
             uuid: object.uuid,

@@ -1,4 +1,4 @@
-//! Coarser forms of sensitive values: a network for an address, a domain for a mailbox, a day for a moment.
+//! Coarser (generalised) forms of sensitive values, such as the network of an IP address or the day of a time stamp.
 //!
 //! The originator commits them as attributes beside the value, so that a copy that lacks the value and shows a coarser
 //! form still verifies. Most are pure functions of the value's token; two need a table of networks and one a key that only
@@ -34,9 +34,9 @@ impl CoarserForm {
         }
     }
 
-    /// The form of a value, both as JSON tokens; `None` for a value of another kind, and for forms that need a table or a key.
+    /// Generalises a JSON token. Returns `None` if this form does not apply to the value, or needs a look-up table or key.
     ///
-    /// A value that is as coarse already is its own coarser form.
+    /// A value that is already coarse enough is returned unchanged.
     pub fn of(self, value: &str) -> Option<String> {
         let text = plain_text(value)?;
         let coarser = match self {
@@ -49,7 +49,7 @@ impl CoarserForm {
         coarser.map(|coarser| format!("\"{coarser}\""))
     }
 
-    /// Whether a token can be this form of a value. What a table or a key gave is the originator's word: only its shape is checked.
+    /// Whether `coarser` is this form of `value`. For forms that need a table or key, only the syntax can be checked.
     pub fn fits(self, value: &str, coarser: &str) -> bool {
         match self {
             Self::AutonomousSystem => address_of(value).is_some() && is_as_number(coarser),
@@ -76,8 +76,7 @@ pub fn address_of(value: &str) -> Option<IpAddr> {
     without_port(&text).parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
-/// Whether coarser forms stand directly after their value, ascending, and fit it. `value_needed` tells a complete copy, in
-/// which every value must be there, from a redacted one.
+/// Whether each coarser form directly follows its value, in ascending order, and matches it.
 pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
     let mut value: Option<&Attribute> = None;
     let mut before: Option<(&[PathStep], CoarserForm)> = None;
@@ -100,21 +99,21 @@ pub(crate) fn are_consistent(unit: &Unit, value_needed: ValueNeeded) -> bool {
     })
 }
 
-/// Whether a coarser form may stand without its value.
+/// Whether a coarser form must be accompanied by its original value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ValueNeeded {
-    /// In a redacted copy.
+    /// A redacted copy may omit the value.
     No,
-    /// In a complete one.
+    /// A full copy must include the value.
     Yes,
 }
 
-/// Prefix lengths that are left of an address; 6to4 addresses (RFC 3056) carry an IPv4 address from bit 16 on.
+/// Prefix lengths of generalised addresses. 6to4 addresses (RFC 3056) embed an IPv4 address from bit 16 on.
 const IPV4_BITS: u8 = 24;
 const IPV6_BITS: u8 = 48;
 const SIX_TO_FOUR_BITS: u8 = 16 + IPV4_BITS;
 
-/// The text of a string token. The only escape that the kinds of value concerned can need is that of the slash.
+/// Unquotes a JSON string. Supports only the escape `\/`, because these kinds of value need no other.
 fn plain_text(token: &str) -> Option<String> {
     let text = token.strip_prefix('"')?.strip_suffix('"')?.replace("\\/", "/");
     (!text.contains(['\\', '"'])).then_some(text)
@@ -132,7 +131,7 @@ fn network(text: &str) -> Option<String> {
         IpAddr::V6(v6) if v6.segments().first() == Some(&0x2002) => (128, SIX_TO_FOUR_BITS),
         IpAddr::V6(_) => (128, IPV6_BITS),
     };
-    // A length counts bits of the address as it was written.
+    // The prefix length of an IPv4-mapped address does not apply to its canonical IPv4 form.
     if length.is_some_and(|length| length > bits || written != address) {
         return None;
     }
@@ -155,16 +154,16 @@ fn without_port(text: &str) -> &str {
 fn mail_domain(text: &str) -> Option<String> {
     let (mailbox, domain) = text.rsplit_once('@')?;
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
-    // The last label has a letter, or it is an address.
+    // Require a letter in the last label, to exclude IP addresses.
     let top = domain.rsplit('.').next().filter(|top| top.contains(|c: char| c.is_ascii_alphabetic()));
     let is_name =
         top.is_some_and(|top| top != domain) && domain.chars().all(allowed) && !domain.split('.').any(str::is_empty);
-    // `a@b@c.example` would leave a mailbox behind; `https://evil.example/?to=a@b.example` names two domains.
+    // Reject text that is more than one e-mail address, such as `a@b@c.example` or `https://evil.example/?to=a@b.example`.
     let is_mailbox = |c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '%' | '+' | '\'' | '-');
     (is_name && !mailbox.is_empty() && mailbox.chars().all(is_mailbox)).then(|| domain.to_ascii_lowercase())
 }
 
-/// Day, hour and zone of an RFC 3339 moment, as they are written.
+/// Splits an RFC 3339 time stamp into date, hour and zone.
 fn moment(text: &str) -> Option<(&str, &str, &str)> {
     let (day, time) = text.split_once('T')?;
     let (hour, rest) = time.split_once(':')?;

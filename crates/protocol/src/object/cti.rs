@@ -1,4 +1,4 @@
-//! The CTI object: what any format becomes before policy sees it.
+//! The format-independent representation of a threat intelligence (CTI) object, on which policy operates.
 
 use minicbor::{Decode, Encode};
 
@@ -26,7 +26,7 @@ pub enum ObjectKind {
 /// An object of any format, parsed by its owner: what policy decides on and the attribute tree commits to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CtiObject {
-    /// Identity together with the origin's log.
+    /// Identifies the object, together with the origin's log.
     pub uuid: ObjectUuid,
     /// Ascending per origin (MISP: the event's `timestamp`).
     pub version: ObjectVersion,
@@ -34,27 +34,27 @@ pub struct CtiObject {
     pub media_type: String,
     /// What sort of information it is.
     pub kind: ObjectKind,
-    /// Who made it, in the format's words: the UUID of a MISP organisation, a STIX identity, a CSAF publisher's namespace, the
-    /// name of an IntelMQ feed. Defaults for unlabelled content are agreed by source.
+    /// The producer: a MISP organisation UUID, STIX identity, CSAF publisher namespace or IntelMQ feed name. Selects the default
+    /// TLP.
     pub source: Option<String>,
     /// Marking of the container itself.
     pub marking: Marking,
     /// Units in document order; the first is the container.
     pub units: Units,
-    /// SHA-256 with the NATIVE domain over the native bytes, which stay at home.
+    /// SHA-256 of the original document under the NATIVE domain. The document itself never leaves the hub.
     pub native_digest: [u8; 32],
 }
 
 impl CtiObject {
-    /// A marking that allows no more than any unit's.
+    /// The strictest combination of the object's and all units' markings.
     pub fn strictest_marking(&self) -> Marking {
         self.units.markings().fold(self.marking.clone(), |all, marking| all.merge(marking))
     }
 
-    /// Gives every unit whose TLP nobody stated the one that was agreed for the source. CLEAR cannot be agreed.
+    /// Applies the source's agreed default TLP to all unlabelled units. TLP:CLEAR is ignored.
     ///
-    /// Before the object is planned and committed to: both have to see the same markings. What is not known to be from a source has no
-    /// agreed TLP, so that nobody's copy of somebody else's object gets a wider one.
+    /// Call this before planning and before building the tree, so that both see the same markings. It does nothing without a
+    /// `source`, so that a copy of another hub's object never gets a wider TLP.
     pub fn default_tlp(&mut self, agreed: Tlp) {
         if self.source.is_none() {
             return;

@@ -1,8 +1,8 @@
-//! Where the units of an object stand in its attribute tree.
+//! The positions of an object's units in its attribute tree.
 //!
-//! Leaves 0 and 1 are the system region (native digest, document order). Every distinct marking has one region: a whole
-//! subtree of 2^k leaves, so that a copy without this marking shows one hash and learns nothing but 2^k. Regions stand
-//! by ascending size, then by first appearance, each at the next multiple of its size.
+//! Leaves 0 and 1 are the system region (native digest, document order). Each distinct marking has one region, a subtree of 2^k
+//! leaves, so a copy without that marking reveals only one hash and k. Regions are sorted by size, then by first appearance, and
+//! aligned to their size.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -28,7 +28,7 @@ pub(crate) const SYSTEM_LEAVES: u64 = 2;
 pub(crate) struct Layout {
     /// One for each distinct marking, in order of first appearance.
     pub(crate) regions: Vec<Region>,
-    /// Region of each unit, by its place in `regions`.
+    /// For each unit, its index in `regions`.
     pub(crate) of_units: Vec<u32>,
     /// Document order as runs of (region, units in a row); regions count from 0 in tree order.
     pub(crate) order: Vec<(u32, u32)>,
@@ -39,13 +39,12 @@ pub(crate) struct Layout {
 /// The subtree of all units with one marking.
 pub(crate) struct Region {
     pub(crate) marking: Marking,
-    /// The marking, encoded.
     pub(crate) encoded: Vec<u8>,
-    /// Its first leaf.
+    /// The index of the region's first leaf.
     pub(crate) start: u64,
-    /// Leaves of its units; padding follows.
+    /// The number of leaves before padding.
     pub(crate) used: u64,
-    /// Its place in the tree.
+    /// The region's position in tree order.
     rank: u32,
 }
 
@@ -55,14 +54,14 @@ impl Region {
         Ok(Self { marking: marking.clone(), encoded: encode(marking), start: 0, used: 0, rank: 0 })
     }
 
-    /// The leaf behind its last.
+    /// The end of the region's leaf range, exclusive.
     pub(crate) fn end(&self) -> u64 {
         self.start + self.used.next_power_of_two()
     }
 }
 
 impl Layout {
-    /// Lays units out.
+    /// Computes the layout.
     ///
     /// # Errors
     /// An object beyond its limits.
@@ -101,7 +100,7 @@ impl Layout {
         Ok(Self { regions, of_units, order, leaves })
     }
 
-    /// Regions as they stand in the tree, each with its place in `regions`.
+    /// The regions in tree order, each with its index in `regions`.
     pub(crate) fn in_tree_order(&self) -> Vec<(u32, &Region)> {
         let mut regions: Vec<_> = (0..).zip(&self.regions).collect();
         regions.sort_unstable_by_key(|(_, region)| region.rank);
@@ -109,13 +108,13 @@ impl Layout {
     }
 }
 
-/// Octets of all paths so far, each written out. A view names the steps that a unit's attributes share only once: without a limit a
-/// few octets would fill the memory of whoever reads it. Markings count likewise: each leaf is hashed with its own.
+/// The running total of expanded path and marking sizes. A view encodes shared prefixes and markings only once, so without a limit
+/// a tiny payload could exhaust a reader's memory or CPU.
 #[derive(Default)]
 pub(crate) struct PathsOctets(u64);
 
 impl PathsOctets {
-    /// Counts a unit in.
+    /// Adds a unit's sizes and enforces the limits.
     pub(crate) fn add(&mut self, attributes: usize, octets: u64, marking_octets: usize) -> Result<(), ObjectError> {
         if attributes > UNIT_ATTRIBUTES_MAX || octets > UNIT_PATHS_BYTES_MAX {
             return Err(ObjectError::UnitTooLarge { attributes, octets });
@@ -135,7 +134,7 @@ fn check(unit: &Unit) -> Result<(), ObjectError> {
     if coarser::are_consistent(unit, ValueNeeded::Yes) { Ok(()) } else { Err(ObjectError::CoarserForm) }
 }
 
-/// No two attributes stand at one place. Compares digests first: millions of paths would fill the memory.
+/// Rejects duplicate attribute paths. Compares hashes first, to avoid holding millions of paths in memory.
 pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
     let mut digests = Vec::with_capacity(units.values());
     for unit in units.iter() {
@@ -147,7 +146,7 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
     if twins.is_empty() {
         return Ok(());
     }
-    // Two places may have one digest by chance.
+    // Rule out collisions of the 64-bit hash.
     let mut seen = BTreeSet::new();
     for unit in units.iter() {
         for (_, Attribute { path, .. }) in
@@ -161,7 +160,7 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
     Ok(())
 }
 
-/// A digest of each path of a unit. What they begin with is hashed once.
+/// Hashes each path of a unit. The common prefix is hashed only once.
 fn path_digests(unit: &Unit) -> impl Iterator<Item = u64> {
     let prefix = unit.prefix();
     let mut begun = DefaultHasher::new();
@@ -173,7 +172,7 @@ fn path_digests(unit: &Unit) -> impl Iterator<Item = u64> {
     })
 }
 
-/// Gives each region its place; tells how many leaves the tree has.
+/// Assigns each region its position, and returns the tree's leaf count.
 fn place(regions: &mut [Region]) -> u64 {
     let mut by_size: Vec<&mut Region> = regions.iter_mut().collect();
     // Stable: regions of one size stay in order of first appearance.
@@ -197,7 +196,7 @@ fn runs(ranks: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
     runs
 }
 
-/// An object that no attribute tree can hold.
+/// Why no attribute tree can be built for an object.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ObjectError {
@@ -207,27 +206,27 @@ pub enum ObjectError {
         /// Attributes and units together.
         leaves: usize,
     },
-    /// A unit with more than a reader takes in one piece.
+    /// A single unit exceeds its size limits.
     #[error(
-        "a unit has {attributes} attributes and {octets} octets of paths where at most {UNIT_ATTRIBUTES_MAX} and {UNIT_PATHS_BYTES_MAX} are allowed"
+        "a unit has {attributes} attributes and {octets} bytes of paths where at most {UNIT_ATTRIBUTES_MAX} and {UNIT_PATHS_BYTES_MAX} are allowed"
     )]
     UnitTooLarge {
-        /// Its attributes.
+        /// The number of attributes.
         attributes: usize,
-        /// Octets of their paths.
+        /// The total size of their paths in bytes.
         octets: u64,
     },
     /// Paths beyond their limit.
-    #[error("paths and markings of all attributes have more than {OBJECT_PATHS_BYTES_MAX} octets")]
+    #[error("paths and markings of all attributes have more than {OBJECT_PATHS_BYTES_MAX} bytes")]
     PathsTooLong,
     /// More different markings than the limit.
     #[error("object has more than {OBJECT_MARKINGS_MAX} different markings")]
     TooManyMarkings,
-    /// Two attributes at one place.
+    /// Two attributes have the same path.
     #[error("two attributes have the same path")]
     DuplicatePath,
     /// A coarser form without its value, in the wrong place, or of another value.
-    #[error("a coarser form does not follow from the value before it")]
+    #[error("a generalised value does not match the original value before it")]
     CoarserForm,
     /// A path that is too deep.
     #[error("attribute path has {steps} steps where at most {PATH_STEPS_MAX} are allowed")]

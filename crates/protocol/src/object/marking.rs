@@ -1,9 +1,8 @@
 //! Markings: all handling data of a unit, and their lattice (FIRST TLP 2.0, PAP, releasability).
 //!
-//! [`Handling`] is what somebody states about content of their own, [`Marking`] what then applies. A marking is read like
-//! a plain record and never changed: it is stated, decoded, or merged, and a merge is at least as strict as both of its
-//! parts. So there is no way to widen somebody else's marking; stating another one for the same content needs the
-//! owner's log, and the attribute tree commits to the one that was stated.
+//! [`Handling`] is the editable set of rules that an owner declares; [`Marking`] is its immutable form. A marking can only be
+//! created, decoded or merged, and a merge is at least as strict as both inputs. Nobody can widen another hub's marking, because
+//! the attribute tree in the owner's log commits to it.
 
 use std::collections::BTreeSet;
 use std::ops::{Deref, Not};
@@ -21,14 +20,14 @@ pub use labels::{HeldReason, IdentifierRole, Pap, Tlp};
 
 /// All handling data of one unit, as its owner states it.
 ///
-/// Deliberately not `Clone`: the fields of a [`Marking`] can be read, not taken over into a weaker one.
+/// Deliberately not `Clone`, so that a [`Marking`] cannot be copied and then weakened.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct Handling {
-    /// Disclosure.
+    /// Who may see the unit.
     #[n(0)]
     pub tlp: Tlp,
-    /// Use.
+    /// How the unit may be used.
     #[n(1)]
     pub pap: Pap,
     /// Countries that it may be released to; `None` is no restriction, the empty set is nobody.
@@ -43,7 +42,7 @@ pub struct Handling {
     /// Sharing groups that it is limited to; `None` is no restriction, the empty set is nobody.
     #[n(5)]
     pub groups: Option<BTreeSet<GroupId>>,
-    /// Purposes of processing; each of them limits it.
+    /// Purpose limitations for processing. All of them apply.
     #[cbor(n(6), skip_if = "BTreeSet::is_empty")]
     pub purposes: BTreeSet<String>,
     /// Lawful bases of processing.
@@ -70,13 +69,13 @@ pub struct Handling {
     /// Languages of free text (BCP 47).
     #[cbor(n(14), skip_if = "BTreeSet::is_empty")]
     pub languages: BTreeSet<String>,
-    /// Whose identifier it is.
+    /// Whether the value identifies an attacker, a bystander or a victim.
     #[n(15)]
     pub identifier_role: Option<IdentifierRole>,
     /// The TLP was not stated but is a default (agreed for the source, or AMBER+STRICT).
     #[cbor(n(16), skip_if = "Not::not")]
     pub tlp_is_default: bool,
-    /// It waits for a person.
+    /// Why the unit is held for manual review, if it is.
     #[n(17)]
     pub held: Option<HeldReason>,
     /// Hubs that it may be released to; `None` is no restriction, the empty set is nobody.
@@ -85,7 +84,7 @@ pub struct Handling {
 }
 
 impl Handling {
-    /// Nothing but a TLP and the default PAP (AMBER): `Handling { exercise: true, ..Handling::new(Tlp::Green) }`.
+    /// Only a TLP and the default PAP (AMBER). Extend it as in `Handling { exercise: true, ..Handling::new(Tlp::Green) }`.
     pub fn new(tlp: Tlp) -> Self {
         Self {
             tlp,
@@ -122,7 +121,7 @@ impl Handling {
 
     /// The stricter of the two, field by field.
     fn join(&self, other: &Self) -> Self {
-        // A label that is stated counts before a default of the same colour.
+        // An explicit label takes precedence over a default of the same level.
         let (tlp, stated) = (self.tlp, !self.tlp_is_default).max((other.tlp, !other.tlp_is_default));
         Self {
             tlp,
@@ -148,7 +147,7 @@ impl Handling {
     }
 }
 
-/// The marking of a unit. Reads like its [`Handling`]; equal markings have equal bytes; copies share their memory.
+/// The immutable handling rules of a unit. Dereferences to [`Handling`], encodes canonically, and is cheap to clone.
 ///
 /// A field cannot be changed:
 ///
@@ -158,7 +157,7 @@ impl Handling {
 /// marking.tlp = Tlp::Clear;
 /// ```
 ///
-/// nor can the others be kept around a weaker one:
+/// Nor can a weaker marking be built from the remaining fields:
 ///
 /// ```compile_fail,E0507
 /// use cresset_protocol::object::marking::{Handling, Marking, Tlp};
@@ -169,7 +168,7 @@ impl Handling {
 pub struct Marking(Arc<Handling>);
 
 impl Marking {
-    /// Where it stands in memory: one address, one marking, as long as somebody keeps it.
+    /// The pointer address, which identifies the marking for as long as a clone of it is alive.
     pub(in crate::object) fn address(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
@@ -198,14 +197,13 @@ impl Marking {
         Self(Arc::new(Handling::held(reason)))
     }
 
-    /// The stricter of the two, field by field: what applies to both together, and to a unit in its container.
+    /// Combines two markings, taking the stricter value of each field.
     #[must_use]
     pub fn merge(&self, other: &Self) -> Self {
         if self == other { self.clone() } else { self.shared(self.join(other)) }
     }
 
-    /// With the TLP that was agreed for a source, where nobody stated one. What was agreed before gets stricter only, and CLEAR cannot
-    /// be agreed.
+    /// Applies a source's agreed TLP if there is no explicit label. An earlier agreed TLP can only get stricter; CLEAR is ignored.
     pub(super) fn defaulting_to(&self, agreed: Tlp) -> Self {
         if !self.tlp_is_default || agreed == Tlp::Clear {
             return self.clone();
@@ -250,7 +248,7 @@ impl Marking {
         }
     }
 
-    /// One copy in memory for the many units whose marking a merge leaves as it is.
+    /// Wraps `handling`, reusing this marking's allocation if they are equal.
     fn shared(&self, handling: Handling) -> Self {
         if handling == **self { self.clone() } else { Self(Arc::new(handling)) }
     }

@@ -5,16 +5,15 @@ use std::collections::{BTreeMap, HashMap};
 use crate::limits::OBJECT_MARKINGS_MAX;
 use crate::object::marking::Marking;
 
-/// Numbers markings. Millions of units share a few, and one can be long: the same one in memory is not read again.
+/// Interns markings. Looks up by pointer first, because millions of units share a few markings that can be costly to compare.
 #[derive(Clone, Default)]
 pub(super) struct MarkingNumbers {
     by_content: BTreeMap<Marking, u32>,
-    /// By address. Each stays here, so that no other comes to stand where it stood.
+    /// Cache by pointer address. Each entry keeps its marking alive, so that the address cannot be reused.
     met: HashMap<usize, (Marking, u32)>,
 }
 
 impl MarkingNumbers {
-    /// The number of a marking that came before.
     pub(super) fn get(&mut self, marking: &Marking) -> Option<u32> {
         if let Some((_, number)) = self.met.get(&marking.address()) {
             return Some(*number);
@@ -24,7 +23,7 @@ impl MarkingNumbers {
         Some(number)
     }
 
-    /// Gives a marking that [`Self::get`] does not know the next number.
+    /// Assigns the next number to a marking for which [`Self::get`] returned `None`.
     pub(super) fn add(&mut self, marking: &Marking) -> u32 {
         let number = self.by_content.len() as u32;
         self.by_content.insert(marking.clone(), number);
@@ -51,7 +50,7 @@ mod tests {
         let green = Marking::new(Tlp::Green);
         assert_eq!(numbers.get(&green), None);
         assert_eq!((numbers.add(&green), numbers.add(&Marking::new(Tlp::Red))), (0, 1));
-        // Each stands somewhere else, or where another stood before.
+        // Each marking is a new allocation, which may reuse an earlier address.
         for round in 0..2 * OBJECT_MARKINGS_MAX {
             let (tlp, number) = if round % 2 == 0 { (Tlp::Green, 0) } else { (Tlp::Red, 1) };
             assert_eq!(numbers.get(&Marking::new(tlp)), Some(number));

@@ -1,4 +1,4 @@
-//! CTI objects: markings, units, the attribute tree and the views that it lets travel (`protocol-spec/04-object.md`).
+//! CTI objects: markings, units, the attribute tree and views for selective disclosure (`protocol-spec/04-object.md`).
 //!
 //! Order of work at the origin: a format makes a [`cti::CtiObject`], [`attribute_tree::AttributeTree`] commits to it,
 //! one [`view::View`] per audience discloses a part, and a [`publish_share::PublishShare`] names it in the log.

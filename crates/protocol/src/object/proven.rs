@@ -1,7 +1,6 @@
-//! Views that were verified before.
+//! A cache of verified views.
 //!
-//! Share and payload are all that verification looks at, so the same bytes need not be verified again: whoever reads a store full of views
-//! hashes each once, and not every attribute of it.
+//! Verification depends only on share and payload, so a repeated read hashes them once instead of hashing every attribute.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Read, Write};
@@ -12,11 +11,11 @@ use crate::object::publish_share::PublishShare;
 use crate::object::view::read::{in_memory, read_again};
 use crate::object::view::{ReadError, VerifiedView, View, ViewError, read};
 
-/// Views remembered, the newest ones; together they take a few megabytes.
+/// The number of cached digests, a few megabytes in total.
 const VIEWS_MAX: usize = 1 << 16;
-/// A view of so many units is worth keeping: it is asked for several times right after it came.
+/// Views with at least this many units are cached in decoded form, because they are read several times after arrival.
 const KEPT_UNITS_MIN: usize = 10_000;
-/// For so many calls of [`Proven::tick`]. What is erased meanwhile stays in memory no longer, and nobody has the bytes to ask for it.
+/// Lifetime of a decoded view in calls of [`Proven::tick`]. This bounds how long erased content stays in memory.
 const KEPT_TICKS: u8 = 15;
 
 /// Digest of a share and a payload that was verified against it. It confirms a guess of the content: store it only encrypted.
@@ -49,7 +48,7 @@ impl Proven {
         in_memory(self.read(|| Ok(payload), share))
     }
 
-    /// [`Proven::verify`] for a payload that need not be in memory: `open` gives it from its beginning, each time.
+    /// Streaming form of [`Proven::verify`]. Each call of `open` must return a reader at the start of the payload.
     ///
     /// # Errors
     /// As [`read`].
@@ -61,8 +60,8 @@ impl Proven {
         self.read_recorded(open, share, || None)
     }
 
-    /// [`Proven::read`] for a caller that keeps digests longer than this process. `recorded` is asked about a view that is not
-    /// remembered, and must give what [`Proven::read_new_digested`] or [`Proven::note_digested`] returned, from authenticated storage.
+    /// [`Proven::read`] with persisted digests. On a cache miss, `recorded` must return the digest from
+    /// [`Proven::read_new_digested`] or [`Proven::note_digested`], loaded from authenticated storage.
     ///
     /// # Errors
     /// As [`read`].
@@ -107,7 +106,7 @@ impl Proven {
         read_again(payload, share)
     }
 
-    /// Reads a payload that nobody has seen before, in one pass.
+    /// Reads and verifies a new payload in one pass, without a cache look-up.
     ///
     /// # Errors
     /// As [`read`].
@@ -131,7 +130,7 @@ impl Proven {
         Ok((view, digest))
     }
 
-    /// Remembers a view out of the tree that commits to it: nobody has to verify it again.
+    /// Marks a locally built view as verified.
     pub fn note(&self, own: &View<'_>, share: &PublishShare) {
         self.note_digested(own, share);
     }
@@ -150,7 +149,7 @@ impl Proven {
         Some(digest)
     }
 
-    /// A second has passed.
+    /// Ages the cached decoded view. Call once per second.
     pub fn tick(&self) {
         self.lock().kept.take_if(|kept| {
             kept.ticks += 1;
@@ -183,7 +182,7 @@ impl Proven {
     }
 }
 
-/// Makes a digest of a share and of whatever payload passes.
+/// Hashes a share and the payload that is streamed through this wrapper.
 struct Hashed<T> {
     inner: T,
     hash: Hasher,
@@ -286,7 +285,7 @@ mod tests {
         let mut forged = bytes.clone();
         forged[at] = b'y';
         assert_eq!(proven.verify(&forged, &strict).unwrap_err(), ViewError::Root);
-        // Nothing wrong was remembered, nor would it be out of a tree that the share does not name.
+        // Invalid views are not cached, nor is a local view that does not match the share.
         proven.note(&tree.full_view(), &share(&tree, Tlp::Green));
         assert_eq!(known(&proven), 1);
     }

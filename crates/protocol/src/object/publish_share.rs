@@ -44,8 +44,8 @@ pub struct PublishShare {
     /// Leaves that the object derives from, as far as the recipients may know them; absent when there is none.
     #[n(11)]
     pub parents: Option<Vec<ParentRef>>,
-    /// Of an object that came by transfer: the encoded proof that its origin published this root (chapter 18). An extension, which
-    /// earlier releases ignore.
+    /// For a transferred object, the encoded proof that its origin published this root (chapter 18). Earlier releases ignore this
+    /// key.
     #[n(1000)]
     pub origin_proof: Option<minicbor::bytes::ByteVec>,
 }
@@ -62,7 +62,7 @@ pub struct ParentRef {
     pub leaf: NodeHash,
 }
 
-/// What the tree and the object contribute to a share.
+/// The fields of a [`PublishShare`] that are common to all views of an object.
 #[derive(Clone, Debug)]
 pub struct PublishedObject {
     /// The object.
@@ -133,7 +133,7 @@ impl PublishShare {
     }
 }
 
-/// Bytes that are no share of a PUBLISH.
+/// Why the share of a PUBLISH record is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum PublishShareError {
@@ -141,9 +141,9 @@ pub enum PublishShareError {
     #[error("share of a PUBLISH cannot be read")]
     Codec(#[from] CodecError),
     /// Share of another kind of record.
-    #[error("share of record kind {0}, not of a PUBLISH")]
+    #[error("expected a PUBLISH share, found record kind {0}")]
     Kind(u8),
-    /// A leaf count that no tree has.
+    /// The leaf count is not a power of two, or too large.
     #[error("padded count {0} is not a power of two up to {ATTRIBUTE_TREE_LEAVES_MAX}")]
     PaddedCount(u64),
     /// A text that is too long.
@@ -152,7 +152,7 @@ pub enum PublishShareError {
         /// The field.
         field: &'static str,
     },
-    /// None in a list that is present, or too many.
+    /// The list of parents is present but empty, or too long.
     #[error("share names {0} parents where 1 to {PARENTS_MAX} are allowed")]
     Parents(usize),
 }

@@ -9,15 +9,15 @@ use crate::object::view::read::{Claimed, Openings, fold, in_memory};
 use crate::object::view::wire::{RedactedPart, ViewPayload, ViewUnit};
 use crate::object::view::{ViewError, verify};
 
-/// Keeps the units that `keep` names and leaves hashes in place of the others.
+/// Keeps the units for which `keep` returns true, and replaces the others with hashes.
 ///
 /// # Errors
-/// A payload that does not verify against the share is not worth redacting; [`ViewError::Empty`] where nothing is kept.
+/// The payload does not verify against the share, or nothing is kept ([`ViewError::Empty`]).
 pub fn redact(payload: &[u8], share: &PublishShare, keep: &dyn Fn(&Unit) -> bool) -> Result<Vec<u8>, ViewError> {
     redact_attributes(payload, share, &|unit, _| keep(unit))
 }
 
-/// As [`redact`], attribute by attribute; a unit without any attribute left goes with them.
+/// Like [`redact`], per attribute. Units left without attributes are dropped.
 ///
 /// # Errors
 /// As [`redact`].
@@ -34,7 +34,7 @@ pub fn redact_attributes(
     remove(payload, share, keep)
 }
 
-/// Takes leaves out of a redacted copy: they join the rest.
+/// Redacts an already redacted copy further, merging the removed leaves into its hidden subtrees.
 fn remove(
     payload: &[u8],
     share: &PublishShare,

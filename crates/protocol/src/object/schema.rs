@@ -16,7 +16,7 @@ pub trait Schema: Send + Sync {
     /// The roles of a field of a unit. A coarser form has the roles of the field that it generalises.
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles;
 
-    /// The type of what a unit is about, if it is about a value.
+    /// The type of the unit's value, if it has one.
     fn value_type(&self, unit: &Unit) -> Option<ValueType>;
 
     /// How a unit relates to the values in it.
@@ -29,7 +29,7 @@ pub trait Schema: Send + Sync {
         unit.attributes.iter().find(|field| self.roles(unit, field).has(FieldRoles::VALUE))
     }
 
-    /// Whether a unit is only kept to say that it was deleted.
+    /// Whether the unit is a tombstone for a deleted element.
     fn is_deleted(&self, _unit: &Unit) -> bool {
         false
     }
@@ -39,12 +39,12 @@ pub trait Schema: Send + Sync {
         self.unit_role(unit) == UnitRole::Indicator && !self.is_deleted(unit)
     }
 
-    /// The steps of a field's path whose keys an author chose. Like values, they can repeat something restricted.
+    /// The path steps with author-chosen keys. Like values, they can leak restricted content.
     fn free_keys<'f>(&self, _field: &'f Attribute) -> &'f [PathStep] {
         &[]
     }
 
-    /// Whether a field gets another value each time that the same content is shared, so that content is not recognised by it.
+    /// Whether the field differs each time the same content is shared, and so must be ignored when comparing content.
     fn is_random(&self, _field: &Attribute) -> bool {
         false
     }
@@ -55,7 +55,7 @@ pub trait Schema: Send + Sync {
     }
 }
 
-/// The schema of a format about which nothing is known: no field has a role, so an obligation leaves nothing.
+/// The schema for unknown formats. No field has a role, so an obligation that changes content drops every field.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoRoles;
 
@@ -78,15 +78,15 @@ impl FieldRoles {
     pub const NONE: Self = Self(0);
     /// Known, and needs no special treatment.
     pub const PLAIN: Self = Self(1);
-    /// What an indicator is about. It is indexed, and generalised where it is not an attacker's.
+    /// An indicator's value. It is indexed, and generalised unless it belongs to an attacker.
     pub const VALUE: Self = Self(1 << 1);
     /// The title of the object, in its container or in the unit of kind `Other` that detectors moved it to.
     pub const TITLE: Self = Self(1 << 2);
     /// The text of a tag, in a unit of kind `Tag`.
     pub const LABEL: Self = Self(1 << 3);
-    /// Says whom the object comes from: `strip-attribution` drops it.
+    /// Identifies the object's source. Removed by `strip-attribution`.
     pub const ATTRIBUTION: Self = Self(1 << 4);
-    /// Somebody's own words: `drop-free-text` drops it.
+    /// Free text. Removed by `drop-free-text`.
     pub const FREE_TEXT: Self = Self(1 << 5);
     /// When something was seen: `drop-times` drops it.
     pub const TIME: Self = Self(1 << 6);
@@ -114,15 +114,15 @@ impl FieldRoles {
 
     /// Text in which indicators may be mentioned. In a restricted unit they are restricted with it.
     pub const PROSE: Self = Self(1 << 17);
-    /// With `PROSE`: the body of a report or note, which must not be repeated as a whole either.
+    /// With `PROSE`: the body of a report or note. If it is restricted, so are verbatim copies.
     pub const BODY: Self = Self(1 << 18);
     /// A name that is restricted with its unit.
     pub const NAME: Self = Self(1 << 19);
-    /// A remark that its unit is useful without. If it needs a stricter marking, it becomes a unit of its own.
+    /// An optional comment. If it needs a stricter marking, it becomes a separate unit.
     pub const COMMENT: Self = Self(1 << 20);
-    /// Written by a program or picked from a list: short restricted values in it are coincidence.
+    /// Generated or picked from a list, so matches with short restricted values are coincidental.
     pub const VOCABULARY: Self = Self(1 << 21);
-    /// With `VOCABULARY`: holds the UUID of an element, which repeats nothing.
+    /// With `VOCABULARY`: the UUID of an element, which does not leak its content.
     pub const REFERENCE: Self = Self(1 << 22);
     /// A file in Base64.
     pub const ATTACHMENT: Self = Self(1 << 23);
@@ -166,9 +166,9 @@ pub enum UnitRole {
     Proposal,
     /// A copy of an indicator that is listed elsewhere.
     Quotation,
-    /// A report, note or grouping: what its prose mentions is restricted with it.
+    /// A report, note or grouping. Values mentioned in its text inherit its restrictions.
     Content,
-    /// It repeats other units or public knowledge by its nature, and restricts nothing.
+    /// Derived from other units or public knowledge, so its marking does not restrict any value.
     Derived,
 }
 
@@ -176,13 +176,13 @@ pub enum UnitRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ValueType {
-    /// Of the value, or of its first part.
+    /// The kind of the value, or of the first part of a pair.
     pub kind: ValueKind,
-    /// Of the second part, if the value is two joined by `|`.
+    /// The kind of the second part, for a pair joined by `|`.
     pub second: Option<ValueKind>,
     /// The name of an organisation or person, which identifies it even when short or without its legal form.
     pub is_name: bool,
-    /// Said to be a version number, which can look like an address.
+    /// The value is declared to be a version number, which can look like an IP address.
     pub is_version: bool,
 }
 
@@ -211,7 +211,7 @@ pub enum ValueKind {
     IpAddress,
     /// The name of a machine.
     HostName,
-    /// A link to a report, which says nothing about the site that has it.
+    /// A link to a report. The hosting site is not an indicator.
     Link,
     /// An e-mail address.
     Mailbox,

@@ -1,9 +1,9 @@
-//! Nodes of a Merkle tree of which some leaves are known, joined as far as both children of a parent are.
+//! Merges the known leaves of a Merkle tree into maximal complete subtrees.
 
 use crate::ids::NodeHash;
 use crate::object::tree_leaf::parent;
 
-/// A node: it stands above the leaves from `index << level` on.
+/// A Merkle tree node that covers the leaves from `index << level` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Node {
     pub(super) level: u8,
@@ -12,23 +12,20 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Its first leaf.
     pub(super) fn start(&self) -> u64 {
         self.index << self.level
     }
 }
 
-/// The largest complete subtrees so far, from left to right. Few, where neighbours are known together.
+/// The maximal complete subtrees so far. Nodes must be pushed from left to right.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subtrees(Vec<Node>);
 
 impl Subtrees {
-    /// Adds a leaf to the right of everything that is there.
     pub(super) fn push_leaf(&mut self, index: u64, hash: NodeHash) {
         self.push(Node { level: 0, index, hash });
     }
 
-    /// Adds a node to the right of everything that is there.
     pub(super) fn push(&mut self, mut node: Node) {
         while let Some(left) = self.0.last()
             && node.index % 2 == 1

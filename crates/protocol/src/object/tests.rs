@@ -84,7 +84,7 @@ fn green_view(object: &CtiObject) -> ViewPayload {
     open(&tree.view(&|_, unit| unit.marking.tlp <= Tlp::Green).unwrap())
 }
 
-/// Applies a change to an otherwise good green view and expects exactly this refusal.
+/// Asserts that applying `change` to a valid TLP:GREEN view causes the expected error.
 fn refused(change: impl FnOnce(&mut ViewPayload), expected: ViewError) {
     let object = sample();
     let mut payload = green_view(&object);
@@ -103,13 +103,13 @@ fn a_full_copy_verifies_and_keeps_document_order() {
     assert_eq!(view.native_digest(), Some(&[9; 32]));
 }
 
-/// Most of its units are packed.
+/// The object is large enough that most units are stored in packed pages.
 #[test]
 fn views_of_a_large_object_verify() {
     let tlp = [Tlp::Green, Tlp::Clear, Tlp::Amber, Tlp::Green];
     let many = || (0..9_000).map(|n: usize| Unit { uuid: None, ..numbered(n, tlp[n % tlp.len()]) });
     for container in [Tlp::Green, Tlp::Red] {
-        // As a format makes it: the container comes last, and stands first.
+        // Like a parser, prepend the container after collecting the other units.
         let units = many().collect::<Units>().behind(unit(1, container, 2));
         let object = CtiObject { units, ..object(Vec::new()) };
         let tree = AttributeTree::build(&object, seed()).unwrap();
@@ -324,7 +324,7 @@ fn an_altered_full_copy_is_refused() {
     check(&|payload| payload.full.as_mut().unwrap().seed = AttributeSeed::new([4; 32]));
     check(&|payload| payload.full.as_mut().unwrap().native_digest[0] ^= 1);
     check(&|payload| payload.units[5].leaves[0].value.push('x'));
-    // Units of different markings in another order: only the order leaf tells.
+    // Only the order leaf detects swapped units with different markings.
     check(&|payload| payload.units.swap(4, 5));
 }
 
@@ -499,7 +499,7 @@ fn a_unit_beyond_its_limits_is_refused_wherever_it_stands() {
     );
 }
 
-/// What a view names once, its reader holds or hashes for each leaf.
+/// A small payload must not expand, through shared prefixes or markings, into excessive memory use or hashing.
 #[test]
 fn a_short_view_makes_no_long_work() {
     let refusal = |change: &dyn Fn(&mut ViewPayload)| {

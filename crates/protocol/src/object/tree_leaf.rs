@@ -1,4 +1,4 @@
-//! Leaves of the attribute tree: their salts, their one encoding, their hashes.
+//! Salts, encoding and hashing of attribute tree leaves.
 
 use minicbor::{Encode, Encoder};
 use zeroize::{Zeroize, ZeroizeOnDrop};
@@ -9,17 +9,15 @@ use crate::hash::{HmacKey, sha256};
 use crate::ids::{NodeHash, ObjectUuid};
 use crate::object::unit::{PathStep, UnitKind};
 
-/// Length of a salt.
 pub(crate) const SALT_BYTES: usize = 32;
-/// The salt of one leaf.
 pub(crate) type Salt = [u8; SALT_BYTES];
 
-/// The secret from which all salts of one object version derive; whoever has it has the full copy.
+/// The secret from which all salts of one object version derive. Only full copies include it.
 #[derive(Clone, PartialEq, Eq, Zeroize, ZeroizeOnDrop)]
 pub struct AttributeSeed([u8; 32]);
 
 impl AttributeSeed {
-    /// Takes 32 fresh random bytes; a seed serves one version of one object.
+    /// Wraps 32 fresh random bytes. Never reuse a seed for another object or version.
     pub fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
@@ -47,14 +45,13 @@ impl Salts {
         Self { keyed: HmacKey::new(&prk) }
     }
 
-    /// HKDF-Expand with the leaf's index (u64, big-endian) as info: one block, so the counter octet is 1.
+    /// HKDF-Expand with the leaf's index (u64, big-endian) as info: one block, so the counter byte is 1.
     pub(crate) fn at(&self, index: u64) -> Salt {
         let [a, b, c, d, e, f, g, h] = index.to_be_bytes();
         self.keyed.mac(&[&[a, b, c, d, e, f, g, h, 1]])
     }
 }
 
-/// What a leaf holds.
 pub(crate) enum LeafContent<'a> {
     /// Leaf 0: digest of the native bytes.
     Native(&'a [u8; 32]),

@@ -6,29 +6,29 @@ use smol_str::SmolStr;
 use super::marking::Marking;
 use crate::ids::ObjectUuid;
 
-/// A way to say less. Ascending, within one kind of value, by how much is left out.
+/// A generalisation of a sensitive value. For each kind of value, later variants reveal less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum CoarserForm {
-    /// Of an address: its /24 (IPv4) or /48 (IPv6).
+    /// An IP address's /24 (IPv4) or /48 (IPv6).
     #[n(0)]
     Network,
-    /// Of an address: the autonomous system that announces it, by the originator's table.
+    /// An IP address's autonomous system, from the originator's look-up table.
     #[n(1)]
     AutonomousSystem,
-    /// Of an address: the country of its network, by the originator's table.
+    /// An IP address's country, from the originator's look-up table.
     #[n(2)]
     Country,
-    /// Of a mailbox: its domain.
+    /// An e-mail address's domain.
     #[n(3)]
     MailDomain,
-    /// Of a moment: the hour.
+    /// A time stamp truncated to the hour.
     #[n(4)]
     Hour,
-    /// Of a moment: the day.
+    /// A time stamp truncated to the day.
     #[n(5)]
     Day,
-    /// Of any identifier: a name that only the originator can tell from it.
+    /// A pseudonym for any identifier, which only the originator can compute.
     #[n(6)]
     Pseudonym,
 }
@@ -36,7 +36,7 @@ pub enum CoarserForm {
 /// One step of an attribute path: how to get from a JSON container to a member of it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PathStep {
-    /// Member of an object. On the wire: text. Millions of paths repeat a few short keys, which take no memory of their own.
+    /// Member of an object. On the wire: text. Short keys are stored inline, because millions of paths repeat them.
     Key(SmolStr),
     /// Member of an array that has a `uuid`. On the wire: byte string of 16.
     Uuid([u8; 16]),
@@ -44,7 +44,7 @@ pub enum PathStep {
     Tag(SmolStr),
     /// Any other member of an array, by its ordinal within its marking class. On the wire: array [1, ordinal].
     Ordinal(u32),
-    /// No member: a coarser form of the value at the path so far, always the last step. On the wire: array [2, form].
+    /// Selects a coarser form of the value at the preceding path. Always the last step. On the wire: array [2, form].
     Coarser(CoarserForm),
 }
 
@@ -87,11 +87,11 @@ impl<'b, C> Decode<'b, C> for PathStep {
     }
 }
 
-/// Where an attribute stands in the native document.
+/// The location of an attribute in the native document.
 pub type Path = Vec<PathStep>;
 
-/// What steps count towards the limits of paths: 32 octets each, and those of its name (`protocol-spec/04-object.md`, 4.2). That is about the
-/// memory they take.
+/// The size of a path for limit checks: 32 bytes per step plus its name, roughly its memory use (`protocol-spec/04-object.md`,
+/// 4.2).
 pub fn path_octets(steps: &[PathStep]) -> u64 {
     const STEP_OCTETS: u64 = 32;
     let of_step = |step: &PathStep| match step {
@@ -104,20 +104,20 @@ pub fn path_octets(steps: &[PathStep]) -> u64 {
 /// One leaf of the native document, a scalar or an empty container; or a coarser form of one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attribute {
-    /// Where it stands.
+    /// The location in the native document.
     pub path: Path,
-    /// The exact JSON token (numbers are not re-rendered), or `[]` / `{}`; of a coarser form a string token.
+    /// The exact JSON token (numbers are not re-rendered), or `[]` / `{}`. For a coarser form, a JSON string.
     pub value: String,
 }
 
 impl Attribute {
-    /// Its path behind as many steps as a prefix has.
+    /// The path without its first `prefix.len()` steps.
     pub(crate) fn tail(&self, prefix: &[PathStep]) -> &[PathStep] {
         self.path.get(prefix.len()..).unwrap_or_default()
     }
 }
 
-/// What a unit is in its native format; figures for people count units.
+/// The kind of element that a unit represents in its native format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 #[non_exhaustive]
@@ -142,9 +142,9 @@ pub enum UnitKind {
 /// A group of attributes that share one marking and one decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unit {
-    /// What it is.
+    /// The kind of element.
     pub kind: UnitKind,
-    /// Type within the kind, in the format's words (`ip-dst`, `file`); never a value.
+    /// The format's name for the unit's type, such as `ip-dst` or `file`. Never contains a value.
     pub type_name: String,
     /// Its UUID where the format gives one.
     pub uuid: Option<ObjectUuid>,
@@ -155,7 +155,7 @@ pub struct Unit {
 }
 
 impl Unit {
-    /// The steps that all its attributes share, at most up to the last container.
+    /// The common path prefix of the unit's attributes, excluding the last step.
     pub(crate) fn prefix(&self) -> &[PathStep] {
         let Some((first, rest)) = self.attributes.split_first() else { return &[] };
         let mut prefix = first.path.split_last().map_or(&[][..], |(_, container)| container);

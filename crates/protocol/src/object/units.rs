@@ -1,7 +1,7 @@
 //! The units of an object in document order, however many there are.
 //!
-//! An event can have millions of values, which take ten times the room of their text while each stands in its own string. So only
-//! the first units are kept ready; later ones are packed in pages, and come out one by one.
+//! An event can have millions of values, and separate strings need ten times the memory of their text. Only the first units are
+//! therefore kept decoded; the rest are packed into pages and unpacked on demand.
 
 mod page;
 
@@ -13,7 +13,7 @@ use crate::object::marking_numbers::MarkingNumbers;
 use crate::object::unit::{Attribute, Unit, UnitKind, path_octets};
 use page::Page;
 
-/// Octets of memory for units that are kept ready: most objects have no others.
+/// Memory budget for decoded units, in bytes. Most objects fit entirely.
 const READY_OCTETS: u64 = 4 << 20;
 
 /// Units in document order.
@@ -29,7 +29,7 @@ pub struct Units {
     values: usize,
 }
 
-/// One of [`Units`], to be read. Drop it before you take the next one: that is then made in the same memory, which is several times faster.
+/// A borrowed item of [`Units`]. Drop it before fetching the next, so that its allocation is reused, which is several times faster.
 #[derive(Clone, Debug)]
 pub struct UnitRef<'a>(Source<'a>);
 
@@ -40,7 +40,7 @@ enum Source<'a> {
 }
 
 impl UnitRef<'_> {
-    /// A copy to keep.
+    /// Clones the unit.
     pub fn into_owned(self) -> Unit {
         Unit::clone(&self)
     }
@@ -83,27 +83,27 @@ impl Units {
         self.values
     }
 
-    /// About the memory that they take, in octets.
+    /// Approximate memory use in bytes.
     pub fn octets(&self) -> u64 {
         self.ready_octets + self.pages.iter().map(|page| page.octets()).sum::<u64>()
     }
 
-    /// The first unit: of an object its container.
+    /// The first unit, which in a complete object is the container.
     pub fn first(&self) -> Option<UnitRef<'_>> {
         self.iter().next()
     }
 
-    /// A unit by its number. Takes as long as unpacking a page; for many of them there is [`Units::at`].
+    /// The unit at an index. May unpack a page, so use [`Units::at`] for several.
     pub fn get(&self, number: usize) -> Option<UnitRef<'_>> {
         self.at(std::iter::once(number)).next()
     }
 
-    /// All of them, in order.
+    /// Iterates over all units in order.
     pub fn iter(&self) -> impl Iterator<Item = UnitRef<'_>> + Clone {
         self.ready_and(self.pages.iter())
     }
 
-    /// Those of one kind, in order. Pages without any stay packed.
+    /// Iterates over the units of one kind, without unpacking pages that have none.
     pub fn of_kind(&self, kind: UnitKind) -> impl Iterator<Item = UnitRef<'_>> {
         self.ready_and(self.pages.iter().filter(move |page| page.has(kind))).filter(move |unit| unit.kind == kind)
     }
@@ -113,7 +113,7 @@ impl Units {
         self.ready.iter().map(|unit| &unit.marking).chain(&self.markings)
     }
 
-    /// Those with some numbers, which ascend. Pages that hold none of them stay packed.
+    /// Iterates over the units at the given ascending indices, unpacking only the pages that contain them.
     pub fn at<'u>(&'u self, numbers: impl Iterator<Item = usize> + 'u) -> impl Iterator<Item = UnitRef<'u>> + 'u {
         let mut pages = self.pages.iter();
         let mut open = None;
@@ -134,7 +134,7 @@ impl Units {
         })
     }
 
-    /// The same, each with its number.
+    /// Like [`Units::at`], but yields each unit with its index.
     pub fn numbered<'u>(
         &'u self,
         numbers: impl IntoIterator<Item = &'u u32, IntoIter: Clone + 'u>,
@@ -159,7 +159,7 @@ impl Units {
         self.pages.push(page);
     }
 
-    /// The same units behind another one: a container is complete only when everything in it is.
+    /// Prepends `first`. Parsers use this for the container, which they finish last.
     #[must_use]
     pub fn behind(mut self, first: Unit) -> Self {
         (self.len, self.values) = (self.len + 1, self.values + first.attributes.len());
@@ -168,7 +168,7 @@ impl Units {
         self
     }
 
-    /// Changes every unit, in order.
+    /// Applies `change` to every unit, in order.
     pub fn change(&mut self, mut change: impl FnMut(&mut Unit)) {
         for mut unit in std::mem::take(self) {
             change(&mut unit);
@@ -185,7 +185,7 @@ impl Units {
     }
 }
 
-/// About what a unit takes in memory.
+/// Approximate memory use of a unit in bytes.
 fn octets_of(unit: &Unit) -> u64 {
     let of_attribute =
         |attribute: &Attribute| (size_of::<Attribute>() + attribute.value.len()) as u64 + path_octets(&attribute.path);
@@ -196,7 +196,7 @@ impl IntoIterator for Units {
     type Item = Unit;
     type IntoIter = Box<dyn Iterator<Item = Unit> + Send>;
 
-    /// Pages go as their units are taken.
+    /// Frees each page as it is consumed.
     fn into_iter(self) -> Self::IntoIter {
         let markings: Arc<[Marking]> = self.markings.into();
         let unpacked = self.pages.into_iter().flat_map(move |page| page.unpack(markings.clone()));
@@ -292,7 +292,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        /// Few different steps and values, so that neighbours have all, some or nothing in common.
+        /// Uses few distinct steps and values, so that consecutive units share all, some or none of their fields.
         #[test]
         fn nothing_of_a_unit_stays_in_the_next(shapes in vec(vec((vec(0..2u32, 0..5), 0..3u32), 0..4), 1..40)) {
             let attribute = |(steps, value): (Vec<u32>, u32)| Attribute { path: steps.into_iter().map(PathStep::Ordinal).collect(), value: "é".repeat(value as usize) };

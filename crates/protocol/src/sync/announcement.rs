@@ -1,4 +1,4 @@
-//! What gossip carries: one flush of one log, verifiable without local state (`protocol-spec/09-sync.md`, "Announcement").
+//! Gossip messages that announce new log entries, verifiable without local state (`protocol-spec/09-sync.md`, "Announcement").
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::log::merkle::Frontier;
 use crate::signing::SignatureVerifier;
 use crate::sync::directory::{Directory, NoteRefused};
 
-/// One flush: a checkpoint and the entries that lead up to it.
+/// A gossip message with a signed checkpoint and the entries added since the previous one.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Announcement {
@@ -42,7 +42,7 @@ pub struct Announcement {
     pub inline: Vec<InlineEnvelope>,
 }
 
-/// An envelope that rides along.
+/// An envelope that is included in an announcement.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
 pub struct InlineEnvelope {
@@ -54,7 +54,7 @@ pub struct InlineEnvelope {
     pub bytes: Vec<u8>,
 }
 
-/// An announcement that holds for anybody who knows the roster.
+/// An announcement that has been verified against the roster.
 #[derive(Clone, Debug)]
 pub struct VerifiedAnnouncement {
     /// The log.
@@ -63,7 +63,7 @@ pub struct VerifiedAnnouncement {
     pub checkpoint: Arc<SignedCheckpoint>,
     /// Frontier of the tree before the first entry.
     pub frontier: Frontier,
-    /// Frontier of the tree with all entries: the checkpoint's.
+    /// Frontier after the last entry. It matches the checkpoint.
     pub after: Frontier,
     /// The entries, each checked against its leaf.
     pub entries: Vec<CheckedEntry>,
@@ -81,12 +81,12 @@ impl VerifiedAnnouncement {
 }
 
 impl Announcement {
-    /// The one encoding.
+    /// Returns the canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)
     }
 
-    /// The log that the bytes claim to be of, read before anything is verified so that its budget can be charged.
+    /// Reads the unverified log id, so that rate limits can be applied before verification.
     pub fn peek_log(bytes: &[u8]) -> Option<LogId> {
         let mut decoder = minicbor::Decoder::new(bytes);
         decoder.map().ok().flatten()?;
@@ -97,7 +97,7 @@ impl Announcement {
     /// Checks everything that needs no local state: cheap checks first, the signatures last.
     ///
     /// # Errors
-    /// [`AnnouncementError::is_invalid_for_anybody`] tells a lie from a thing that this node does not know (yet).
+    /// Use [`AnnouncementError::is_invalid_for_anybody`] to distinguish invalid messages from a roster mismatch.
     pub fn verify(
         bytes: &[u8],
         directory: &Directory,
@@ -125,8 +125,8 @@ impl Announcement {
     }
 }
 
-/// Chooses what rides along: envelopes of URGENT entries in index order, up to the limits. `envelope` looks bytes up, and
-/// gives none where the relay rule forbids gossip.
+/// Selects the envelopes of URGENT entries to inline, in index order and up to the size limits. `envelope` returns the bytes, or
+/// `None` if the relay rule forbids gossip.
 pub fn choose_inline(
     first: LeafIndex,
     entries: &[Entry],
@@ -163,31 +163,31 @@ fn check_inline(
         let entry = at.and_then(|at| entries.get(at)).ok_or(AnnouncementError::Inline)?;
         let flags = entry.leaf().flags;
         let fits = envelope.bytes.len() <= INLINE_ENVELOPE_BYTES_MAX && flags.urgent && flags.header_follows;
-        // Bytes under a header from a later version cannot be checked here, which is not the forwarder's fault. They are not used.
+        // A body with an unknown header format cannot be checked. It is ignored, without penalising the forwarder.
         let is_wrong = |header: &EnvelopeHeader| header.check_body(&envelope.bytes).is_err();
         ensure(fits && !entry.header().is_some_and(is_wrong), AnnouncementError::Inline)?;
     }
     Ok(())
 }
 
-/// Why an announcement is not used.
+/// Why an announcement is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum AnnouncementError {
     /// Not canonical, or not an announcement.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// No roster that this node knows names the log.
+    /// The log is not in this node's roster.
     #[error("unknown log {0}")]
     UnknownLog(LogId),
-    /// The note is refused.
+    /// The signed checkpoint is invalid.
     #[error(transparent)]
     Note(#[from] NoteRefused),
     /// No entries, too many, or too many hashes.
     #[error("entry or frontier count out of bounds")]
     Count,
     /// The frontier does not fit the first index.
-    #[error("frontier does not fit the first index")]
+    #[error("frontier does not match the first index")]
     Frontier,
     /// An entry does not fit its leaf.
     #[error(transparent)]
@@ -196,13 +196,12 @@ pub enum AnnouncementError {
     #[error("leaves do not hash to the signed root")]
     Root,
     /// An inline envelope is out of place, too large, or not the one that its header names.
-    #[error("inline envelope does not fit its leaf")]
+    #[error("inline envelope is misplaced, too large or does not match its header")]
     Inline,
 }
 
 impl AnnouncementError {
-    /// Whether every member with any roster must refuse it. The sender of such a message is at fault; otherwise this
-    /// node's roster may merely be older or newer than the sender's.
+    /// Whether the message is invalid under any roster, so that the sender is at fault. Otherwise the two rosters may just differ.
     pub fn is_invalid_for_anybody(&self) -> bool {
         !matches!(self, Self::UnknownLog(_) | Self::Note(NoteRefused::UnknownKeys))
     }

@@ -1,30 +1,30 @@
-//! Comparing what two hubs hold of all logs, at the cost of what differs (`protocol-spec/09-sync.md`, "Heads").
+//! Range-based reconciliation of two hubs' log heads (`protocol-spec/09-sync.md`, "Heads").
 //!
-//! The asker sends one digest over all its heads. The asked hub says that its own is the same, or tells its heads if they
-//! are few, or cuts the logs into stretches with a digest each, of which the asker asks for those that differ.
+//! The requester sends one digest over all its heads. If the responder's differs, it returns its heads or, if there are many, a
+//! digest per sub-range of log ids. The requester then queries the sub-ranges that differ.
 
 use minicbor::{Decode, Encode};
 
 use crate::ids::{LogId, NodeHash, TreeSize};
 use crate::log::heads::{HeadsTable, LogHead};
 
-/// Heads that one answer tells; more are cut into stretches.
+/// Maximum number of heads in one response. A larger range is split.
 pub const HEADS_PER_ANSWER_MAX: usize = 64;
-/// Stretches that one answer has.
+/// Maximum number of sub-ranges in one response.
 pub const STRETCHES_PER_ANSWER: usize = 16;
-/// Questions that one hub asks another in one comparison; what is left waits for the next.
+/// Maximum number of queries in one comparison. The rest waits for the next comparison.
 pub const QUESTIONS_PER_COMPARISON_MAX: usize = 128;
 /// Notes asked for in one request.
 pub const NOTES_PER_REQUEST_MAX: usize = 16;
 
-/// A range of log ids, and what a hub holds of the logs in it.
+/// A range of log ids, with a digest of a hub's heads in that range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
 pub struct Stretch {
-    /// The log id before the first one; absent: from the beginning.
+    /// The exclusive lower bound, if any.
     #[n(0)]
     pub after: Option<LogId>,
-    /// The last log id.
+    /// The inclusive upper bound.
     #[n(1)]
     pub through: LogId,
     /// Root over the heads, as in [`HeadsTable::root`].
@@ -32,21 +32,21 @@ pub struct Stretch {
     pub digest: NodeHash,
 }
 
-/// What the asked hub says about a stretch.
+/// The response to a query about a range of log heads.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum Comparison {
-    /// It holds the same.
+    /// The digests match.
     #[n(0)]
     Same,
-    /// All its heads there, ascending.
+    /// All of the responder's heads in the range, sorted by log id.
     #[n(1)]
     Heads(#[n(0)] Vec<LogHead>),
-    /// They are many: the stretch in parts, ascending, each with the digest of the asked hub.
+    /// There are too many heads: the sub-ranges in ascending order, each with the responder's digest.
     #[n(2)]
     Parts(#[n(0)] Vec<Stretch>),
 }
 
-/// One note of one log.
+/// A request for one signed checkpoint of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(array)]
 pub struct WantedNote {
@@ -58,17 +58,17 @@ pub struct WantedNote {
     pub size: Option<TreeSize>,
 }
 
-/// What an answer leads to.
+/// The result of processing a comparison response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FollowUp {
-    /// Heads of the asked hub that are not the asker's.
+    /// The responder's heads that differ from the local ones.
     pub news: Vec<LogHead>,
-    /// Further questions.
+    /// The sub-ranges to query next.
     pub questions: Vec<Stretch>,
 }
 
 impl Stretch {
-    /// The first question: everything that a hub holds.
+    /// The initial query, which covers all log ids.
     pub fn whole(table: &HeadsTable) -> Self {
         Self::of(table, None, LogId([0xff; LogId::LEN]))
     }
@@ -79,13 +79,13 @@ impl Stretch {
 }
 
 impl Comparison {
-    /// Answers a question out of what the asked hub holds.
+    /// Builds the response to a query from the local heads.
     pub fn answer(table: &HeadsTable, asked: &Stretch) -> Self {
         let same = table.root_between(asked.after, asked.through) == asked.digest;
         if same { Self::Same } else { Self::tell(table, asked) }
     }
 
-    /// Answers a question about a stretch that is known to differ.
+    /// Builds the response for a range that is known to differ.
     pub fn tell(table: &HeadsTable, asked: &Stretch) -> Self {
         let heads: Vec<LogHead> = table.between(asked.after, asked.through).collect();
         if heads.len() <= HEADS_PER_ANSWER_MAX {
@@ -95,7 +95,7 @@ impl Comparison {
         let mut parts = Vec::with_capacity(STRETCHES_PER_ANSWER);
         let mut chunks = heads.chunks(heads.len().div_ceil(STRETCHES_PER_ANSWER)).peekable();
         while let Some(last) = chunks.next().and_then(|chunk| chunk.last()) {
-            // The last part reaches to the end of the question: the asker may hold logs there that this hub lacks.
+            // Extend the last part to the end of the range, where the requester may have logs that this hub lacks.
             let through = if chunks.peek().is_some() { last.log } else { asked.through };
             parts.push(Stretch::of(table, after, through));
             after = Some(through);
@@ -103,7 +103,7 @@ impl Comparison {
         Self::Parts(parts)
     }
 
-    /// Whether this answers the question: it is about the stretch asked for, in order, and leaves none of it out.
+    /// Whether this is a valid response to `asked`: sorted, within the range, and without gaps.
     pub fn answers(&self, asked: &Stretch) -> bool {
         match self {
             Self::Same => true,
@@ -123,7 +123,7 @@ impl Comparison {
         }
     }
 
-    /// What the asker does with the answer.
+    /// Compares the response with the local heads.
     pub fn follow_up(self, table: &HeadsTable) -> FollowUp {
         match self {
             Self::Same => FollowUp::default(),
@@ -148,7 +148,7 @@ mod tests {
     use crate::codec;
     use crate::domain;
 
-    /// Logs with ids spread as digests are.
+    /// Heads with uniformly distributed log ids.
     fn table(logs: u64, size: u64) -> HeadsTable {
         (0..logs).map(|n| head(n, size)).collect()
     }
@@ -158,7 +158,7 @@ mod tests {
         LogHead { log: LogId(id), size: TreeSize(size), root: NodeHash([size as u8; 32]) }
     }
 
-    /// Compares until there is nothing more to ask; gives the news, the questions and the octets both ways.
+    /// Runs a full comparison. Returns the differing heads, the number of queries, and the bytes exchanged.
     fn compare(asker: &HeadsTable, asked: &HeadsTable) -> (Vec<LogHead>, usize, usize) {
         let mut news = Vec::new();
         let mut octets = 0;
@@ -213,7 +213,7 @@ mod tests {
         let whole = table(500, 7);
         let (news, ..) = compare(&HeadsTable::new(), &whole);
         assert_eq!(news, whole.iter().collect::<Vec<_>>());
-        // The asked hub holds nothing that the asker lacks; it will ask itself.
+        // The responder has nothing new. It catches up through its own comparison.
         assert_eq!(compare(&whole, &table(100, 7)).0, []);
     }
 

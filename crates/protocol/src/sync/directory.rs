@@ -96,7 +96,7 @@ impl KnownLog {
     /// Verifies both signatures of a parsed note.
     ///
     /// # Errors
-    /// [`NoteRefused::Signature`] if either half fails.
+    /// [`NoteRefused::Signature`] if either signature is invalid.
     pub fn verify_note(
         &self,
         note: UnverifiedNote,
@@ -106,8 +106,8 @@ impl KnownLog {
         Ok(note.signed)
     }
 
-    /// Verifies that evidence convicts this log, and gives the key period that it convicts. The only way to judge it, for
-    /// hubs and auditors alike: only lines that verify say when a note was signed.
+    /// Verifies fork evidence against this log, and returns the key period that signed both notes. Hubs and auditors must use this
+    /// method, because only a verified signature line gives a trustworthy signing time.
     ///
     /// # Errors
     /// An [`EvidenceError`]; among others if no one key period covers both notes.
@@ -132,10 +132,10 @@ impl KnownLog {
     }
 }
 
-/// A note that parses under known keys; its signatures have not been looked at.
+/// A parsed checkpoint note with known keys, whose signatures are not yet verified.
 #[derive(Clone, Debug)]
 pub struct UnverifiedNote {
-    /// What it claims.
+    /// The claimed checkpoint.
     pub checkpoint: Checkpoint,
     signed: SignedCheckpoint,
     keys: LogKeys,

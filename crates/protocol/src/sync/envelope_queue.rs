@@ -1,8 +1,7 @@
 //! Which envelopes to fetch next, and from whom.
 //!
-//! A hub fetches every envelope whose header lets it, entitled or not, so that fetching reveals nothing. The origin is
-//! asked first; after a failure any other connected hub that may hold it. Requests take many small envelopes at once, in
-//! log order, so that a grant comes before what it opens.
+//! A hub fetches every envelope that the relay rule allows, even if it cannot decrypt it, so that fetching reveals nothing. It asks
+//! the origin first, then other peers. Requests are batched in log order, so that a key grant arrives before it is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,12 +12,12 @@ use crate::limits::{ENVELOPE_RANGE_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX};
 pub const REQUESTS_PER_PEER_MAX: usize = 4;
 /// Envelopes waiting in memory; the durable list is the store's inbox, which refills the queue.
 pub const QUEUED_MAX: usize = 16_384;
-/// Of those, envelopes of one origin: nobody's withheld envelopes keep out everybody else's.
+/// Queued envelopes per origin, so that one unresponsive origin cannot fill the queue.
 pub const QUEUED_PER_ORIGIN_MAX: usize = 4_096;
-/// Longest pause before the inbox brings back what nobody gave, and between two tries of a delivery, in seconds.
+/// Maximum back-off before a failed fetch or delivery is retried, in seconds.
 pub const BACKOFF_S_MAX: u64 = 300;
 
-/// The leaf that binds an envelope. Its order is the order of fetching.
+/// The position of the leaf that binds an envelope. Envelopes are fetched in this sort order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeafPosition {
     /// The log.
@@ -38,7 +37,7 @@ pub struct WantedEnvelope {
     pub bytes: u64,
 }
 
-/// What happened.
+/// An event for the envelope queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueueInput {
     /// A committed leaf names this envelope.
@@ -48,9 +47,9 @@ pub enum QueueInput {
         /// Who may have it.
         source: Source,
     },
-    /// It is dealt with, or came another way.
+    /// The envelope has been stored or is no longer needed.
     Stored(LeafPosition),
-    /// A request has ended. Whatever it asked for and is not stored was not given.
+    /// A request has finished. Envelopes not reported as `Stored` count as failed.
     Answered(EnvelopeRequest),
     /// A peer with a full session is connected.
     PeerUp(HubId),
@@ -58,12 +57,12 @@ pub enum QueueInput {
     PeerDown(HubId),
 }
 
-/// Who may have an envelope.
+/// The hubs from which an envelope may be fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// The hub that wrote its leaf, and has it for certain.
+    /// The hub that published the envelope.
     pub origin: HubId,
-    /// Whether others may pass it on.
+    /// Whether other hubs may relay the envelope.
     pub others: bool,
 }
 
@@ -73,14 +72,13 @@ pub struct Source {
 pub struct EnvelopeRequest {
     /// Whom to ask.
     pub peer: HubId,
-    /// What for, ascending; never empty.
+    /// The envelopes to request, sorted and never empty.
     pub envelopes: Vec<WantedEnvelope>,
 }
 
-/// The queue. I/O-free.
+/// Schedules envelope downloads across peers, without doing I/O.
 ///
-/// Every envelope on the list stands in the line of the peer that is to be asked next, or is being asked for. Once everybody
-/// connected has failed it leaves the list: the inbox brings it back later, and meanwhile it takes nobody's place.
+/// Each envelope is queued for, or requested from, one peer. If all peers fail, it is dropped until the inbox queues it again.
 #[derive(Clone, Debug, Default)]
 pub struct EnvelopeQueue {
     wanted: BTreeMap<LeafPosition, Wanted>,
@@ -109,13 +107,13 @@ enum Place {
 }
 
 impl EnvelopeQueue {
-    /// Takes one input and says which requests to make.
+    /// Processes one input and returns the requests to send.
     pub fn step(&mut self, input: QueueInput) -> Vec<EnvelopeRequest> {
         self.apply(input);
         self.requests()
     }
 
-    /// Takes one input of several. Call [`Self::due_requests`] after the last, so that their envelopes share requests.
+    /// Processes one input of a batch. Call [`Self::due_requests`] afterwards, so that requests are combined.
     pub fn apply(&mut self, input: QueueInput) {
         match input {
             QueueInput::Wanted { envelope, source } => self.want(envelope, source),
@@ -128,7 +126,7 @@ impl EnvelopeQueue {
         }
     }
 
-    /// Every request that a peer has room for.
+    /// Builds as many requests as the per-peer limits allow.
     pub fn due_requests(&mut self) -> Vec<EnvelopeRequest> {
         std::iter::from_fn(|| Some(self.requests()).filter(|requests| !requests.is_empty())).flatten().collect()
     }
@@ -143,7 +141,7 @@ impl EnvelopeQueue {
         self.wanted.is_empty()
     }
 
-    /// Whether it has this envelope on its list.
+    /// Whether the envelope is queued or being fetched.
     pub fn holds(&self, leaf: &LeafPosition) -> bool {
         self.wanted.contains_key(leaf)
     }
@@ -192,7 +190,7 @@ impl EnvelopeQueue {
         leaves.into_iter().for_each(|leaf| self.failed(leaf, hub));
     }
 
-    /// Another peer's turn, if there is one.
+    /// Reassigns the envelope to the next peer, or drops it if none is left.
     fn failed(&mut self, leaf: LeafPosition, hub: HubId) {
         let Some(wanted) = self.wanted.get_mut(&leaf) else { return };
         wanted.tried.insert(hub);
@@ -205,7 +203,7 @@ impl EnvelopeQueue {
         }
     }
 
-    /// At most one new request for each peer that has room; the next input brings the next.
+    /// Builds at most one new request for each peer that has capacity.
     fn requests(&mut self) -> Vec<EnvelopeRequest> {
         let mut out = Vec::new();
         let with_room = |peer: &Peer| peer.requests < REQUESTS_PER_PEER_MAX && !peer.line.is_empty();
@@ -225,7 +223,6 @@ impl EnvelopeQueue {
     }
 }
 
-/// A request being filled.
 #[derive(Default)]
 struct Draft {
     envelopes: Vec<WantedEnvelope>,
@@ -233,7 +230,7 @@ struct Draft {
 }
 
 impl Draft {
-    /// The first envelope always fits; one that is larger than a request stays alone.
+    /// Adds the envelope if it fits. The first always fits, so an oversized envelope gets its own request.
     fn add(&mut self, envelope: WantedEnvelope) -> bool {
         let bytes = self.bytes.saturating_add(envelope.bytes);
         let fits = self.envelopes.len() < ENVELOPE_RANGES_PER_REQUEST_MAX && bytes <= ENVELOPE_RANGE_BYTES_MAX;
@@ -247,8 +244,7 @@ impl Draft {
 }
 
 impl Source {
-    /// The origin while it has not failed: of a fresh envelope nobody else has a copy. Then the peer with the least to do, so
-    /// that a slow one keeps nothing from the others.
+    /// Picks the next peer: first the origin, which may have the only copy, then the least busy untried peer.
     fn next(&self, peers: &BTreeMap<HubId, Peer>, tried: &BTreeSet<HubId>) -> Option<HubId> {
         if peers.contains_key(&self.origin) && !tried.contains(&self.origin) {
             return Some(self.origin);

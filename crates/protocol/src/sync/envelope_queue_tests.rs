@@ -38,7 +38,7 @@ fn the_origin_is_asked_first_and_others_after_it_failed() {
     assert!(queue.is_empty());
 }
 
-/// What piles up while requests are under way goes into one request, in log order.
+/// Envelopes that accumulate during other requests are batched in log order.
 #[test]
 fn a_request_takes_many_envelopes_in_log_order() {
     let mut queue = queue(&[A]);
@@ -68,7 +68,7 @@ fn envelopes_that_are_wanted_together_share_requests() {
 #[test]
 fn a_request_stays_within_its_bytes_and_a_large_envelope_is_alone() {
     let check = |sizes: &[u64], first: usize| {
-        // Four small ones keep the peer busy while the line fills.
+        // Four small requests keep the peer busy while its queue fills.
         let mut queue = queue(&[A]);
         let busy: Vec<_> = (100..104).flat_map(|n| queue.step(wanted(n, A))).collect();
         for (n, bytes) in (0..).zip(sizes) {
@@ -91,7 +91,7 @@ fn what_everybody_failed_to_give_takes_nobodys_place() {
     let second = queue.step(QueueInput::Answered(first)).remove(0);
     assert_eq!((second.peer, queue.step(QueueInput::Answered(second.clone()))), (B, vec![]));
     assert!(queue.is_empty());
-    // The inbox brings it back.
+    // The inbox queues the envelope again.
     assert_eq!(queue.step(wanted(1, A)).len(), 1);
 }
 

@@ -1,6 +1,6 @@
-//! When a hub owes a HEADS leaf and a slot leaf (`protocol-spec/09-sync.md`, "Heartbeat").
+//! Schedules the periodic HEADS and slot leaves (`protocol-spec/09-sync.md`, "Heartbeat").
 //!
-//! HEADS never feeds itself: only leaves other than HEADS, slot and backup make one due.
+//! To avoid a feedback loop, other hubs' HEADS, slot and backup leaves do not trigger a HEADS leaf.
 
 use crate::ids::UnixSeconds;
 use crate::sync::steady::SteadyClock;
@@ -12,7 +12,7 @@ pub const HEADS_INTERVAL_S: u64 = 600;
 /// Length of a slot, in seconds. Slots are aligned to POSIX time.
 pub const SLOT_S: u64 = 600;
 
-/// What is due now.
+/// A periodic leaf that must be written now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
     /// A HEADS leaf over all other logs.
@@ -24,7 +24,7 @@ pub enum Due {
     },
 }
 
-/// Remembers what was written when. Restored from the log's own last HEADS and slot leaves at start.
+/// Tracks when periodic leaves are due. Restored at start-up from the log's last HEADS and slot leaves.
 #[derive(Clone, Copy, Debug)]
 pub struct Heartbeat {
     clock: SteadyClock,
@@ -46,8 +46,7 @@ impl Heartbeat {
         self.change_since.get_or_insert(now);
     }
 
-    /// Collects what is due and counts it as written. A clock that is set back makes no slot due twice and holds up no
-    /// HEADS.
+    /// Returns the due leaves and marks them as written. Setting the clock back neither repeats a slot nor delays HEADS.
     pub fn tick(&mut self, now: UnixSeconds) -> Vec<Due> {
         let mut due = Vec::new();
         let steady = self.clock.read(now);

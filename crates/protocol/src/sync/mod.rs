@@ -1,8 +1,7 @@
 //! Replication between hubs, I/O-free: what gossip announces, what is fetched, what is due.
 //!
-//! [`engine::Engine`] keeps the mirrors, [`comparison`] finds which heads of a peer are news,
-//! [`envelope_queue::EnvelopeQueue`] fetches envelopes, [`heartbeat::Heartbeat`] says when HEADS and slot leaves are due.
-//! The node drives them over libp2p, the simulator by the thousand.
+//! [`engine::Engine`] maintains the mirrors, [`comparison`] finds differing heads, [`envelope_queue::EnvelopeQueue`] schedules
+//! downloads, and [`heartbeat::Heartbeat`] schedules periodic leaves. Both the node and the simulator drive them.
 
 pub mod announcement;
 pub mod comparison;

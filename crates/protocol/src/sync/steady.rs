@@ -1,10 +1,10 @@
-//! Intervals by a wall clock that people may set.
+//! Monotonic time derived from an adjustable wall clock.
 
 use crate::ids::UnixSeconds;
 
-/// Shows the wall clock's time until that is set back, and from then on goes forward with it.
+/// A clock that advances with the wall clock but ignores backward jumps.
 ///
-/// Without it a clock that was an hour fast and is put right would stop everything that waits for an interval, for an hour.
+/// Otherwise, setting the wall clock back by an hour would stall all timers for an hour.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SteadyClock {
     wall: UnixSeconds,

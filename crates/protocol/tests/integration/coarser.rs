@@ -1,4 +1,4 @@
-//! Coarser forms: what each step gives, and that no copy verifies in which one does not follow from its value.
+//! Tests the result of each coarser form, and that a copy with an inconsistent one fails verification.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -35,7 +35,7 @@ fn an_address_becomes_its_network() {
     check("2001:db8::/32", Some("2001:db8::/32"));
     check("::/0", Some("::/0"));
     check("::ffff:192.0.2.77", Some("192.0.2.0/24"));
-    // 6to4: 192.0.2.77 stands in bits 16 to 47.
+    // 6to4: bits 16 to 47 contain 192.0.2.77.
     check("2002:c000:24d::1", Some("2002:c000:200::/40"));
     for other in ["192.0.2", "192.0.2.077", "192.0.2.1/33", "::ffff:192.0.2.77/120", "192.0.2.1|http", "a.example", ""]
     {
@@ -174,7 +174,7 @@ fn a_complete_copy_with_a_coarser_form_that_does_not_follow_is_refused() {
     refused(&|attributes| attributes[2].path[2] = PathStep::Coarser(CoarserForm::Day));
 }
 
-/// An originator may commit what it likes; whoever sees both value and coarser form finds it out.
+/// A dishonest originator can commit to a wrong coarser form, but any copy that also has the value exposes it.
 #[test]
 fn a_redacted_copy_that_shows_both_is_held_against_the_function_too() {
     let honest = object(sample());

@@ -1,4 +1,4 @@
-//! Seeded mutations of announcements and envelope headers: nothing that differs is ever accepted as what it was.
+//! Seeded mutations of announcements and envelope headers. No mutation may be accepted as the original.
 
 use crate::consortium::{CONSORTIUM, KeyedHash, OwnLog, Seeded, bare, directory, header, log, policy, publish, urgent};
 use cresset_protocol::codec;
@@ -23,7 +23,7 @@ fn is_accepted(bytes: &[u8]) -> bool {
     Announcement::verify(bytes, &directory(), &KeyedHash).is_ok()
 }
 
-/// One to three of: flip a bit, set an octet, drop one, insert one, truncate, append, copy a stretch elsewhere.
+/// Applies one to three mutations: flip a bit; set, drop or insert a byte; truncate; append; or copy a range.
 fn mutate(bytes: &mut Vec<u8>, random: &mut Seeded) {
     for _ in 0..=random.below(3) {
         let at = random.below(bytes.len());
@@ -51,7 +51,7 @@ fn no_mutated_octets_pass_as_an_announcement() {
     let mut tried = 0;
     while tried < ROUNDS {
         let mut bytes = good.clone();
-        // The note is most of an announcement; aim at the rest as often.
+        // The note dominates the message's size, so target the other fields in every second round.
         if tried % 2 == 0 {
             mutate(&mut bytes, &mut random);
         } else {
@@ -63,14 +63,14 @@ fn no_mutated_octets_pass_as_an_announcement() {
         }
         tried += 1;
         assert!(!is_accepted(&bytes), "accepted in round {tried}");
-        // One encoding per value: other octets never decode to the same announcement.
+        // The encoding is canonical, so different bytes never decode to the same announcement.
         if let Ok(other) = codec::decode::<Announcement>(&bytes, FRAME_BYTES_MAX) {
             assert_ne!(other, sample(), "round {tried}");
         }
     }
 }
 
-/// A change of meaning, encoded again as an honest encoder would.
+/// Changes a field of the decoded announcement, so that its encoding stays well-formed.
 fn alter(a: &mut Announcement, random: &mut Seeded) {
     let entry = random.below(a.entries.len());
     let octet = random.below(32);

@@ -4,7 +4,7 @@ use crate::limits::TREE_SIZE_MAX;
 
 /// Compact range from leaf 0: hashes of the perfect subtrees that make up the tree, largest (leftmost) first.
 ///
-/// One per bit of the size, so at most 48 hashes stand for any history; appending needs nothing else.
+/// There is one hash per set bit of the size, so at most 48. They are sufficient for appending.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Frontier {
     size: u64,
@@ -17,7 +17,7 @@ impl Frontier {
         Self { size: 0, hashes: Vec::new() }
     }
 
-    /// Takes a size and its hashes as they came from disk or a peer. Only the root shows whether they are true.
+    /// Creates a frontier from stored or received parts. The caller must verify its root.
     ///
     /// # Errors
     /// A size over the limit, or a number of hashes that does not fit the size.

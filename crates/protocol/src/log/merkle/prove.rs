@@ -20,7 +20,7 @@ impl<T: NodeSource + ?Sized> NodeSource for &T {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProveError {
-    /// The question makes no sense.
+    /// The requested index, size or range is invalid.
     #[error(transparent)]
     Merkle(#[from] MerkleError),
     /// The source lacks a node that the tree must have.

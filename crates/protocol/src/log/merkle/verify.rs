@@ -6,7 +6,7 @@ use crate::limits::TREE_SIZE_MAX;
 /// Verifies that a leaf is at `index` of the tree with this size and root (RFC 9162 section 2.1.3).
 ///
 /// # Errors
-/// A [`MerkleError`] names what does not fit.
+/// A [`MerkleError`] if the proof is invalid.
 pub fn verify_inclusion(
     leaf_hash: &NodeHash,
     index: LeafIndex,
@@ -32,11 +32,10 @@ pub fn root_from_inclusion(
     climb(leaf_hash, index.0, size.0, proof)
 }
 
-/// The leaves before `index` as an inclusion proof of the leaf there shows them: its left siblings are their frontier.
+/// Extracts the frontier of the leaves before `index` from the left siblings in that leaf's inclusion proof.
 ///
 /// # Errors
-/// An index outside the tree, a size over the limit, or a wrong number of hashes. Whether the hashes are true, only
-/// [`root_from_inclusion`] can tell.
+/// The index, size or number of hashes is invalid. The hashes are not verified; use [`root_from_inclusion`] for that.
 pub fn frontier_before(index: LeafIndex, size: TreeSize, proof: &[NodeHash]) -> Result<Frontier, MerkleError> {
     if index.0 >= size.0 {
         return Err(MerkleError::IndexOutside { index: index.0, start: 0, end: size.0 });
@@ -65,7 +64,7 @@ pub fn frontier_before(index: LeafIndex, size: TreeSize, proof: &[NodeHash]) -> 
 /// Verifies that a leaf is at `index` of the log, inside the subtree with this hash.
 ///
 /// # Errors
-/// A [`MerkleError`] names what does not fit.
+/// A [`MerkleError`] if the proof is invalid.
 pub fn verify_subtree_inclusion(
     leaf_hash: &NodeHash,
     index: LeafIndex,
@@ -84,7 +83,7 @@ pub fn verify_subtree_inclusion(
 /// Verifies that the tree of `old_size` is a prefix of the tree of `new_size` (RFC 9162 section 2.1.4).
 ///
 /// # Errors
-/// A [`MerkleError`] names what does not fit. From size 0 nothing can be proved: refused.
+/// A [`MerkleError`] if the proof is invalid or `old_size` is 0.
 pub fn verify_consistency(
     old_size: TreeSize,
     old_root: &NodeHash,
@@ -103,7 +102,7 @@ pub fn verify_consistency(
 /// The empty subtree is part of every tree that reaches it; its hash is the empty root and its proof has no hashes.
 ///
 /// # Errors
-/// A [`MerkleError`] names what does not fit.
+/// A [`MerkleError`] if the proof is invalid.
 pub fn verify_subtree_consistency(
     subtree: std::ops::Range<u64>,
     subtree_hash: &NodeHash,
@@ -161,9 +160,9 @@ fn climb(leaf: &NodeHash, index: u64, size: u64, proof: &[NodeHash]) -> Result<N
 /// Where the hash of the deepest common node comes from.
 #[derive(Clone, Copy)]
 enum Seed {
-    /// It is the subtree's own hash, which the proof therefore omits.
+    /// The subtree's own hash, which the proof omits.
     Known(NodeHash),
-    /// It opens the proof.
+    /// The first hash of the proof.
     InProof,
 }
 

@@ -1,4 +1,4 @@
-//! Callers: what they handed in, and the best true answer for each.
+//! Tracks pending appends and reports their outcome to callers.
 
 use super::io::Lane;
 use super::lanes::Append;
@@ -7,7 +7,7 @@ use super::{Answer, Durability, Output, Ticket, Writer};
 use crate::ids::{LeafIndex, TreeSize};
 use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX, WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 
-/// A caller without a final answer, or a durable append that nobody waits for.
+/// An append that has been accepted but not yet signed.
 pub(super) struct Waiting {
     pub(super) since: u64,
     pub(super) leaves: usize,
@@ -30,7 +30,7 @@ impl Writer {
         if leaves == 0 || leaves > FLUSH_LEAVES_MAX || append.announced_bytes > FLUSH_BYTES_MAX {
             return out.push(Output::Answer { ticket, answer: Answer::TooLarge });
         }
-        // What is durable was promised in an earlier run: it is taken whatever the load.
+        // The limit applies only to volatile appends, because durable ones were already acknowledged in an earlier run.
         let room = match append.lane {
             Lane::Urgent | Lane::Barrier => WRITER_OUTSTANDING_MAX,
             Lane::Normal => WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE,
@@ -66,7 +66,7 @@ impl Writer {
         }
     }
 
-    /// The caller is told; the leaves stay in the lane and may still be written.
+    /// Reports the failure to the caller. The leaves stay in the lane and may still be written.
     pub(super) fn queue_failed(&mut self, ticket: Ticket, out: &mut Vec<Output>) {
         let Some(waiting) = self.waiting.get_mut(&ticket) else { return };
         if waiting.state == WaitingState::Queueing {
@@ -78,7 +78,7 @@ impl Writer {
         }
     }
 
-    /// Whoever waited `sign_wait` gets the best true answer.
+    /// Reports the current status to each caller that has waited for `sign_wait_ms`.
     pub(super) fn answer_late(&mut self, now: Moment, out: &mut Vec<Output>) {
         for (ticket, waiting) in &mut self.waiting {
             if waiting.answered || waiting.since.saturating_add(self.config.pace.sign_wait_ms) > now.millis {
@@ -86,7 +86,7 @@ impl Writer {
             }
             let answer = match waiting.state {
                 WaitingState::Flushing { first, persisted: true } => Answer::Pending { first },
-                // The disk did not take it in time.
+                // The write to disk did not finish in time.
                 WaitingState::Flushing { persisted: false, .. } | WaitingState::Queueing => Answer::Unavailable,
                 WaitingState::Queued => Answer::Queued,
                 WaitingState::Volatile => {

@@ -30,7 +30,7 @@ struct Disk {
     queue: BTreeMap<Ticket, Vec<NodeHash>>,
 }
 
-/// What the world has seen.
+/// The externally visible effects of the writer.
 #[derive(Default)]
 struct World {
     /// Every head for which both signatures were ever made.
@@ -111,7 +111,7 @@ impl Run<'_> {
     }
 }
 
-/// Runs one node life after the other until the seed's budget of crashes is used up.
+/// Crashes and restarts the node repeatedly, at points determined by the seed.
 fn torture(seed: u64) {
     let mut random = Random(seed);
     let mut disk = Disk::default();
@@ -120,7 +120,7 @@ fn torture(seed: u64) {
     let mut next_ticket = 0u64;
     for life in 0..12u8 {
         let hubs = if random.below(2) == 0 { 1 } else { 3 };
-        // The last life ends in order, so that everything durable must be signed in the end.
+        // The last run does not crash, so everything durable must end up signed.
         let steps_left = if life == 11 { u64::MAX } else { random.below(60) };
         live(seed, life, hubs, steps_left, &mut random, &mut disk, &mut world, &mut next_leaf, &mut next_ticket);
     }

@@ -7,7 +7,7 @@ use crate::ids::LeafIndex;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::key_period::LogKeyPeriod;
 
-/// Where the one flush in flight stands.
+/// The stage of the current flush.
 pub(super) enum Stage {
     Idle,
     Persisting(InFlight),
@@ -87,7 +87,7 @@ impl Writer {
                     && note.checkpoint.size == wanted.size
                     && note.checkpoint.root == wanted.root;
                 let keys = LogKeyPeriod::keys_at(&self.config.keys, note.timestamp);
-                // A faulty token must not publish: what does not verify is signed again, later.
+                // Never publish an invalid signature from a faulty token. Retry later instead.
                 if names_it && keys.is_some_and(|keys| note.verify(keys, &*self.config.verifier).is_ok()) {
                     out.push(Output::PersistNote(note.clone()));
                     Stage::PersistingNote(InFlight { retry_at: None, ..flight }, note)

@@ -8,29 +8,29 @@ use crate::ids::HubId;
 
 use super::{Head, Moment, Resume, WriterConfig};
 
-/// What a peer holds of this log.
+/// A peer's latest head of this hub's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerView {
-    /// Nothing.
+    /// The peer has no copy of the log.
     Nothing,
-    /// A validly signed head. Where it is smaller than the disk's, the executor found it consistent.
+    /// A validly signed head. If it is smaller than the local head, the executor has verified their consistency.
     Head(Head),
     /// A validly signed head that is smaller than the disk's and contradicts it.
     Contradicts(Head),
 }
 
-/// Why the gate opened.
+/// Why the start-up check (the gate) allowed signing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateOpening {
     /// The roster has no other active hub.
     OnlyHub,
-    /// The fence was good, every connected peer was asked, and at least one confirmed, or as many as the age of the disk needs.
+    /// The fence matches the database, all connected peers were asked, and one confirmed (a majority, if the data is old).
     PeerConfirmed,
-    /// The fence was good and no peer that holds any of the log answered in time.
+    /// The fence matches the database, and no peer with a copy of the log responded in time.
     NoPeerReachable,
     /// The fence was unknown and enough peers confirmed.
     MajorityConfirmed,
-    /// Two local operators said so.
+    /// Two local operators overrode the check.
     Override,
 }
 
@@ -42,23 +42,23 @@ pub(super) enum GateVerdict {
     Unaccounted(Head),
 }
 
-/// Seconds after which the newest note says nothing about the fence any more. A hub that runs signs at least every ten minutes
-/// (`sync::heartbeat`): an older note was restored from a backup, perhaps with its fence, or the hub was off for long.
+/// The checkpoint age after which a matching fence is not trusted alone. A running hub signs at least every ten minutes
+/// (`sync::heartbeat`), so an older checkpoint means a long outage or a restored backup, perhaps including the fence.
 const NOTE_AGE_S_MAX: u64 = 1_800;
 
 pub(super) struct Gate {
     state: State,
     /// The fence equals the last signed or the pending head.
     good: bool,
-    /// The newest note is so young that a good fence needs no majority.
+    /// The newest checkpoint is recent, so a matching fence needs no confirmation by a majority.
     recent: bool,
-    /// The fence names a head that may be signed and that this disk does not lead to. Peers that have not seen it prove
-    /// nothing: it may have been released a moment ago, or wait at a hub that is away.
+    /// A fenced head that is missing from the database and may have been signed. Peers' confirmations cannot rule that out: it may
+    /// have been announced just now, or only to a hub that is offline.
     unaccounted: Option<Head>,
     signed: Option<Head>,
     pending: Option<Head>,
     active_hubs: usize,
-    /// Peers that hold nothing that the disk lacks.
+    /// Peers that are not ahead of the local log.
     confirmed: BTreeMap<HubId, ()>,
     /// A peer was ahead or contradicted: only a new writer or the operators open the gate now.
     contradicted: bool,
@@ -78,12 +78,12 @@ impl Gate {
         let fenced =
             resume.fence.filter(|fence| fence.generation == config.origin.generation()).map(|fence| fence.head);
         let good = match resume.fence {
-            // A log that has never signed has no fence; one that lost its fence is another matter.
+            // A missing fence is normal only if the log has never been signed.
             None => resume.signed.is_none(),
             Some(_) => fenced.is_some() && (fenced == resume.signed || fenced == pending),
         };
         let age_s = resume.signed_at.map_or(0, |at| now.wall.0.saturating_sub(at.0));
-        // Who does not wait for anybody answers for the disk.
+        // An operator who disables the wait takes responsibility for the database being current.
         let recent = age_s <= NOTE_AGE_S_MAX || config.pace.gate_wait_ms == 0;
         let beyond = |head: &Head| !good && resume.signed.is_none_or(|signed| head.size >= signed.size);
         let alone = config.active_hubs <= 1;
@@ -105,7 +105,7 @@ impl Gate {
         self.state == State::Open
     }
 
-    /// Opens; false if it was open or is closed for good.
+    /// Opens the gate. Returns false if it was already open or is permanently closed.
     pub(super) fn open(&mut self) -> bool {
         let opens = self.state == State::Closed;
         if opens {
@@ -134,14 +134,13 @@ impl Gate {
             }
         }
         if view == PeerView::Nothing && self.signed.is_some() {
-            // A peer that never had the log, or lost it, cannot tell how far it went.
+            // A peer without a copy of the log cannot confirm its size.
             return GateVerdict::Wait;
         }
         let is_new = self.confirmed.insert(hub, ()).is_none();
         let needed = answers_needed(self.active_hubs);
         match self.unaccounted {
-            // A good fence may have come back from a backup with the disk, and this peer may have been away since: the others
-            // are heard first.
+            // The fence may have been restored with the database and this peer may be stale, so wait for the other peers.
             _ if self.contradicted || self.good => GateVerdict::Wait,
             Some(head) if is_new && self.confirmed.len() == needed => GateVerdict::Unaccounted(head),
             None if self.confirmed.len() >= needed => GateVerdict::Open(GateOpening::MajorityConfirmed),
@@ -149,7 +148,7 @@ impl Gate {
         }
     }
 
-    /// Every connected peer has answered or had its time.
+    /// Called when every connected peer has responded or timed out.
     pub(super) fn peers_asked(&self) -> Option<GateOpening> {
         let needed = if self.recent { 1 } else { answers_needed(self.active_hubs) };
         (self.may_open() && self.confirmed.len() >= needed).then_some(GateOpening::PeerConfirmed)
@@ -159,7 +158,7 @@ impl Gate {
         self.wakeup().filter(|at| now.millis >= *at).map(|_| GateOpening::NoPeerReachable)
     }
 
-    /// When it opens without any answer.
+    /// When the gate opens if no peer responds.
     pub(super) fn wakeup(&self) -> Option<u64> {
         (self.may_open() && self.recent).then_some(self.opens_alone_at)
     }
@@ -168,15 +167,15 @@ impl Gate {
         self.state == State::Closed && self.good && !self.contradicted
     }
 
-    /// Wait means: the peer holds nothing that the disk lacks.
+    /// Compares a peer's head with the local log. Returns `Wait` if the peer is neither ahead nor in conflict.
     fn judge(&self, view: PeerView) -> GateVerdict {
         let head = match view {
             PeerView::Nothing => return GateVerdict::Wait,
             PeerView::Contradicts(head) => return GateVerdict::Diverged(head),
             PeerView::Head(head) => head,
         };
-        // The pending head's note was never stored, so it was never released. If the log went on differently, it is set aside
-        // and never signed; only what this disk has signed can contradict.
+        // The pending head was never announced and is discarded if the log continued differently, so only a signed head can
+        // conflict.
         match self.signed {
             _ if self.pending == Some(head) => GateVerdict::Wait,
             Some(signed) if head == signed || head.size < signed.size => GateVerdict::Wait,
@@ -186,8 +185,7 @@ impl Gate {
     }
 }
 
-/// Hubs that must answer before a disk with an unknown fence counts as the newest: max(2, floor(n/2)+1) of the n active ones,
-/// or all others if they are fewer.
+/// Confirmations needed if the fence is unknown: max(2, floor(n/2)+1) for n active hubs, but at most n-1.
 pub fn answers_needed(active_hubs: usize) -> usize {
     (active_hubs / 2 + 1).max(2).min(active_hubs.saturating_sub(1))
 }

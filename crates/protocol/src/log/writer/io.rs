@@ -1,4 +1,4 @@
-//! What a writer is told, and what it says.
+//! The inputs and outputs of the log writer.
 
 use super::gate::{GateOpening, PeerView};
 use super::start::{FenceValue, Head};
@@ -9,16 +9,15 @@ use crate::log::merkle::Frontier;
 /// How urgent an append is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Flushed at once, under a token bucket.
+    /// Flushed immediately, rate-limited by a token bucket.
     Urgent,
     /// Flushed after an interval or when a flush is full.
     Normal,
-    /// Flushed behind everything that waits, urgent or not, and before everything that comes: what was decided before a change
-    /// of the policy stands before it in the log, and what is decided after it behind.
+    /// Flushed after all earlier appends and before all later ones, so that decisions are never reordered across a policy change.
     Barrier,
 }
 
-/// Names one append until it is answered. Chosen by the executor, ascending, never re-used in a run.
+/// Identifies an append request. Chosen by the executor, ascending and unique within a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -27,9 +26,9 @@ pub struct Ticket(pub u64);
 pub enum Input {
     /// Leaves of one caller, which stay together and in order.
     Append {
-        /// The caller.
+        /// Identifies the request.
         ticket: Ticket,
-        /// How urgent.
+        /// The priority.
         lane: Lane,
         /// Leaf hashes.
         leaves: Vec<NodeHash>,
@@ -50,24 +49,24 @@ pub enum Input {
     NotePersisted(Head),
     /// A command could not be carried out.
     Failed(Step),
-    /// What a peer holds of this log.
+    /// A peer reported its latest head of this log.
     PeerHead {
         /// The peer's hub.
         hub: HubId,
-        /// Its answer.
+        /// The peer's response.
         view: PeerView,
     },
-    /// Every connected peer was asked for its head of this log, and has answered or had its time.
+    /// Every connected peer has reported its head of this log or timed out.
     PeersAsked,
     /// Two local operators open the gate. The executor logs it.
     Override,
-    /// Somebody proved that this log signed two histories; final.
+    /// A fork of this log was proven. The writer halts permanently.
     Convicted,
     /// Time passed.
     Tick,
 }
 
-/// Whether an append survives a crash before it has leaves.
+/// Whether an append survives a crash before it is added to the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
     /// In memory only.
@@ -85,7 +84,7 @@ pub enum Step {
     Persist,
     /// [`Output::Fence`]: it could not be read or written.
     Fence,
-    /// [`Output::Fence`]: it held another value. Someone else writes this log; final.
+    /// [`Output::Fence`] found an unexpected value, so another process is writing this log. The writer halts permanently.
     FenceConflict,
     /// [`Output::Sign`].
     Sign,
@@ -100,7 +99,7 @@ pub enum Output {
     Queue(Ticket),
     /// Write leaves, tiles, frontier and pending head in one synced batch; drop the tickets from the durable queue.
     Persist(Flush),
-    /// Exchange the fence if it holds `old`.
+    /// Compare and swap the fence value.
     Fence {
         /// Expected value.
         old: Option<FenceValue>,
@@ -116,70 +115,70 @@ pub enum Output {
     },
     /// Write the note and clear the pending head in one synced batch.
     PersistNote(SignedCheckpoint),
-    /// Tell the caller.
+    /// Report the outcome of an append to its caller.
     Answer {
-        /// The caller.
+        /// Identifies the request.
         ticket: Ticket,
-        /// What happened.
+        /// The outcome.
         answer: Answer,
     },
-    /// Tell the peers.
+    /// Announce a new checkpoint to the peers.
     Announce {
         /// The signed head.
         checkpoint: SignedCheckpoint,
         /// First leaf of the flush.
         first: LeafIndex,
-        /// Frontier before it.
+        /// The frontier before the flush.
         before: Frontier,
     },
     /// Ask every reachable peer for the newest head that it holds of this log, then report [`Input::PeersAsked`]. Repeat it
     /// while the gate is closed, and when a peer connects.
     AskPeers,
-    /// The gate is open.
+    /// The start-up check passed, so signing may begin.
     GateOpened(GateOpening),
-    /// A peer holds more of this log than the disk does: pull it back, verify, and start a new writer from there.
+    /// A peer has more of this log than the local database. Fetch and verify the rest, then start a new writer.
     Restored {
-        /// Who.
+        /// The peer.
         hub: HubId,
-        /// What it holds.
+        /// The peer's head.
         head: Head,
     },
-    /// A peer holds a head that contradicts the disk. The gate stays closed.
+    /// A peer's head contradicts the local log. Signing stays disabled.
     Diverged {
-        /// Who.
+        /// The peer.
         hub: HubId,
-        /// What it holds.
+        /// The peer's head.
         head: Head,
     },
-    /// The fence names a head beyond this disk, and enough peers have answered that none of them holds it. Signing could
-    /// contradict it: the gate opens when somebody shows the leaves, or when two operators say that it was never released.
+    /// The fence records a head that neither the database nor the responding peers have, so signing could fork the log. Signing
+    /// stays disabled until the leaves are found, or two operators confirm that the head was never announced.
     Unaccounted {
-        /// What the fence names.
+        /// The head recorded in the fence.
         head: Head,
     },
-    /// The fence belongs to another writer, or the log is convicted. Nothing is signed any more.
+    /// Signing has stopped, because another writer changed the fence or a fork was proven.
     Halted,
 }
 
-/// One flush.
+/// A batch of appends that is persisted and signed together.
 #[derive(Clone, Debug)]
 pub struct Flush {
     /// Index of the first leaf.
     pub first: LeafIndex,
     /// Appends in order; their leaves follow each other.
     pub tickets: Vec<Ticket>,
-    /// Head after them.
+    /// The head after the flush.
     pub head: Head,
-    /// Frontier before them.
+    /// The frontier before the flush.
     pub before: Frontier,
-    /// Frontier after them.
+    /// The frontier after the flush.
     pub after: Frontier,
 }
 
-/// Answer to an append. Only the first three promise anything.
+/// The outcome of an append. Only the first three variants guarantee durability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Under a persisted note.
+    /// Covered by a signed and persisted checkpoint.
     Signed {
         /// Index of the caller's first leaf.
         first: LeafIndex,
@@ -195,8 +194,8 @@ pub enum Answer {
     Queued,
     /// Too much is outstanding; try later.
     Busy,
-    /// More leaves or bytes than one flush takes.
+    /// The leaves do not fit in one flush.
     TooLarge,
-    /// Not durable in time; it may still happen, a repeat under the same idempotency key is harmless.
+    /// Not persisted in time, but may still be. Retrying with the same idempotency key is safe.
     Unavailable,
 }

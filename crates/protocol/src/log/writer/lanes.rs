@@ -1,4 +1,4 @@
-//! The two lanes: what waits for a flush, and when a flush is due.
+//! The urgent and normal append queues, and flush scheduling.
 
 use std::collections::VecDeque;
 
@@ -8,10 +8,10 @@ use super::io::Lane;
 use super::{Moment, Pace, Ticket};
 use crate::ids::NodeHash;
 
-/// Leaves of the normal lane that delay an urgent flush too little to be worth a signature of their own.
+/// Up to this many normal leaves are included in an urgent flush, because they barely delay it.
 const TAKEN_ALONG_MAX: usize = 64;
 
-/// Leaves of one caller on their way.
+/// The leaves that one caller wants to append.
 pub(super) struct Append {
     pub(super) ticket: Ticket,
     pub(super) lane: Lane,
@@ -27,7 +27,7 @@ pub(super) struct Lanes {
     normal_interval_ms: u64,
     /// Appends at the front of the normal lane that are flushed as soon as the token bucket allows.
     expedited: usize,
-    /// The last flush left the normal lane waiting, so the next one must not.
+    /// The last flush skipped the normal lane, so the next one must include it.
     was_passed_over: bool,
     bucket: Bucket,
 }
@@ -67,7 +67,7 @@ impl Lanes {
         self.expedited = self.normal.len();
     }
 
-    /// When [`Lanes::take_if_due`] will next give something, as far as is known now.
+    /// The time at which the next flush is due, if anything is queued.
     pub(super) fn due_at(&self) -> Option<u64> {
         let urgent = self.wants_token().then(|| self.bucket.next_at());
         let normal = self.normal.front().map(|(since, _)| {
@@ -89,9 +89,9 @@ impl Lanes {
         while let Some(append) = self.urgent.pop_front_if(|append| room.fits(append)) {
             taken.push(append);
         }
-        // Every hub stores a whole flush before it opens any of it, so bulk follows in a flush of its own.
+        // Peers store a whole flush before they process it, so keep bulk data out of an urgent flush.
         self.was_passed_over = !self.was_passed_over && !taken.is_empty() && self.normal_leaves > TAKEN_ALONG_MAX;
-        // An urgent append that no longer fits is not overtaken: it may be a barrier.
+        // Never overtake a remaining urgent append, because it may be a barrier.
         while !self.was_passed_over
             && self.urgent.is_empty()
             && let Some((_, append)) = self.normal.pop_front_if(|(_, append)| room.fits(append))
@@ -113,7 +113,7 @@ impl Lanes {
     }
 }
 
-/// What one flush still takes.
+/// The remaining capacity of a flush.
 struct Room {
     leaves: usize,
     bytes: usize,

@@ -30,7 +30,7 @@ use flight::{InFlight, Stage};
 use gate::{Gate, GateVerdict};
 use lanes::{Append, Lanes};
 
-/// The state machine. See the module.
+/// The state machine that orders, persists and signs the leaves of the hub's own log.
 pub struct Writer {
     config: WriterConfig,
     gate: Gate,
@@ -40,13 +40,13 @@ pub struct Writer {
     fence: Option<FenceValue>,
     stage: Stage,
     waiting: BTreeMap<Ticket, Waiting>,
-    /// Since when the oldest caller without an answer waits. Cached, because every append asks for the next wake-up.
+    /// Start time of the oldest unanswered append. Cached, because every append computes the next wake-up.
     unanswered_since: Option<u64>,
     outstanding: usize,
 }
 
 impl Writer {
-    /// A writer at start-up, and its first commands.
+    /// Creates a writer and returns it with its initial commands.
     pub fn start(config: WriterConfig, resume: Resume, now: Moment) -> (Self, Vec<Output>) {
         let gate = Gate::new(&config, &resume, now);
         let stage = match resume.pending {
@@ -84,7 +84,7 @@ impl Writer {
         (writer, out)
     }
 
-    /// Takes one event and returns the commands that follow, in the order in which they are to be carried out.
+    /// Handles one event and returns the resulting commands, in execution order.
     pub fn step(&mut self, now: Moment, input: Input) -> Vec<Output> {
         let mut out = Vec::new();
         let is_append = matches!(input, Input::Append { .. });
@@ -115,8 +115,8 @@ impl Writer {
         out
     }
 
-    /// Flushes what waits in the normal lane without its interval, under the token bucket of urgent flushes: for a caller who has
-    /// handed in a whole batch and now waits for it. Returns commands like [`Writer::step`].
+    /// Flushes the normal lane early, subject to the rate limit of urgent flushes. Use it after submitting a complete batch.
+    /// Returns commands like [`Writer::step`].
     pub fn flush_soon(&mut self, now: Moment) -> Vec<Output> {
         let mut out = Vec::new();
         self.lanes.expedite();
@@ -140,7 +140,7 @@ impl Writer {
         self.gate.is_open()
     }
 
-    /// Newest head under a persisted note.
+    /// The newest head that is signed and persisted.
     pub fn signed_head(&self) -> Option<Head> {
         self.signed
     }
@@ -150,7 +150,7 @@ impl Writer {
         self.outstanding
     }
 
-    /// Takes note of a roster change: the log's keys and the number of active hubs.
+    /// Updates the log's keys and the number of active hubs after a roster change.
     pub fn roster_changed(&mut self, keys: Vec<LogKeyPeriod>, active_hubs: usize) {
         self.config.keys = keys;
         self.config.active_hubs = active_hubs;
@@ -178,8 +178,8 @@ impl Writer {
         }
     }
 
-    /// Heads are announced only after their note is persisted, so a peer that is ahead proves a restore that the gate
-    /// could not see. Nothing more is signed; the executor pulls the log back and starts a new writer.
+    /// Heads are persisted before they are announced, so a peer that is ahead proves a restore that the start-up check missed.
+    /// Signing stops; the executor fetches the missing leaves and starts a new writer.
     fn peer_head_after_opening(&mut self, hub: HubId, view: PeerView, out: &mut Vec<Output>) {
         let command = match view {
             PeerView::Nothing => return,
@@ -202,7 +202,7 @@ impl Writer {
         }
     }
 
-    /// The first signature of this run is the pending head's, if there is one.
+    /// Starts signing, beginning with the pending head if there is one.
     fn begin(&mut self, now: Moment, out: &mut Vec<Output>) {
         match &self.stage {
             Stage::Fencing(flight) => out.push(self.fence_command(flight.flush.head)),

@@ -1,4 +1,4 @@
-//! What a writer starts from: its configuration, and what the disk holds.
+//! The writer's configuration and persisted start-up state.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::signing::SignatureVerifier;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
 pub struct Head {
-    /// Leaves.
+    /// The number of leaves.
     #[n(0)]
     pub size: TreeSize,
-    /// Root over them.
+    /// The Merkle root hash.
     #[n(1)]
     pub root: NodeHash,
 }
@@ -35,7 +35,7 @@ pub struct FenceValue {
     pub boot: BootId,
 }
 
-/// One start of a node.
+/// A random identifier for one run of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, minicbor::Encode, minicbor::Decode)]
 #[cbor(transparent)]
 pub struct BootId(#[cbor(with = "minicbor::bytes")] pub [u8; 16]);
@@ -45,22 +45,22 @@ pub struct BootId(#[cbor(with = "minicbor::bytes")] pub [u8; 16]);
 pub struct Moment {
     /// POSIX time.
     pub wall: UnixSeconds,
-    /// Milliseconds since an arbitrary moment of this run; never goes back.
+    /// Monotonic milliseconds since an arbitrary point in this run.
     pub millis: u64,
 }
 
-/// Intervals of a writer.
+/// Timing and rate limits of the log writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
     /// Longest wait of a NORMAL leaf for its flush.
     pub normal_interval_ms: u64,
-    /// URGENT flushes that may follow each other at once.
+    /// The burst size for URGENT flushes.
     pub urgent_burst: u32,
     /// URGENT flushes per second in the long run.
     pub urgent_per_second: u32,
-    /// After this long an append is answered Pending.
+    /// How long a caller waits for a signature before it gets `Pending`.
     pub sign_wait_ms: u64,
-    /// How long a good fence waits for a first peer.
+    /// How long the start-up check waits for a peer if the fence matches the database.
     pub gate_wait_ms: u64,
     /// Pause before a failed command is repeated.
     pub retry_ms: u64,
@@ -79,23 +79,23 @@ impl Default for Pace {
     }
 }
 
-/// What a writer is told once.
+/// The configuration of a log writer.
 pub struct WriterConfig {
     /// Origin of the log.
     pub origin: Origin,
     /// Its keys and when each pair signs.
     pub keys: Vec<LogKeyPeriod>,
-    /// This run.
+    /// Identifies this run of the node.
     pub boot: BootId,
     /// Active hubs of the current roster, this one included.
     pub active_hubs: usize,
-    /// Intervals.
+    /// Timing and rate limits.
     pub pace: Pace,
     /// Checks what the token signed.
     pub verifier: Arc<dyn SignatureVerifier + Send + Sync>,
 }
 
-/// What a writer finds on disk.
+/// The persisted state from which a writer resumes.
 #[derive(Clone, Debug)]
 pub struct Resume {
     /// Frontier over all persisted leaves, recomputed from the tiles.
@@ -104,9 +104,9 @@ pub struct Resume {
     pub signed: Option<Head>,
     /// Time stamp of that note.
     pub signed_at: Option<UnixSeconds>,
-    /// Head persisted without a note.
+    /// A head that was persisted but not yet signed.
     pub pending: Option<Pending>,
-    /// The fence.
+    /// The last head recorded before signing, used to detect a restored database.
     pub fence: Option<FenceValue>,
 }
 

@@ -1,4 +1,4 @@
-//! One test per rule of the writer, and one per way of being wrong.
+//! Tests for each rule and failure mode of the writer.
 
 use std::sync::Arc;
 
@@ -192,7 +192,7 @@ fn a_caller_who_waits_gets_its_batch_flushed_behind_urgent_leaves() {
     writer.step(at(0), append(3, Lane::Urgent, 1));
     let signed: Vec<u64> = answers(&run(&mut writer, at(0), first)).iter().map(|(ticket, _)| *ticket).collect();
     assert_eq!(signed, [1, 3, 2]);
-    // The request does not outlast what it was made for.
+    // `flush_soon` does not affect later appends.
     assert!(writer.step(at(5), append(4, Lane::Normal, 1)).is_empty());
     assert_eq!(writer.next_wakeup(), Some(1_005));
 }
@@ -284,7 +284,7 @@ fn too_much_is_refused_by_name() {
     for ticket in 10..13 {
         assert!(answers(&writer.step(at(0), append(ticket, Lane::Normal, 2_048))).is_empty());
     }
-    // A feed leaves room for alerts.
+    // Normal appends cannot use the capacity reserved for urgent ones.
     assert_eq!(answers(&writer.step(at(0), append(13, Lane::Normal, 1))), [(13, Answer::Busy)]);
     assert!(answers(&writer.step(at(0), append(14, Lane::Urgent, 2_048))).is_empty());
     assert_eq!(answers(&writer.step(at(0), append(20, Lane::Urgent, 1))), [(20, Answer::Busy)]);
@@ -317,7 +317,7 @@ fn a_failed_command_is_repeated_with_the_same_content() {
     assert!(
         matches!(again.as_slice(), [Output::Persist(again)] if again.head == flush.head && again.tickets == flush.tickets)
     );
-    // Nobody is told that the leaf is safe while the disk refuses it.
+    // The append is not acknowledged while writes to disk fail.
     assert_eq!(answers(&writer.step(at(15_000), Input::Tick)).first(), Some(&(1, Answer::Unavailable)));
 }
 
@@ -360,7 +360,7 @@ fn a_convicted_log_signs_nothing_more() {
     let Output::Sign { checkpoint, timestamp } = &out[0] else { panic!("{out:?}") };
     assert_eq!(names(&writer.step(at(0), Input::Convicted)), ["halted"]);
     assert!(writer.step(at(0), Input::Signed(sign(checkpoint.clone(), *timestamp))).is_empty());
-    // What comes later is kept for the next generation, and nobody is told that it is signed.
+    // Later appends are queued for the next generation and not reported as signed.
     assert_eq!(names(&writer.step(at(0), append(2, Lane::Urgent, 1))), ["queue"]);
     assert!(writer.step(at(0), Input::Override).is_empty());
 }
@@ -380,7 +380,7 @@ fn gated(hubs: usize, fence: Option<FenceValue>) -> Writer {
     gated_since(hubs, fence, at(0).wall)
 }
 
-/// The same with a note of a certain time.
+/// Like `gated`, with the last checkpoint signed at `signed_at`.
 fn gated_since(hubs: usize, fence: Option<FenceValue>, signed_at: UnixSeconds) -> Writer {
     let signed = Some(head(4));
     let signed_at = Some(signed_at);
@@ -394,7 +394,7 @@ fn hub(number: u8) -> HubId {
     HubId([number; 16])
 }
 
-/// The answers that open a gate behind a good fence.
+/// Feeds in the peer responses that pass the start-up check when the fence matches.
 fn confirm(writer: &mut Writer, millis: u64) -> Vec<Output> {
     let out = writer.step(at(millis), Input::PeerHead { hub: hub(1), view: PeerView::Head(head(4)) });
     assert!(out.is_empty(), "{out:?}");
@@ -551,7 +551,7 @@ fn a_restart_signs_exactly_the_pending_head() {
             fence: Some(fence_value),
         };
         let (mut writer, _) = Writer::start(config(1, 0), resume.clone(), at(0));
-        // Started alone the commands come at once; behind a gate they come after it opened.
+        // A lone hub emits the commands at once. With peers, they wait for the start-up check.
         let (mut gated, out) = Writer::start(config(3, 0), resume, at(0));
         assert_eq!(names(&out), ["ask"]);
         gated.step(at(0), append(1, Lane::Urgent, 1));

@@ -92,10 +92,10 @@ pub enum IdentifierRole {
     #[default]
     #[n(0)]
     Attacker,
-    /// Not said, and it could be a person's.
+    /// Unspecified, and possibly personal data.
     #[n(1)]
     Unknown,
-    /// Somebody merely involved.
+    /// An uninvolved or incidental third party.
     #[n(2)]
     Bystander,
     /// A victim.
@@ -104,27 +104,27 @@ pub enum IdentifierRole {
 }
 
 impl IdentifierRole {
-    /// Tags by which a person says whose an identifier is.
+    /// The tags with which analysts declare an identifier's role.
     const TAGS: [(&str, Self); 3] = [
         ("cresset:identifier=\"attacker\"", Self::Attacker),
         ("cresset:identifier=\"bystander\"", Self::Bystander),
         ("cresset:identifier=\"victim\"", Self::Victim),
     ];
 
-    /// The tag that says so; nobody states that it is unknown.
+    /// The tag that declares this role. `Unknown` has none.
     pub fn tag(self) -> Option<&'static str> {
         Self::TAGS.into_iter().find(|(_, said)| *said == self).map(|(tag, _)| tag)
     }
 
-    /// What a tag says, if it is one of these.
+    /// Parses a role tag.
     pub fn of_tag(tag: &str) -> Option<Self> {
         Self::TAGS.into_iter().find(|(known, _)| *known == tag).map(|(_, role)| role)
     }
 }
 
-/// Why a unit waits for a human instead of being released, ascending by how much it takes to let it go.
+/// Why a unit is held for manual review, in ascending severity.
 ///
-/// Of two reasons the later one stays: whoever settles it publishes anew, and meets the other one then.
+/// A merge keeps the more severe reason. The other appears when the corrected object is published again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum HeldReason {

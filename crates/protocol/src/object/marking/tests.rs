@@ -1,4 +1,4 @@
-//! The lattice of markings: a merge commutes, associates, repeats without effect, and never weakens.
+//! Tests that merging markings is commutative, associative and idempotent, and never weakens.
 
 use proptest::collection::btree_set;
 use proptest::option;
@@ -49,7 +49,7 @@ prop_compose! {
     }
 }
 
-/// Whether the marking lets content go to a hub of a country that is in these groups, at a moment.
+/// Whether the marking permits release to the given recipient at the given time.
 fn lets_go(marking: &Marking, (country, hub, groups, now): &(Country, HubId, BTreeSet<GroupId>, UnixSeconds)) -> bool {
     marking.releasable_to.as_ref().is_none_or(|list| list.contains(country))
         && !marking.not_releasable_to.contains(country)

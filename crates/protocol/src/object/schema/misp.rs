@@ -1,14 +1,14 @@
 //! The roles of MISP's fields.
 //!
-//! This table is normative (`protocol-spec/06-policy.md`, sections 6 and 11) and applies to every document without a specific media type,
-//! so it stands below policy. Parsing and rebuilding MISP documents is the job of `cresset-interop`.
+//! This table is normative (`protocol-spec/06-policy.md`, sections 6 and 11) and is policy's default for documents without a
+//! specific media type. `cresset-interop` parses and rebuilds MISP documents.
 
 use super::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
 use crate::object::unit::{Attribute, PathStep, Unit, UnitKind};
 
 /// The schema of MISP events.
 ///
-/// Every field has a role: the parser has already limited fields that MISP does not define to the own organisation.
+/// Every field has a role, because the parser has already restricted unknown fields to the local organisation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MispSchema;
 
@@ -45,7 +45,7 @@ impl Schema for MispSchema {
         let type_name = match (unit.kind, unit.type_name.as_str()) {
             (UnitKind::Attribute, type_name) => type_name,
             (UnitKind::Other, PROPOSAL | "Attribute") => token(unit, "type").unwrap_or_default(),
-            // An object such as `email` is about what its name says.
+            // A MISP object such as `email` gets its value type from its name.
             (_, type_name) => return Some(Self::type_named(type_name)).filter(|it| it.kind != ValueKind::Other),
         };
         let relation = token(unit, "object_relation").unwrap_or_default().to_ascii_lowercase();
@@ -65,7 +65,7 @@ impl Schema for MispSchema {
         match (unit.kind, unit.type_name.as_str()) {
             (UnitKind::Attribute, _) => UnitRole::Indicator,
             (UnitKind::Other, PROPOSAL) => UnitRole::Proposal,
-            // An attribute beside its event as in MISP's ZeroMQ messages, or the copy in a reference.
+            // A stand-alone attribute, as in MISP's ZeroMQ messages, or the copy embedded in a reference.
             (UnitKind::Other, "Attribute") => UnitRole::Quotation,
             // A cluster that ships with MISP is public, wherever it is attached.
             (UnitKind::Other, "GalaxyCluster") if token(unit, "default") == Some("true") => UnitRole::Derived,
@@ -140,7 +140,7 @@ fn of_last_key(unit: &Unit, key: &str) -> FieldRoles {
             FieldRoles::LABEL.when(unit.kind == UnitKind::Tag) | FieldRoles::PROSE.when(unit.kind == UnitKind::Other)
         }
         "info" => FieldRoles::TITLE.when(unit.kind == UnitKind::Container || is_other("info")),
-        // An opinion is nothing without its comment.
+        // An opinion's comment is its content, so it cannot be split off.
         "comment" => FieldRoles::PROSE | FieldRoles::COMMENT.when(unit.type_name != "Opinion"),
         "content" | "note" => FieldRoles::PROSE | FieldRoles::BODY,
         "description" => FieldRoles::NONE,
@@ -154,7 +154,7 @@ fn of_last_key(unit: &Unit, key: &str) -> FieldRoles {
     shown | FieldRoles::DESCRIPTION
 }
 
-/// Roles of the event's own fields, in whichever unit they stand.
+/// Roles of event-level fields, regardless of the unit that contains them.
 fn of_place(path: &[PathStep], last: &str) -> FieldRoles {
     let inside = match path.split_first() {
         Some((PathStep::Key(first), inside)) if first == WRAPPER => inside,
@@ -170,13 +170,13 @@ fn of_place(path: &[PathStep], last: &str) -> FieldRoles {
     }
 }
 
-/// All that stays of a generalised unit: anything else could name the same person.
+/// Whether a field survives generalisation. Any other field could identify the same person.
 fn is_structure(key: &str) -> bool {
     matches!(key, "uuid" | "type" | "category" | "object_relation" | "timestamp" | "deleted" | "distribution")
         || matches!(key, "to_ids" | "disable_correlation")
 }
 
-/// Whether people fill a field in. An object takes its `name` and `description` from its template.
+/// Whether a field is entered by hand. An object's `name` and `description` come from its template.
 fn is_filled_in(unit: &Unit, key: &str) -> bool {
     let is_text = matches!(key, "value" | "value1" | "value2" | "data" | "malware_filename" | "name" | "tag_name")
         || matches!(key, "info" | "description" | "content" | "note" | "releasability")
@@ -238,12 +238,12 @@ fn named<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
     unit.attributes.iter().find(|field| keys(&field.path).next_back() == Some(key))
 }
 
-/// Its token without quotes. Escapes stay: the words that it is compared with need none.
+/// The value of field `key` without quotes. It is not unescaped, because it is only compared with plain keywords.
 fn token<'u>(unit: &'u Unit, key: &str) -> Option<&'u str> {
     named(unit, key).map(|field| field.value.trim_matches('"'))
 }
 
-/// As [`token`], of the unit's own fields only, which are the outermost ones.
+/// Like [`token`], but ignores nested fields.
 fn own_token<'u>(unit: &'u Unit, key: &str) -> Option<&'u str> {
     let depth = unit.attributes.iter().map(|field| field.path.len()).min()?;
     let mut own = unit.attributes.iter().filter(|field| field.path.len() == depth);

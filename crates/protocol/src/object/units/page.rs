@@ -1,8 +1,6 @@
-//! A run of units in a fiftieth of their room. Neighbours have the same keys and mostly the same values: each unit is written as what
-//! makes it out of the one before, and read by changing that one.
+//! Packs units into about a fiftieth of their memory, by encoding each as a delta to the previous one and compressing the result.
 //!
-//! A page is made by this process and never leaves its memory. So one that cannot be read is a panic: a unit that went missing here would go
-//! out without its marking or not at all.
+//! Pages never leave this process, so a decoding error panics. Ignoring it could lose a unit or its marking.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -15,28 +13,26 @@ use crate::codec::Appended;
 use crate::object::marking::Marking;
 use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind};
 
-/// A page is full with so many units, or octets before it is compressed. Whoever wants one of its units reads those before it.
+/// Page limits in units and uncompressed bytes. Reading a unit requires decoding all earlier units of its page.
 const UNITS_MAX: usize = 512;
 const OCTETS_MAX: usize = 256 << 10;
 
-/// What an attribute has in common with the one in its place in the unit before.
+/// Delta tags: what an attribute shares with the attribute at the same position in the previous unit.
 const ALL: u8 = 0;
 const TAIL: u8 = 1;
 const NOTHING: u8 = 2;
 
-/// One page.
 #[derive(Clone, Default)]
 pub(super) struct Page {
     len: usize,
     kinds: BTreeSet<UnitKind>,
     /// Compressed when the page is full.
     encoded: Vec<u8>,
-    /// Until then its last unit, and how many steps that one's prefix has.
+    /// The last unit and its prefix length, for delta encoding. `None` once the page is full.
     last: Option<(Unit, usize)>,
 }
 
 impl Page {
-    /// Number of its units.
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -49,7 +45,7 @@ impl Page {
         self.kinds.contains(&kind)
     }
 
-    /// About the memory that it takes.
+    /// Approximate memory use in bytes.
     pub(super) fn octets(&self) -> u64 {
         self.encoded.len() as u64 + self.last.as_ref().map_or(0, |(unit, _)| octets_of(unit))
     }
@@ -61,12 +57,12 @@ impl Page {
         self.kinds.insert(unit.kind);
         self.last = Some((unit, steps)).filter(|_| self.len < UNITS_MAX && self.encoded.len() < OCTETS_MAX);
         if self.is_full() {
-            // Copied, for the compressor keeps room for the worst case.
+            // Copy to release the compressor's worst-case allocation.
             self.encoded = lz4_flex::block::compress_prepend_size(&self.encoded).as_slice().to_vec();
         }
     }
 
-    /// Gives the steps of the unit's prefix.
+    /// Encodes `unit` as a delta to the previous unit, and returns the length of its path prefix.
     fn write(&mut self, unit: &Unit, marking: u32) -> Result<usize, encode::Error<Infallible>> {
         let mut out = Encoder::new(Appended(&mut self.encoded));
         let prefix = unit.prefix();
@@ -86,20 +82,20 @@ impl Page {
 
     pub(super) fn unpack<M: AsRef<[Marking]>>(&self, markings: M) -> Unpacked<M> {
         let encoded = match self.is_full() {
-            true => lz4_flex::block::decompress_size_prepended(&self.encoded).expect("a page is as it was packed"),
+            true => lz4_flex::block::decompress_size_prepended(&self.encoded).expect("we compressed this page"),
             false => self.encoded.clone(),
         };
         Unpacked { markings, encoded, at: 0, prefix: Path::new(), last: None }
     }
 }
 
-/// Units as they come out of a page.
+/// An iterator over the units of a page.
 #[derive(Clone)]
 pub(super) struct Unpacked<M> {
     markings: M,
     encoded: Vec<u8>,
     at: usize,
-    /// Of the last unit.
+    /// The path prefix of the previous unit.
     prefix: Path,
     last: Option<Arc<Unit>>,
 }
@@ -108,7 +104,7 @@ impl<M: AsRef<[Marking]>> Iterator for Unpacked<M> {
     type Item = Arc<Unit>;
 
     fn next(&mut self) -> Option<Arc<Unit>> {
-        (self.at < self.encoded.len()).then(|| self.read().expect("a packed unit is one"))
+        (self.at < self.encoded.len()).then(|| self.read().expect("packed units are encoded by this process"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! CBOR items out of a stream, one by one.
+//! A streaming reader of CBOR items.
 
 use std::io::Read;
 
@@ -8,21 +8,21 @@ use super::{ReadError, ViewError};
 use crate::codec::{self, CanonicalFault, CodecError};
 use crate::limits::OBJECT_BYTES_MAX;
 
-/// Octets read at a time; more where one item is longer.
+/// Minimum number of bytes per read.
 const READ_BYTES: usize = 64 << 10;
 /// Initial size of the buffer, so that a small payload takes one read.
 const FIRST_READ_BYTES: usize = 4 << 10;
 
-/// Reads a stream item by item. Only the item under way is in memory.
+/// Reads CBOR items from a stream, buffering little more than the current item.
 pub(super) struct Items<R> {
     source: R,
     buffer: Vec<u8>,
     /// Where the next item begins in the buffer.
     at: usize,
-    /// Octets that were in the buffer before.
+    /// Bytes consumed before the start of the buffer.
     passed: u64,
     is_over: bool,
-    /// Whether the caller proves otherwise that the stream is canonical.
+    /// Skips the canonical encoding check, because the caller guarantees it.
     is_canonical: bool,
 }
 
@@ -38,22 +38,22 @@ impl<R: Read> Items<R> {
         }
     }
 
-    /// For bytes that count only if they were accepted before: items are not encoded again for comparison.
+    /// Creates a reader for previously verified bytes, which does not re-encode items to check that they are canonical.
     pub(super) fn of_canonical(source: R) -> Self {
         Self { is_canonical: true, ..Self::new(source) }
     }
 
-    /// Number of entries of a map that begins here.
+    /// Reads a map header and returns the number of entries.
     pub(super) fn map(&mut self) -> Result<u64, ReadError> {
         self.head(Type::Map, |decoder| decoder.map())
     }
 
-    /// Number of members of an array that begins here.
+    /// Reads an array header and returns its length.
     pub(super) fn array(&mut self) -> Result<u64, ReadError> {
         self.head(Type::Array, |decoder| decoder.array())
     }
 
-    /// A whole item, canonical and of this type.
+    /// Decodes the next item, which must be canonical.
     pub(super) fn item<T: Encode<()> + for<'b> Decode<'b, ()>>(&mut self) -> Result<T, ReadError> {
         let mut decoder = Decoder::new(self.buffer.get(self.at..).unwrap_or_default());
         let front = match self.is_canonical {
@@ -68,7 +68,7 @@ impl<R: Read> Items<R> {
         codec::decode(item, usize::MAX).map_err(|error| ViewError::from(error).into())
     }
 
-    /// Passes over an item of whatever type.
+    /// Skips the next item.
     pub(super) fn pass(&mut self) -> Result<(), ReadError> {
         self.next(codec::item_end).map(drop)
     }
@@ -111,7 +111,7 @@ impl<R: Read> Items<R> {
         }
     }
 
-    /// The octets up to the end that `end` finds, read as far as it needs.
+    /// Reads until `end` finds the end of the item, and returns the item's bytes.
     fn next(&mut self, mut end: impl FnMut(&[u8]) -> Result<Option<usize>, CodecError>) -> Result<&[u8], ReadError> {
         let length = loop {
             match end(self.buffer.get(self.at..).unwrap_or_default()) {
@@ -126,7 +126,7 @@ impl<R: Read> Items<R> {
         Ok(self.buffer.get(start..self.at).unwrap_or_default())
     }
 
-    /// Reads on, at least as much as there is already: a long item is looked through a few times only. False at the end.
+    /// Reads more input, at least doubling the buffer so that a long item is rescanned only a few times. Returns false at EOF.
     fn fill(&mut self) -> Result<bool, ReadError> {
         if self.is_over {
             return Ok(false);

@@ -51,7 +51,7 @@ impl VerifiedView {
         &self.share
     }
 
-    /// Its units: of a full copy in document order, else in tree order (document order within each marking).
+    /// The disclosed units: in document order for a full copy, otherwise grouped by marking in tree order.
     pub fn units(&self) -> &Units {
         &self.units
     }
@@ -61,7 +61,7 @@ impl VerifiedView {
         self.full.is_some()
     }
 
-    /// An excerpt for one reader: what `keep` names, by the unit's position. A unit without any attribute left goes with them.
+    /// Keeps the attributes for which `keep(unit index, unit, attribute)` is true, and drops units that become empty.
     #[must_use]
     pub fn only(mut self, keep: impl Fn(usize, &Unit, &Attribute) -> bool) -> Self {
         let values = self.units.values();
@@ -84,7 +84,7 @@ impl VerifiedView {
         self.full.as_ref().map(|full| &full.native_digest)
     }
 
-    /// The version's seed, of a full copy: lets its owner make further views under the same root.
+    /// The salt seed, if this is a full copy. It allows building further views under the same root.
     pub fn seed(&self) -> Option<&AttributeSeed> {
         self.full.as_ref().map(|full| &full.seed)
     }
@@ -110,7 +110,7 @@ pub enum ViewError {
     #[error("unit type name has {0} bytes where at most {UNIT_TYPE_BYTES_MAX} are allowed")]
     TypeName(usize),
     /// Markings that repeat, are unused, missing or out of order.
-    #[error("table of markings is not in its one form")]
+    #[error("marking table is not canonical")]
     MarkingTable,
     /// Mixed parts of a full and a redacted copy.
     #[error("view is neither a full nor a redacted copy")]
@@ -121,7 +121,7 @@ pub enum ViewError {
     /// Too few or too many hashes for the rest of the tree.
     #[error("number of hashes does not fit the disclosed leaves")]
     RestCount,
-    /// A full copy of another size.
+    /// The tree rebuilt from a full copy has the wrong size.
     #[error("attribute tree has {found} leaves where the share says {expected}")]
     PaddedCount {
         /// Leaves of the tree as rebuilt.
@@ -133,20 +133,20 @@ pub enum ViewError {
     #[error("view does not belong to the published object: root differs")]
     Root,
     /// The share claims a weaker marking than a unit has.
-    #[error("share is marked weaker than a unit of its view")]
+    #[error("the share's marking is weaker than that of a disclosed unit")]
     ShareMarkingTooWeak,
-    /// A full copy of an object that no tree can hold, two attributes at one place, or a coarser form of another value.
+    /// The object exceeds a limit, has duplicate paths, or has an inconsistent coarser form.
     #[error(transparent)]
     Object(#[from] ObjectError),
 }
 
-/// Why a payload that comes as a stream gives no view.
+/// Why a streamed payload cannot be read as a view.
 #[derive(Debug, Error)]
 pub enum ReadError {
-    /// It is not what the originator published.
+    /// The payload failed verification.
     #[error(transparent)]
     View(#[from] ViewError),
-    /// It ended too soon.
+    /// Reading from the source failed.
     #[error("the payload cannot be read to its end")]
     Source(#[source] io::Error),
 }

@@ -1,4 +1,4 @@
-//! Payloads on their way in: read unit by unit, and checked against the share of their PUBLISH.
+//! Reads incoming payloads unit by unit, and verifies them against their PUBLISH record.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -30,7 +30,7 @@ pub fn verify(payload: &[u8], share: &PublishShare) -> Result<VerifiedView, View
 /// [`verify`] for a payload that need not be in memory.
 ///
 /// # Errors
-/// As [`verify`], and those of the source.
+/// As [`verify`], or an I/O error.
 pub fn read(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
     let mut openings = Openings::new(share.padded_count);
     let mut disclosed = Subtrees::default();
@@ -46,7 +46,7 @@ pub(in crate::object) fn read_again(payload: impl Read, share: &PublishShare) ->
     Ok(VerifiedView { share: share.clone(), units, full })
 }
 
-/// What a source in memory can do wrong.
+/// Narrows the error type for an in-memory source, which cannot have I/O errors.
 pub(in crate::object) fn in_memory<T>(read: Result<T, ReadError>) -> Result<T, ViewError> {
     read.map_err(|error| match error {
         ReadError::View(error) => error,
@@ -54,7 +54,7 @@ pub(in crate::object) fn in_memory<T>(read: Result<T, ReadError>) -> Result<T, V
     })
 }
 
-/// What a payload says, within limits and in its one form; nothing of it is proven yet.
+/// A parsed payload that is canonical and within limits, but not yet verified.
 pub(in crate::object) struct Claimed {
     markings: Vec<Marking>,
     units: Units,
@@ -63,7 +63,7 @@ pub(in crate::object) struct Claimed {
 }
 
 impl Claimed {
-    /// Reads all of it; `visit` sees each unit as it was sent, with the table of markings.
+    /// Parses the payload, calling `visit` with each wire-format unit and the marking table.
     pub(in crate::object) fn read(
         payload: impl Read,
         visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
@@ -100,7 +100,7 @@ impl Claimed {
             check_limits(&unit, &units)?;
             let marking_octets = *lengths.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
             paths.add(unit.leaves.len(), unit.paths_octets(), marking_octets).map_err(ViewError::from)?;
-            // One table for one content: distinct, in order of first use, all used.
+            // In a canonical table, markings are distinct, all used, and in order of first use.
             if unit.marking > next {
                 return Err(ViewError::MarkingTable.into());
             }
@@ -132,10 +132,10 @@ impl Claimed {
         Ok(Self { markings, units, full, redacted })
     }
 
-    /// `opened` units came with an opening, which gave these nodes.
+    /// Verifies the payload against `share`. `opened` counts the units with an opening; `disclosed` holds their subtree hashes.
     fn verified(self, share: &PublishShare, opened: usize, disclosed: &[Node]) -> Result<VerifiedView, ViewError> {
         let Self { markings, units, full, redacted } = self;
-        // Each of them is some unit's.
+        // Every marking belongs to a unit, so the share's marking must be at least as strict as each.
         if markings.iter().any(|marking| !share.marking.at_least_as_strict_as(marking)) {
             return Err(ViewError::ShareMarkingTooWeak);
         }
@@ -168,7 +168,7 @@ impl Claimed {
     }
 }
 
-/// The table of markings, one by one: three octets are one, and a hundred in memory.
+/// Reads the marking table. Checks the count first, because a marking of three bytes needs about a hundred in memory.
 fn markings(payload: &mut Items<impl Read>) -> Result<Vec<Marking>, ReadError> {
     let number = payload.array()?;
     if number > OBJECT_MARKINGS_MAX as u64 {
@@ -189,14 +189,14 @@ fn check_limits(unit: &ViewUnit, before: &Units) -> Result<(), ViewError> {
     if steps > PATH_STEPS_MAX { Err(ViewError::Path(steps)) } else { Ok(()) }
 }
 
-/// Hashes the leaves that a redacted copy opens: strictly ascending, inside the range that their unit committed to.
+/// Hashes the disclosed leaves of a redacted copy, checking that indices ascend and stay within their unit's range.
 pub(in crate::object) struct Openings {
     hasher: LeafHasher,
     /// Leaves of the tree.
     total: u64,
     /// The first leaf that the next unit may have.
     next: u64,
-    /// Markings, encoded when the first unit of each comes.
+    /// The encoded markings, filled on first use.
     encoded: Vec<Vec<u8>>,
     /// Units that were opened.
     units: usize,
@@ -207,7 +207,7 @@ impl Openings {
         Self { hasher: LeafHasher::default(), total, next: SYSTEM_LEAVES, encoded: Vec::new(), units: 0 }
     }
 
-    /// Gives the leaf of a unit, then those of its attributes. Units of a full copy have no opening: their places follow from all of them.
+    /// Calls `put` with the leaf hashes of a unit and its attributes. Does nothing for a full copy, whose units have no opening.
     pub(in crate::object) fn open(
         &mut self,
         unit: &ViewUnit,
@@ -249,7 +249,7 @@ impl Openings {
     }
 }
 
-/// The root over disclosed nodes. `rest` gives, from left to right, the hash of each largest subtree without one, by level and index.
+/// Computes the root from the disclosed nodes. `rest(level, index)` supplies the hash of each hidden subtree, left to right.
 pub(in crate::object) fn fold(
     depth: u8,
     disclosed: &[Node],

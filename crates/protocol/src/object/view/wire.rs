@@ -14,8 +14,7 @@ pub(super) const MARKINGS: u64 = 0;
 pub(super) const UNITS: u64 = 1;
 pub(super) const FULL: u64 = 2;
 pub(super) const REDACTED: u64 = 3;
-/// Room that a decoded tail has for its prefix, such as `Event`, `Attribute` and a UUID. It then becomes the path without a second
-/// allocation.
+/// Spare capacity in a decoded path, so that prepending a typical prefix (`Event`, `Attribute`, UUID) does not reallocate.
 const USUAL_PREFIX_STEPS: usize = 3;
 
 /// A whole payload. Large ones are read and written part by part instead.
@@ -36,7 +35,7 @@ pub(crate) struct ViewPayload {
     pub(crate) redacted: Option<RedactedPart>,
 }
 
-/// What makes a copy full.
+/// The data needed to rebuild the whole attribute tree. Only full copies have it.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct FullPart {
@@ -46,7 +45,7 @@ pub(crate) struct FullPart {
     pub(crate) native_digest: [u8; 32],
 }
 
-/// What completes a redacted copy.
+/// The data needed to compute the root of a redacted copy.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct RedactedPart {
@@ -64,10 +63,10 @@ pub(crate) struct ViewUnit {
     pub(crate) type_name: String,
     #[n(2)]
     pub(crate) uuid: Option<ObjectUuid>,
-    /// Number in the table of markings.
+    /// Index into the marking table.
     #[n(3)]
     pub(crate) marking: u32,
-    /// Steps that all its paths begin with.
+    /// The common prefix of the unit's paths.
     #[cbor(n(4), decode_with = "read_path")]
     pub(crate) prefix: Path,
     #[cbor(n(5), decode_with = "read_leaves")]
@@ -105,7 +104,7 @@ fn read_path<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Path, decode::Error>
     at_most(PATH_STEPS_MAX, 0, d, ctx)
 }
 
-/// Looks at their number first: a member of one octet takes dozens in memory.
+/// Decodes an array of at most `max` items. Checks the length before allocating, because decoded items are much larger.
 fn at_most<'b, C, T: Decode<'b, C>>(
     max: usize,
     spare: usize,
@@ -123,13 +122,13 @@ fn at_most<'b, C, T: Decode<'b, C>>(
 }
 
 impl ViewUnit {
-    /// Octets of its paths, each written out.
+    /// The total size of the unit's expanded paths.
     pub(crate) fn paths_octets(&self) -> u64 {
         let shared = path_octets(&self.prefix);
         self.leaves.iter().map(|leaf| shared + path_octets(&leaf.tail)).sum()
     }
 
-    /// The unit as it stands in its object.
+    /// Converts to a [`Unit`] with full paths.
     pub(crate) fn into_unit(self, marking: Marking) -> Unit {
         let Self { kind, type_name, uuid, prefix, leaves, .. } = self;
         let attribute = |ViewLeaf { tail: mut path, value, .. }| {
@@ -142,7 +141,7 @@ impl ViewUnit {
     }
 }
 
-/// A [`ViewUnit`] on its way out: it copies nothing.
+/// A borrowed form of [`ViewUnit`] for encoding.
 #[derive(Encode)]
 #[cbor(map)]
 pub(super) struct SentUnit<'u> {
@@ -169,12 +168,12 @@ struct SentLeaf<'u> {
 }
 
 impl<'u> SentUnit<'u> {
-    /// A unit as a full copy has it.
+    /// Includes all attributes and no salts, as in a full copy.
     pub(super) fn whole(unit: &'u Unit, marking: u32) -> Self {
         Self::with_leaves(unit, marking, None, |_| Some(None))
     }
 
-    /// A unit with the attributes for which `open` gives what a copy of this form says of them, by their offset.
+    /// Includes the attributes for which `open(offset)` is `Some`. The inner option holds offset and salt for a redacted copy.
     pub(super) fn with_leaves(
         unit: &'u Unit,
         marking: u32,
@@ -217,7 +216,7 @@ impl<'b, C> Decode<'b, C> for ViewLeaf {
         let opened = match members {
             Some(2) => None,
             Some(4) => Some((d.u32()?, ByteArray::decode(d, ctx)?)),
-            _ => return Err(decode::Error::message("a leaf of a view has 2 or 4 members").at(at)),
+            _ => return Err(decode::Error::message("a view leaf must have 2 or 4 items").at(at)),
         };
         Ok(Self { tail, value, opened })
     }
@@ -232,7 +231,7 @@ impl<C> Encode<C> for AttributeSeed {
 impl<'b, C> Decode<'b, C> for AttributeSeed {
     fn decode(d: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
         let at = d.position();
-        let bytes = d.bytes()?.try_into().map_err(|_| decode::Error::message("a seed has 32 bytes").at(at))?;
+        let bytes = d.bytes()?.try_into().map_err(|_| decode::Error::message("a seed must have 32 bytes").at(at))?;
         Ok(Self::new(bytes))
     }
 }

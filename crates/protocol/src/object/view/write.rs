@@ -1,4 +1,4 @@
-//! Views on their way out. A view is encoded once, unless it is too large to keep in memory.
+//! Encodes outgoing views. The encoding is cached unless it is too large.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 use crate::object::unit::{Attribute, Unit};
 
-/// Payloads up to this size are kept as they were written first.
+/// Encoded payloads up to this size are cached.
 const KEPT_BYTES_MAX: usize = 16 << 20;
 /// An object with more values would exceed that size, so nothing of it is buffered.
 const KEPT_VALUES_MAX: usize = 1 << 19;
 
-/// What one audience gets of an object: the payload of an envelope, as often as it is needed.
+/// The part of an object that is disclosed to one audience. Its encoding is the payload of an envelope.
 pub struct View<'t> {
     tree: &'t AttributeTree<'t>,
     /// Absent where nothing is hidden.
@@ -28,10 +28,10 @@ pub struct View<'t> {
 }
 
 struct Redaction {
-    /// Of each unit in document order, and then of each of its attributes, whether it is disclosed.
+    /// Disclosure flags in document order: one per unit, followed by one per attribute of that unit.
     shown: Vec<bool>,
     units: usize,
-    /// Regions with a disclosed unit, as they stand in the tree: their places in the layout.
+    /// Layout indices of the regions with a disclosed unit, in tree order.
     regions: Vec<u32>,
     rest: Vec<NodeHash>,
 }
@@ -109,7 +109,7 @@ impl<'t> View<'t> {
         self.tree.is_published_by(share)
     }
 
-    /// What reading a full copy gives, with the share that publishes it.
+    /// Converts a full view to a [`VerifiedView`] without encoding and parsing it.
     pub(in crate::object) fn as_read(&self, share: &PublishShare) -> Option<VerifiedView> {
         let full = Some(FullPart { seed: self.tree.seed.clone(), native_digest: self.tree.native_digest });
         self.is_full().then(|| VerifiedView { share: share.clone(), units: self.tree.units.clone(), full })
@@ -118,7 +118,7 @@ impl<'t> View<'t> {
     /// Writes the canonical bytes: the same each time.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Writing to `out` failed.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         match &self.encoded.kept {
             Some(kept) => out.write_all(kept),
@@ -160,10 +160,9 @@ impl<'t> View<'t> {
         }
     }
 
-    /// All units, in document order.
     fn write_document(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut encoded = Vec::new();
-        // Regions count in order of first use, as the table of markings does.
+        // Regions and the marking table are both in order of first use, so their indices agree.
         for (unit, region) in self.tree.units.iter().zip(&self.tree.layout.of_units) {
             put(&mut encoded, &SentUnit::whole(&unit, *region));
             out.write_all(&encoded)?;
@@ -171,7 +170,7 @@ impl<'t> View<'t> {
         Ok(())
     }
 
-    /// Disclosed units, in the order of their leaves. Regions ascend by size, so that those before the last are the smaller part.
+    /// Writes the disclosed units in leaf order. Buffers the smaller regions for sorting, and streams the last and largest.
     fn write_disclosed(&self, redaction: &Redaction, out: &mut dyn Write) -> io::Result<()> {
         let Some((last, smaller)) = redaction.regions.split_last() else { return Ok(()) };
         if !smaller.is_empty() {
@@ -186,8 +185,8 @@ impl<'t> View<'t> {
         self.each_disclosed(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
     }
 
-    /// Gives disclosed units of some regions, encoded, in document order, each with the index of its first leaf. `first` is the number of
-    /// the first region's marking in the payload's table.
+    /// Calls `visit` with the first leaf index and encoding of each disclosed unit of `regions`, in document order. `first` is the
+    /// index of the first region's marking in the payload's table.
     fn each_disclosed(
         &self,
         redaction: &Redaction,
@@ -261,12 +260,12 @@ impl Write for Measured {
 }
 
 impl AttributeTree<'_> {
-    /// A view that discloses everything: it ships the seed.
+    /// A view that discloses everything, including the seed of the salts.
     pub fn full_view(&self) -> View<'_> {
         View::full(self)
     }
 
-    /// A view of the units that `keep` names by their number in the object; all of them make it full.
+    /// A view of the units for which `keep(index, unit)` is true. If all are kept, this is the full view.
     ///
     /// # Errors
     /// [`ViewError::Empty`] where nothing is kept.
@@ -274,8 +273,8 @@ impl AttributeTree<'_> {
         self.view_attributes(&|number, unit, _| keep(number, unit))
     }
 
-    /// As [`AttributeTree::view`], attribute by attribute; `keep` is asked about the unit itself too, with `None`. A unit
-    /// without any attribute left goes with them.
+    /// Like [`AttributeTree::view`], per attribute. `keep` gets `None` for the unit itself. Units left without attributes are
+    /// dropped.
     ///
     /// # Errors
     /// As [`AttributeTree::view`].

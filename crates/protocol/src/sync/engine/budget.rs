@@ -1,4 +1,4 @@
-//! How many announcements a neighbour or an origin may still make.
+//! Rate limits for announcements and fork handling.
 
 use crate::ids::UnixSeconds;
 
@@ -6,17 +6,17 @@ use crate::ids::UnixSeconds;
 pub const CHECKPOINT_BURST: u32 = 100;
 /// Checkpoints of one origin that are verified per second in the long run.
 pub const CHECKPOINTS_PER_S: u32 = 60;
-/// Announcements of one log that one neighbour may hand over in a burst, verified or not; refilled like the origin's.
+/// Burst limit for announcements per neighbour and log, valid or not. Refilled at [`CHECKPOINTS_PER_S`].
 pub const NEIGHBOUR_BURST: u32 = 200;
-/// Pieces of evidence that one log may bring in a burst, where they would change something.
+/// Burst limit for verifying new fork evidence, per reporting log.
 pub const EVIDENCE_BURST: u32 = 16;
-/// Pieces of evidence that one log may bring per second in the long run.
+/// Sustained rate limit for verifying fork evidence, per reporting log.
 pub const EVIDENCE_PER_S: u32 = 1;
-/// Pause after the first thing that a forked log causes of its kind, in seconds; each further one doubles it.
+/// Initial back-off between repeated actions on a forked log, in seconds. It doubles each time.
 pub const FORK_PAUSE_S: u64 = 10;
-/// Longest such pause, in seconds.
+/// Maximum back-off for actions on a forked log, in seconds.
 pub const FORK_PAUSE_S_MAX: u64 = 86_400;
-/// Accused logs about which evidence of one log may wait to be judged.
+/// Maximum number of accused logs with unverified evidence, per reporting log.
 pub const UNJUDGED_MAX: usize = 32;
 
 pub(super) struct Bucket {
@@ -41,7 +41,7 @@ impl Bucket {
     }
 }
 
-/// Lets something happen at once, then ever more seldom: whoever forks a log in ever more places gains nothing by it.
+/// Exponential back-off, which bounds the work that repeated forks of a log can cause.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Pause {
     taken: u32,
@@ -63,7 +63,7 @@ impl Pause {
         true
     }
 
-    /// Alternates with each time.
+    /// Toggles with each successful `take`.
     pub(super) fn is_odd_turn(&self) -> bool {
         self.taken % 2 == 1
     }

@@ -40,8 +40,8 @@ impl Engine {
             Err(_) => {
                 let head = fetch.head.clone();
                 self.give_up_on(from, log);
-                // The peer lies, or it has another history than this hub, and so has whoever told the head.
-                // Of a frozen log honest peers hold different histories.
+                // Either the peer sent bad data or the log forked. Honest peers may disagree about a frozen log, so do not blame
+                // them.
                 if !self.inquire(step, log, head, from, Some(from)) && !self.is_closed(&log) {
                     step.out.push(Output::Misbehaviour { peer: from, what: Offence::Package });
                 }
@@ -60,7 +60,7 @@ impl Engine {
             }
             self.use_queued(step, log);
         } else {
-            // A peer that gave nothing at all is not asked again for this until it tells a head again.
+            // Skip a peer that delivered nothing, until it reports a new head.
             if !fetch.delivered {
                 self.give_up_on(from, log);
             }
@@ -68,7 +68,7 @@ impl Engine {
         }
     }
 
-    /// Asks some connected peer that is far enough for what is missing, unless a fetch is under way.
+    /// Requests the missing entries from a connected peer that has them, unless a fetch is already running.
     pub(super) fn start_fetch(&mut self, step: &mut Step<'_>, log: LogId) {
         let end = self.end_of(&log);
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
@@ -84,7 +84,7 @@ impl Engine {
             self.peers.get(hub).and_then(|peer| peer.told.get(&log)).is_some_and(|told| told.size >= head)
         };
         let complete = origin.filter(|hub| has_it(hub)).or_else(|| self.peers.keys().copied().find(|hub| has_it(hub)));
-        // Nobody who is here has all of it: a part under a smaller verified head is better than waiting.
+        // If no connected peer has the whole target, fetch up to the largest verified head that one has.
         let partial = || {
             let told = self.peers.iter().filter_map(|(hub, peer)| Some((*hub, peer.told.get(&log)?.head.as_ref()?)));
             let largest = told.max_by_key(|(_, told)| told.checkpoint.size);

@@ -1,7 +1,7 @@
-//! Frozen logs: what evidence does to a mirror.
+//! Freezing the mirror of a log when evidence proves a fork.
 //!
-//! A log that signed two histories is held up to one size, by every honest hub alike: up to the leaf in which its histories
-//! part, or, while nobody can show that leaf, up to the larger of the two notes. Up to there it is mirrored like any other.
+//! All honest hubs freeze a forked log at the same size: the fork point or, while that is unknown, the larger of the two
+//! checkpoints. Up to that size the log is mirrored normally.
 
 use std::sync::Arc;
 
@@ -13,36 +13,36 @@ use crate::limits::TREE_SIZE_MAX;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::evidence::{EvidenceError, EvidenceShare, ProvenFork};
 
-/// A log that signed two histories.
+/// The state of a log that is frozen because it forked.
 pub(super) struct Frozen {
-    /// It counts up to here.
+    /// The size up to which the log remains valid.
     at: TreeSize,
-    /// What both histories have; unknown while nobody has shown where they part.
+    /// The common prefix of both histories, if the fork point is known.
     common: Option<Checkpoint>,
     older: Arc<SignedCheckpoint>,
     newer: Arc<SignedCheckpoint>,
-    /// Fetches begun, so that each goes to another peer.
+    /// The number of fetches started, for round-robin peer selection.
     fetches: usize,
-    /// Between two rounds of asking all peers.
+    /// Back-off between rounds of asking all peers.
     rounds: Pause,
-    /// Between two searches for the place where the histories part.
+    /// Back-off between searches for the fork point.
     searches: Pause,
-    /// What this hub's log does not say yet.
+    /// Evidence that has not yet been written to this hub's log.
     untold: Option<Box<EvidenceShare>>,
     telling: Pause,
 }
 
-/// What became of a piece of evidence.
+/// The outcome of verifying fork evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Judgement {
-    /// It convicts, or never will.
+    /// The evidence was accepted or permanently rejected.
     Final,
     /// This roster does not know the log or its keys; the next one may.
     AwaitsRoster,
 }
 
 impl Engine {
-    /// Freezes a log again after a start: evidence from one's own disk is not judged anew.
+    /// Restores a freeze from stored evidence after a restart, even if the signing keys have since been retired.
     pub fn resume_frozen(&mut self, share: &EvidenceShare) {
         let directory = self.directory.clone();
         let fork = directory.log(&share.log).map(|known| known.verify_evidence(share, self.verifier.as_ref()));
@@ -51,7 +51,7 @@ impl Engine {
         }
     }
 
-    /// Up to which size a frozen log counts; `None` if it is not frozen.
+    /// The size at which a log is frozen, if it is.
     pub fn frozen_at(&self, log: &LogId) -> Option<TreeSize> {
         self.frozen.get(log).map(|frozen| frozen.at)
     }
@@ -61,13 +61,13 @@ impl Engine {
         self.frozen_at(log).unwrap_or(TreeSize(TREE_SIZE_MAX))
     }
 
-    /// Whether a head of this size can say nothing new: the log counts no further, and up to there it is here.
+    /// Whether a head of this size can be ignored, because the log is rejected or already mirrored up to its frozen size.
     pub(super) fn is_beyond_end(&self, log: &LogId, size: TreeSize) -> bool {
         let end = self.end_of(log);
         self.mirrors.get(log).is_some_and(|mirror| mirror.refused || (size > end && mirror.frontier.size() >= end))
     }
 
-    /// Verifies evidence, and freezes the log that it convicts.
+    /// Verifies fork evidence and freezes the forked log.
     pub(super) fn judge(&mut self, step: &mut Step<'_>, share: &EvidenceShare) -> Judgement {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&share.log) else { return Judgement::AwaitsRoster };
@@ -76,11 +76,11 @@ impl Engine {
             Err(EvidenceError::Keys) => return Judgement::AwaitsRoster,
             Err(_) => return Judgement::Final,
         };
-        // Keys that are no longer in force convict nobody but themselves: whoever finds an old key could forge with it.
+        // Ignore forks signed with retired keys, because a leaked old key could forge them.
         if period.until.is_some_and(|until| until <= step.wall) {
             return Judgement::Final;
         }
-        // As everybody writes them: lines of strangers in a note would make many pieces out of one.
+        // Normalise the notes, so that extra signature lines cannot multiply one piece of evidence.
         let [older, newer] = [&fork.older, &fork.newer].map(|note| note.to_note(&period.keys));
         let share = EvidenceShare { older, newer, ..share.clone() };
         self.freeze(share.clone(), fork);
@@ -89,7 +89,7 @@ impl Engine {
         Judgement::Final
     }
 
-    /// Has the own log say what it does not say yet about others.
+    /// Writes pending fork evidence to this hub's log, subject to back-off.
     pub(super) fn testify(&mut self, step: &mut Step<'_>) {
         for frozen in self.frozen.values_mut() {
             if let Some(share) = frozen.untold.take_if(|_| frozen.telling.take(step.now)) {
@@ -98,7 +98,7 @@ impl Engine {
         }
     }
 
-    /// Whether evidence would freeze a log that is not frozen, or further down.
+    /// Whether the evidence would newly freeze the log, or freeze it at a smaller size.
     pub(super) fn is_news(&self, share: &EvidenceShare) -> bool {
         self.frozen_at(&share.log).is_none_or(|frozen| share.freezes_at() < frozen)
     }
@@ -110,7 +110,7 @@ impl Engine {
         let common = fork.common.map(|common| Checkpoint { origin, size: common.size(), root: common.root() });
         let before = self.frozen.get(&log);
         let (telling, searches) = before.map(|frozen| (frozen.telling, frozen.searches)).unwrap_or_default();
-        // A hub's own convicted log signs nothing more.
+        // If the hub's own log forked, it can no longer record the evidence.
         let own = self.directory.log(&log).is_some_and(|known| known.hub == self.me);
         let untold = (!own).then(|| Box::new(share));
         let [older, newer] = [fork.older, fork.newer].map(Arc::new);
@@ -121,13 +121,12 @@ impl Engine {
         }
     }
 
-    /// Whether it may be looked into now where a log's histories part. One that is not frozen is always looked into.
+    /// Consumes one fork search attempt, and returns whether it is allowed. Only frozen logs are subject to back-off.
     pub(super) fn may_search(&mut self, step: &Step<'_>, log: &LogId) -> bool {
         self.frozen.get_mut(log).is_none_or(|frozen| frozen.searches.take(step.now))
     }
 
-    /// Looks into frozen logs of which the disk has another history than the evidence shows, or of which nobody has shown
-    /// yet where they part: the fork may be deeper, and then everybody has to stop there.
+    /// Searches frozen logs for an earlier fork point, if none is known or the local copy contradicts the evidence.
     pub(super) fn search_deeper(&mut self, step: &mut Step<'_>) {
         let mut strangers = Vec::new();
         for (log, frozen) in &self.frozen {
@@ -142,7 +141,7 @@ impl Engine {
         }
     }
 
-    /// Fetches what is missing of frozen logs up to where they end, of one peer after another.
+    /// Fetches missing entries of frozen logs up to their frozen size, trying peers in turn.
     pub(super) fn fetch_frozen(&mut self, step: &mut Step<'_>) {
         let peers: Vec<HubId> = self.peers.keys().copied().collect();
         for (log, frozen) in &mut self.frozen {
@@ -156,7 +155,7 @@ impl Engine {
             }
             let Some(turn) = frozen.fetches.checked_rem(peers.len()) else { return };
             let Some(peer) = peers.get(turn).copied() else { return };
-            // Whoever has it may not be here yet.
+            // Back off between rounds, because the peer that has the entries may be offline.
             if turn == 0 && !frozen.rounds.take(step.now) {
                 continue;
             }
@@ -169,7 +168,7 @@ impl Engine {
         }
     }
 
-    /// A frozen log grew: whoever gave that may have more.
+    /// Resets the fetch back-off after a frozen log made progress.
     pub(super) fn fetched_frozen(&mut self, log: &LogId) {
         if let Some(frozen) = self.frozen.get_mut(log) {
             frozen.rounds = Pause::default();
@@ -178,32 +177,32 @@ impl Engine {
 }
 
 impl Frozen {
-    /// A note over more leaves, and what is to be fetched under it.
+    /// The signed checkpoint that covers the missing leaves, and the head to fetch up to.
     fn reachable(&self) -> (Arc<SignedCheckpoint>, Checkpoint) {
         if let Some(common) = &self.common {
             return (self.older.clone(), common.clone());
         }
-        // Of two notes over as many leaves, either may be the one that hubs hold.
+        // If the sizes are equal, alternate, because peers may have either history.
         let same_size = self.older.checkpoint.size == self.newer.checkpoint.size;
         let note = if same_size && !self.rounds.is_odd_turn() { &self.older } else { &self.newer };
         (note.clone(), note.checkpoint.clone())
     }
 
-    /// A note of another history than the disk's, if it is open where the two part.
+    /// A checkpoint that contradicts the local copy, if the point of divergence is still unknown.
     fn stranger(&self, on_disk: impl Fn(TreeSize) -> Option<NodeHash>) -> Option<&Arc<SignedCheckpoint>> {
         if let Some(common) = &self.common
             && on_disk(common.size)? == common.root
         {
             return None;
         }
-        // Whoever made the evidence holds the newer one, if only one.
+        // Try the newer checkpoint first, because the author of the evidence has at least that history.
         let mut notes = [&self.newer, &self.older];
         if self.searches.is_odd_turn() {
             notes.reverse();
         }
         notes.into_iter().find(|note| match on_disk(note.checkpoint.size) {
             Some(root) => root != note.checkpoint.root,
-            // The disk is known to have neither history.
+            // With a known common prefix, reaching this point means that the local copy matches neither history.
             None => self.common.is_some(),
         })
     }

@@ -1,4 +1,4 @@
-//! The fast path: announcements that join a mirror, and those that have to wait for what is before them.
+//! The fast path: applies announcements to mirrors, and queues those that arrive out of order.
 
 use super::mirror::{Joined, Mirror};
 use super::{Engine, Examined, MessageId, Offence, Output, Step, Verdict};
@@ -9,7 +9,7 @@ use crate::sync::announcement::{Announcement, AnnouncementError, VerifiedAnnounc
 impl Engine {
     pub(super) fn announcement(&mut self, step: &mut Step<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
         let report = |verdict| Output::Report { id, from, verdict };
-        // A budget is charged before any signature is looked at; the bytes name the log in the clear.
+        // Read the log id first, to apply the rate limit before any signature is verified.
         let Some(log) = Announcement::peek_log(bytes) else {
             step.out.push(report(Verdict::Reject));
             step.out.push(Output::Misbehaviour { peer: from, what: Offence::Announcement });
@@ -21,14 +21,14 @@ impl Engine {
         }
     }
 
-    /// Takes what the driver examined for this and other engines.
+    /// Handles an announcement that the caller has already verified on behalf of several engines.
     pub(super) fn examined(&mut self, step: &mut Step<'_>, from: HubId, id: MessageId, examined: Examined) {
         if self.admits(step, from, id, &examined.log) {
             self.take_examined(step, from, id, examined.result);
         }
     }
 
-    /// Whether the neighbour may hand over an announcement of that log now.
+    /// Whether the log accepts announcements and the neighbour is within its rate limit.
     fn admits(&mut self, step: &mut Step<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
         let live = self.directory.log(log).is_some_and(|known| known.live && known.hub != self.me);
         let admitted = live && !self.is_closed(log) && self.neighbour_may(from, *log, step.now);
@@ -48,7 +48,7 @@ impl Engine {
         let report = |verdict| Output::Report { id, from, verdict };
         match examined {
             Ok(verified) => {
-                // Only what the origin signed counts against the origin: junk in its name must not silence it.
+                // Charge the origin's rate limit only after verification, so that forged messages cannot exhaust it.
                 let log = verified.log;
                 let mirror = self.mirrors.entry(log).or_insert_with(Mirror::empty);
                 if !mirror.bucket.take(step.now) {

@@ -1,4 +1,4 @@
-//! Heads that peers tell: what is news is fetched, what contradicts the disk is not.
+//! Handles the heads that peers report: fetches new entries and investigates contradictions.
 
 use std::sync::Arc;
 
@@ -12,18 +12,18 @@ use crate::sync::comparison::{NOTES_PER_REQUEST_MAX, WantedNote};
 use crate::sync::directory::NoteRefused;
 
 impl Engine {
-    /// Asks for the notes behind heads that are not a prefix of what is on disk; all others cost no signature.
+    /// Requests signed checkpoints for the heads that are not a prefix of the local copy.
     pub(super) fn heads(&mut self, step: &mut Step<'_>, from: HubId, heads: &[LogHead]) {
         let mut wanted = Vec::new();
         for head in heads {
             let Some(known) = self.directory.log(&head.log) else { continue };
-            // Whoever shows another head of this hub's own log is always heard: its writer has to know.
+            // Always process heads of this hub's own log, because the writer must learn of a mismatch.
             if known.hub != self.me && self.is_beyond_end(&head.log, head.size) {
                 continue;
             }
             match step.history.root(&head.log, head.size) {
                 Some(root) if root == head.root => self.note_peer_size(from, head.log, head.size),
-                // The very note that contradicts; a newer one may not be there to see.
+                // Request exactly the conflicting checkpoint, because a newer one may not be available.
                 Some(_) => wanted.push(WantedNote { log: head.log, size: Some(head.size) }),
                 None => wanted.push(WantedNote { log: head.log, size: None }),
             }
@@ -33,7 +33,7 @@ impl Engine {
         }
     }
 
-    /// Looks at notes until one is a lie.
+    /// Processes checkpoint notes, stopping at the first invalid one.
     pub(super) fn notes(&mut self, step: &mut Step<'_>, from: HubId, notes: Vec<(LogId, String)>) {
         for (log, note) in notes {
             if self.note(step, from, log, &note).is_none() {
@@ -43,7 +43,7 @@ impl Engine {
         }
     }
 
-    /// Looks at one note; `None` is a lie. Logs that this roster does not know are skipped: the peer may be ahead.
+    /// Processes one note, returning `None` if it is invalid. Skips unknown logs, because the peer may have a newer roster.
     fn note(&mut self, step: &mut Step<'_>, from: HubId, log: LogId, note: &str) -> Option<()> {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&log) else { return Some(()) };
@@ -57,7 +57,7 @@ impl Engine {
         if !own && self.is_beyond_end(&log, claimed.size) {
             return Some(());
         }
-        // What is no news costs no signature check.
+        // Skip the signature check for a head that matches the local copy.
         if !own && step.history.root(&log, claimed.size) == Some(claimed.root) {
             self.note_peer_size(from, log, claimed.size);
             return Some(());
@@ -72,7 +72,7 @@ impl Engine {
         Some(())
     }
 
-    /// More leaves under keys that have been succeeded: only a thief signs these.
+    /// Whether `head` extends the log using superseded keys, which indicates key theft.
     pub(super) fn is_backdated(&self, log: &LogId, head: &SignedCheckpoint) -> bool {
         let newest = self.mirrors.get(log).and_then(|mirror| mirror.head.as_ref());
         let known = newest.filter(|newest| newest.checkpoint.size < head.checkpoint.size).zip(self.directory.log(log));
@@ -80,7 +80,7 @@ impl Engine {
             .is_some_and(|(newest, log)| !LogKeyPeriod::may_extend(log.key_periods(), newest.timestamp, head.timestamp))
     }
 
-    /// Holds a verified note against the disk: news is fetched, another history is looked into.
+    /// Compares a verified checkpoint with the local copy. Fetches new entries, or starts a fork search on a mismatch.
     pub(super) fn weigh(&mut self, step: &mut Step<'_>, informer: HubId, log: LogId, head: Arc<SignedCheckpoint>) {
         match step.history.root(&log, head.checkpoint.size) {
             Some(root) if root == head.checkpoint.root => {}

@@ -1,8 +1,7 @@
-//! Finding out where two signed histories of one log part: one is on disk, the other with some peer.
+//! Finds the fork point between the local copy of a log and a peer's conflicting history.
 //!
-//! The peer is asked for the path of one leaf after another. Each path shows the root over all leaves before its own, so
-//! that halving the range leads to the first leaf that differs. Nothing that a peer says counts unless it leads to the
-//! root that the log signed.
+//! This is a binary search over inclusion proofs, each of which reveals the root of all preceding leaves. Every proof is verified
+//! against the signed checkpoint, so the peer need not be trusted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,27 +14,27 @@ use crate::log::kinds::KindTag;
 use crate::log::merkle::prove_explicit_consistency;
 use crate::suite::Suite;
 
-/// A question that is not answered for so long goes to another peer, in seconds.
+/// Seconds after which an unanswered proof request is sent to another peer.
 pub const INQUIRY_STALL_S: u64 = 3;
-/// A search for the place where two histories part ends after so long, in seconds, whatever peers answer.
+/// Time limit of a fork search, in seconds.
 pub const INQUIRY_S: u64 = 60;
 
 pub(super) struct Inquiry {
-    /// A note whose leaves are all on disk.
+    /// A checkpoint whose leaves are all stored locally.
     held: Arc<SignedCheckpoint>,
-    /// The note that does not fit.
+    /// The conflicting checkpoint.
     other: Arc<SignedCheckpoint>,
-    /// Both histories have so many leaves in common, at least.
+    /// Lower bound on the length of the common prefix.
     common: u64,
-    /// They differ within so many; unknown while the other may simply be longer.
+    /// A size at which the histories are known to differ. `None` while the other may simply be longer.
     differing: Option<u64>,
-    /// Leaf `common` in the other history.
+    /// The inclusion proof of leaf `common` in the other history.
     path: Option<LeafPath>,
-    /// Whose package did not verify: at fault if there is no fork.
+    /// The peer that sent an invalid package. It is blamed if there is no fork.
     accused: Option<HubId>,
     question: Question,
     began: UnixSeconds,
-    /// Peers that do not have the other history, or do not say.
+    /// Peers that lack the other history or did not respond.
     without: BTreeSet<HubId>,
 }
 
@@ -48,13 +47,13 @@ struct Question {
 
 enum Next {
     Ask(LeafIndex),
-    /// The histories part in this leaf; its path in the other one.
+    /// The first differing leaf, with its inclusion proof in the other history.
     Found(LeafIndex, LeafPath),
     NoFork,
 }
 
 impl Engine {
-    /// Begins to find out where a note parts from what is on disk. False if that cannot be told yet.
+    /// Starts a search for the fork point between `other` and the local copy. Returns false if it cannot start yet.
     pub(super) fn inquire(
         &mut self,
         step: &mut Step<'_>,
@@ -73,7 +72,7 @@ impl Engine {
             .clone()
             .filter(|held| size <= held.checkpoint.size || held.checkpoint.size == mirror.frontier.size());
         let Some(held) = held else {
-            // In the middle of a fetch there is no note yet that could contradict.
+            // During a fetch there is no complete local checkpoint to compare with, so retry afterwards.
             mirror.contender = Some((other, informer));
             return false;
         };
@@ -94,7 +93,7 @@ impl Engine {
         true
     }
 
-    /// A peer answered, or does not have the other history.
+    /// Handles a peer's response to a proof request.
     pub(super) fn path(
         &mut self,
         step: &mut Step<'_>,
@@ -111,7 +110,7 @@ impl Engine {
         self.go_on_inquiring(step, log);
     }
 
-    /// Asks somebody else where a peer is silent or gone.
+    /// Moves fork searches on to another peer after a timeout or disconnect.
     pub(super) fn hurry_inquiries(&mut self, step: &mut Step<'_>) {
         let mut stalled = Vec::new();
         for log in self.busy() {
@@ -160,7 +159,7 @@ impl Engine {
         }
     }
 
-    /// Nobody here has the other history. That it is another one, the disk alone can show if it is not longer.
+    /// Tries to prove the fork from local data alone, which is possible if the other history is not longer.
     fn conclude_alone(&mut self, step: &mut Step<'_>, log: LogId, inquiry: &Inquiry) {
         let from = inquiry.other.checkpoint.size;
         let to = inquiry.held.checkpoint.size;
@@ -194,7 +193,7 @@ impl Engine {
         let share = EvidenceShare { kind, suite, log, older, newer, transcript, fork };
         if self.is_news(&share) {
             self.judge(step, &share);
-            // This was a search: the next one waits its turn.
+            // Count this search towards the back-off of the newly frozen log.
             self.may_search(step, &log);
         }
     }
@@ -207,7 +206,7 @@ impl Inquiry {
 
     fn next(&self) -> Next {
         let Some(differing) = self.differing else {
-            // The path of the leaf behind the shorter history shows whether that is how the longer one begins.
+            // The proof of the first leaf after the shorter history shows whether it is a prefix of the longer one.
             return Next::Ask(LeafIndex(self.held.checkpoint.size.0));
         };
         let range = differing.saturating_sub(self.common);
@@ -219,11 +218,11 @@ impl Inquiry {
         }
     }
 
-    /// Takes a path in; false if it does not lead to the other note.
+    /// Narrows the search with an inclusion proof. Returns false if the proof is invalid.
     fn learn(&mut self, history: &dyn History, log: &LogId, index: LeafIndex, path: LeafPath) -> bool {
         let Ok(before) = path.frontier_before(index, &self.other.checkpoint) else { return false };
         if history.root(log, before.size()) == Some(before.root()) {
-            // At the end of what is on disk: the other history is this one, and longer.
+            // If the whole local copy matches, the other history only extends it, and the search range becomes empty.
             self.differing.get_or_insert(index.0);
             self.common = index.0;
             self.path = Some(path);

@@ -1,4 +1,4 @@
-//! What the engine is told and what it says, in types.
+//! The inputs and outputs of the sync engine.
 
 use std::sync::Arc;
 
@@ -12,35 +12,35 @@ use crate::sync::announcement::{AnnouncementError, InlineEnvelope, VerifiedAnnou
 use crate::sync::comparison::WantedNote;
 use crate::sync::directory::Directory;
 
-/// Identifies a gossip message towards the node, which must report a verdict on it.
+/// Identifies a gossip message, so that its validation result can be reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId(pub [u8; 32]);
 
-/// What the disk holds of all logs, the own one and the mirrors. Whoever drives the engine hands it in.
+/// Read access to the stored Merkle trees of the hub's own log and its mirrors.
 pub trait History {
     /// Nodes over the stored leaves of a log; `None` if there are none.
     fn tree(&self, log: &LogId) -> Option<Box<dyn NodeSource + '_>>;
 
-    /// Root over the first leaves of a log; `None` if not so many are stored.
+    /// The root over the first `size` leaves of a log, or `None` if fewer are stored.
     fn root(&self, log: &LogId, size: TreeSize) -> Option<NodeHash> {
         root_of(&*self.tree(log)?, size).ok()
     }
 
-    /// Those of some heads that are not the heads of what is stored.
+    /// The subset of `heads` that contradicts the stored logs.
     fn contradicted(&self, heads: &[LogHead]) -> Vec<LogHead> {
         let differs = |head: &&LogHead| self.root(&head.log, head.size).is_some_and(|root| root != head.root);
         heads.iter().filter(differs).copied().collect()
     }
 }
 
-/// What happened.
+/// An event for the sync engine.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// A roster was accepted.
     Directory(Arc<Directory>),
     /// A full session with a hub began.
     PeerUp(HubId),
-    /// It ended.
+    /// The session with a hub ended.
     PeerDown(HubId),
     /// A gossip message came in through `from`, which need not be its origin.
     Announcement {
@@ -51,30 +51,30 @@ pub enum Input {
         /// Its bytes.
         bytes: Vec<u8>,
     },
-    /// The same, examined already by a driver of several engines.
+    /// An announcement that the caller has already verified on behalf of several engines.
     Examined {
         /// The neighbour.
         from: HubId,
         /// Its gossip id.
         id: MessageId,
-        /// What was found.
+        /// The verification result.
         examined: Box<Examined>,
     },
-    /// Heads of a peer that are not this hub's, as a comparison found them. Nothing about them is verified.
+    /// A peer's unverified heads that differ from the local ones.
     Heads {
         /// The peer.
         from: HubId,
         /// Size and root per log.
         heads: Vec<LogHead>,
     },
-    /// Notes that a peer gave when asked.
+    /// A peer's response to [`Output::AskNotes`].
     Notes {
         /// The peer.
         from: HubId,
         /// Note per log.
         notes: Vec<(LogId, String)>,
     },
-    /// The path of a leaf that a peer was asked for; `None` if it does not have that history.
+    /// A peer's response to [`Output::AskPath`].
     Path {
         /// The peer.
         from: HubId,
@@ -82,7 +82,7 @@ pub enum Input {
         log: LogId,
         /// The leaf.
         index: LeafIndex,
-        /// Its path.
+        /// The inclusion proof, or `None` if the peer does not have that history.
         path: Option<LeafPath>,
     },
     /// A package of a fetch under way.
@@ -101,21 +101,21 @@ pub enum Input {
         /// The log.
         log: LogId,
     },
-    /// Time passes; at least every few seconds.
+    /// A timer tick. Send one at least every few seconds.
     Tick,
 }
 
-/// The result of [`Announcement::verify`](crate::sync::announcement::Announcement::verify). It depends on octets and
-/// directory alone, so that one examination serves all engines that know the same directory.
+/// The result of [`Announcement::verify`](crate::sync::announcement::Announcement::verify). It depends only on the message and the
+/// directory, so engines with the same directory can share it.
 #[derive(Clone, Debug)]
 pub struct Examined {
-    /// The log that the octets name.
+    /// The log id in the message.
     pub log: LogId,
-    /// What they are.
+    /// The verified announcement, or the error.
     pub result: Result<VerifiedAnnouncement, AnnouncementError>,
 }
 
-/// What to do.
+/// A command from the sync engine to its caller.
 #[derive(Clone, Debug)]
 pub enum Output {
     /// Tell gossip what to do with a message.
@@ -129,11 +129,11 @@ pub enum Output {
     },
     /// Compare heads with a peer (`sync::comparison`).
     AskHeads(HubId),
-    /// Ask a peer for notes.
+    /// Request signed checkpoints from a peer.
     AskNotes {
         /// The peer.
         peer: HubId,
-        /// Which; at most `NOTES_PER_REQUEST_MAX`.
+        /// The checkpoints to request, at most `NOTES_PER_REQUEST_MAX`.
         wanted: Vec<WantedNote>,
     },
     /// Ask a peer for a range of entries as packages under the given head.
@@ -151,7 +151,7 @@ pub enum Output {
     },
     /// Store a verified extension of a mirror, atomically.
     Commit(Box<Commit>),
-    /// A peer told the head of one of this hub's own logs: for the writer's start-up gate.
+    /// A peer reported a head of this hub's own log. Pass it to the writer's start-up check.
     OwnHead {
         /// The peer.
         from: HubId,
@@ -164,10 +164,10 @@ pub enum Output {
     Misbehaviour {
         /// The peer.
         peer: HubId,
-        /// How; for logs and scores.
+        /// The kind of violation, for logging and peer scoring.
         what: Offence,
     },
-    /// Ask a peer for the path of a leaf in a tree of this size and root.
+    /// Request a leaf's inclusion proof in the tree with this size and root.
     AskPath {
         /// The peer.
         peer: HubId,
@@ -177,17 +177,17 @@ pub enum Output {
         index: LeafIndex,
         /// Size of the tree.
         size: TreeSize,
-        /// Its root: a peer with another history cannot help.
+        /// The tree's root, which identifies the history.
         root: NodeHash,
     },
-    /// A log signed two histories. Store the evidence, tell people; sign nothing more if the log is this hub's.
+    /// A log has forked. Store the evidence and alert the operators. If it is this hub's log, stop signing.
     Convicted {
-        /// The log counts up to here.
+        /// The size at which the log is frozen.
         at: TreeSize,
-        /// What proves it; names the log.
+        /// The proof, which includes the log id.
         evidence: Box<EvidenceShare>,
     },
-    /// Write an EVIDENCE leaf, unless the log has it: of what is known about a log, what freezes it furthest down.
+    /// Write an EVIDENCE leaf for the earliest known fork of a log, unless it is already logged.
     Testify(Box<EvidenceShare>),
 }
 
@@ -205,7 +205,7 @@ pub enum Verdict {
 /// Ways for a peer to break the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Offence {
-    /// A gossip message that is invalid for anybody.
+    /// A gossip message that is invalid under any roster.
     Announcement,
     /// A head that does not verify.
     Head,
@@ -226,13 +226,13 @@ pub struct Commit {
     pub entries: Vec<CheckedEntry>,
     /// The mirror's frontier after them.
     pub frontier: Frontier,
-    /// The checkpoint that they stand under: of the frontier's size, or larger and proven consistent.
+    /// The checkpoint that covers the entries. If it is larger than the frontier, their consistency has been verified.
     pub checkpoint: Arc<SignedCheckpoint>,
-    /// Envelopes that came along, each checked against its header.
+    /// Inline envelopes, each checked against its header.
     pub inline: Vec<InlineEnvelope>,
 }
 
-/// A mirror as the store resumes it.
+/// The persisted state of a mirror.
 #[derive(Clone, Debug)]
 pub struct MirrorState {
     /// Frontier of the stored leaves.

@@ -1,4 +1,4 @@
-//! The verified copy of one foreign log, as far as it must be in memory.
+//! The in-memory state of the verified copy of another hub's log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::log::evidence::EvidenceShare;
 use crate::log::merkle::Frontier;
 use crate::sync::announcement::VerifiedAnnouncement;
 
-/// Evidence out of a hub's log that waits to be judged.
+/// Fork evidence from another hub's log that is not yet verified.
 pub(super) struct Unjudged {
     pub(super) share: EvidenceShare,
     pub(super) awaits_roster: bool,
@@ -22,7 +22,7 @@ pub(super) struct Unjudged {
 pub(super) struct Mirror {
     pub(super) frontier: Frontier,
     pub(super) head: Option<Arc<SignedCheckpoint>>,
-    /// The newest note whose leaves are all held.
+    /// The newest checkpoint whose leaves are all stored.
     pub(super) complete: Option<Arc<SignedCheckpoint>>,
     /// Largest size seen in any valid announcement: one variant per size is forwarded.
     pub(super) announced: TreeSize,
@@ -31,25 +31,25 @@ pub(super) struct Mirror {
     /// The head being fetched up to.
     pub(super) target: Option<Arc<SignedCheckpoint>>,
     pub(super) fetch: Option<Fetch>,
-    /// A note that cannot be part of the same history, as it seems, looked at again when the fetch is over.
+    /// A possibly conflicting checkpoint and its sender, rechecked after the current fetch.
     pub(super) contender: Option<(Arc<SignedCheckpoint>, HubId)>,
-    /// Boxed, as hardly any mirror ever has one.
+    /// The running fork search. Boxed, because it is rare.
     pub(super) inquiry: Option<Box<Inquiry>>,
-    /// Evidence that this log may still bring.
+    /// Rate limit for verifying the fork evidence in this log.
     pub(super) evidence: Bucket,
-    /// What it brought and was not judged yet, by accused log.
+    /// Unverified fork evidence from this log, keyed by the accused log.
     pub(super) unjudged: BTreeMap<LogId, Unjudged>,
-    /// Questions that the heads in its HEADS leaves may still cause.
+    /// Rate limit for checkpoint requests triggered by this log's HEADS leaves.
     pub(super) doubts: Bucket,
-    /// The log is not what its id says: nothing of it is taken.
+    /// The log does not match its id, so all its entries are rejected.
     pub(super) refused: bool,
 }
 
 pub(super) struct Fetch {
     pub(super) peer: HubId,
-    /// The note that its leaves stand under; the target may grow meanwhile.
+    /// The signed checkpoint that covers the fetched leaves. The mirror's target may advance meanwhile.
     pub(super) head: Arc<SignedCheckpoint>,
-    /// What its packages must lead to: what the note says, or of a frozen log what both histories have.
+    /// The head that packages are verified against: that of `head`, or the common prefix of a forked log.
     pub(super) under: Checkpoint,
     pub(super) progress: UnixSeconds,
     pub(super) delivered: bool,
@@ -65,7 +65,7 @@ impl Fetch {
         Self { peer, head, under, progress: now, delivered: false }
     }
 
-    /// Asks for as much as one request may, and nothing behind the end of the log.
+    /// Builds the largest allowed request, up to `end`.
     pub(super) fn request(&self, log: LogId, from: TreeSize, end: TreeSize) -> Output {
         let head = self.under.size;
         let to = LeafIndex(head.min(end).0.min(from.0.saturating_add(ENTRIES_REQUEST_LEAVES_MAX)));
@@ -77,7 +77,7 @@ pub(super) enum Joined {
     Commit(Box<Commit>),
     Gap(Box<VerifiedAnnouncement>),
     Known,
-    /// Smaller than the mirror: whether it is a prefix, the disk can tell.
+    /// The checkpoint is smaller than the mirror, and must be compared with the stored tree.
     Older(Arc<SignedCheckpoint>),
     Contradiction(Arc<SignedCheckpoint>),
 }
@@ -107,7 +107,7 @@ impl Mirror {
         }
     }
 
-    /// Extends the mirror by an announcement if it joins the frontier.
+    /// Appends an announcement's entries if they continue the mirror.
     pub(super) fn join(&mut self, announcement: VerifiedAnnouncement) -> Joined {
         let size = self.frontier.size();
         let first = announcement.frontier.size();
@@ -118,7 +118,7 @@ impl Mirror {
         if end < size {
             return Joined::Older(announcement.checkpoint);
         }
-        // Leaves that both hold must lead to the same frontier, else the origin signed two histories.
+        // Overlapping leaves must produce the same frontier. Otherwise the log has forked.
         let overlap = usize::try_from(size.0 - first.0).unwrap_or(usize::MAX);
         let mut at = announcement.frontier.clone();
         for entry in announcement.entries.iter().take(overlap) {
@@ -142,13 +142,13 @@ impl Mirror {
         Joined::Commit(Box::new(Commit { log, first: LeafIndex(size.0), entries, frontier, checkpoint, inline }))
     }
 
-    /// Nothing more is taken for now.
+    /// Cancels all work in progress.
     pub(super) fn stop(&mut self) {
         (self.fetch, self.target, self.inquiry, self.contender) = (None, None, None, None);
         self.queued.clear();
     }
 
-    /// The log counts up to here only. What is under way up to there goes on, a search for the fork in any case.
+    /// Freezes the mirror at `end`. Fetches below that size and any fork search continue.
     pub(super) fn end_at(&mut self, end: TreeSize) {
         self.queued.clear();
         if self.frontier.size() >= end {

@@ -1,11 +1,10 @@
 //! The sync engine: keeps one verified mirror of every foreign log, I/O-free (`protocol-spec/09-sync.md`).
 //!
-//! Inputs are what peers sent and that time passes; outputs are what the node does. Outputs are executed in order; a
-//! failed [`Output::Commit`] ends this instance, and a new one resumes from the store.
+//! Inputs are peer messages and timer ticks. The caller executes the outputs in order. If an [`Output::Commit`] fails, it must
+//! discard the engine and resume a new one from the store.
 //!
-//! The fast path is an announcement that joins the mirror's frontier. Whatever does not join is fetched in packages and
-//! verified leaf by leaf against a checkpoint that already holds. Where two signed histories of one log meet, the engine
-//! finds out where they part, and freezes the log there.
+//! The fast path is an announcement that directly extends a mirror. Gaps are fetched in packages and checked against a verified
+//! checkpoint. If two signed histories conflict, the engine finds the fork point and freezes the log there.
 
 mod budget;
 mod fetch;
@@ -44,25 +43,25 @@ pub const STALE_S: u64 = 1_800;
 /// A fetch that has made no progress for this long is given to another peer, in seconds.
 pub const FETCH_STALL_S: u64 = 30;
 
-/// The engine.
+/// The state machine that mirrors and verifies the logs of all other hubs.
 pub struct Engine {
     me: HubId,
     verifier: Arc<dyn SignatureVerifier + Send + Sync>,
     directory: Arc<Directory>,
-    /// Looked up with every announcement; walked in the order in which they came, so that a run can be repeated.
+    /// An `IndexMap` gives fast look-ups and a deterministic iteration order.
     mirrors: IndexMap<LogId, Mirror>,
-    /// Logs of which something is under way; see [`Engine::busy`].
+    /// Logs with work in progress; see [`Engine::busy`].
     busy: BTreeSet<LogId>,
     frozen: BTreeMap<LogId, Frozen>,
     peers: BTreeMap<HubId, Peer>,
     clock: SteadyClock,
 }
 
-/// One input being dealt with.
+/// The context for processing one input.
 struct Step<'a> {
-    /// For intervals: goes on when the clock is set back.
+    /// Monotonic time, for intervals.
     now: UnixSeconds,
-    /// For what is dated.
+    /// Wall-clock time, for comparing time stamps.
     wall: UnixSeconds,
     history: &'a dyn History,
     out: Vec<Output>,
@@ -74,13 +73,13 @@ struct Peer {
     told: IndexMap<LogId, Told>,
 }
 
-/// What a peer told of one log.
+/// What one peer has reported about one log.
 struct Told {
-    /// The size that it said it has, from verified heads.
+    /// The largest verified size that the peer reported.
     size: TreeSize,
-    /// The newest verified head that was news then.
+    /// The peer's latest verified head that was ahead of the local copy.
     head: Option<Arc<SignedCheckpoint>>,
-    /// What it may still hand over before anything is verified.
+    /// Rate limit for the peer's announcements, applied before verification.
     budget: Bucket,
 }
 
@@ -105,7 +104,7 @@ impl Engine {
         Self { me, verifier, directory, mirrors, busy, frozen, peers, clock: SteadyClock::default() }
     }
 
-    /// Takes one input at a time. `history` is the disk with every earlier output executed.
+    /// Processes one input. `history` must reflect all earlier outputs.
     pub fn step(&mut self, now: UnixSeconds, input: Input, history: &dyn History) -> Vec<Output> {
         let mut step = Step { now: self.clock.read(now), wall: now, history, out: Vec::new() };
         match input {
@@ -140,7 +139,7 @@ impl Engine {
         self.mirrors.get(log).and_then(|mirror| mirror.head.as_deref())
     }
 
-    /// Takes nothing of a log any more: it is not what its id says. A new engine forgets it.
+    /// Stops mirroring a log that does not match its id. This is not persisted.
     pub fn refuse(&mut self, log: &LogId) {
         if let Some(mirror) = self.mirrors.get_mut(log) {
             mirror.refused = true;
@@ -185,14 +184,14 @@ impl Engine {
         self.testify(step);
     }
 
-    /// Logs with a fetch, a search or evidence under way, ascending: of a thousand mirrors hardly any has something to do when
-    /// time passes or a peer leaves. Whoever begins something notes it in the set.
+    /// The logs with a running fetch, fork search or pending evidence. Tracked so that a tick need not scan all mirrors; code that
+    /// starts such work must add the log to the set.
     fn busy(&mut self) -> Vec<LogId> {
         self.busy.retain(|log| self.mirrors.get(log).is_some_and(Mirror::is_busy));
         self.busy.iter().copied().collect()
     }
 
-    /// Whether announcements of a log are of no use: it is refused, or ends somewhere.
+    /// Whether the log is rejected or frozen, so that its announcements are ignored.
     fn is_closed(&self, log: &LogId) -> bool {
         self.frozen.contains_key(log) || self.mirrors.get(log).is_some_and(|mirror| mirror.refused)
     }

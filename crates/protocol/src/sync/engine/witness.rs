@@ -1,4 +1,4 @@
-//! What the logs of hubs say about other logs: evidence of forks, and heads that are not those of the disk.
+//! Processes what mirrored logs report about other logs: fork evidence and conflicting heads.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -14,8 +14,7 @@ use crate::log::public::PublicShare;
 use crate::sync::comparison::{NOTES_PER_REQUEST_MAX, WantedNote};
 
 impl Engine {
-    /// Acts on what a hub's log says about other logs. Comes before the leaves are stored: what they prove must not be lost
-    /// between the two.
+    /// Processes a commit's EVIDENCE and HEADS leaves. Runs before they are stored, so that a crash cannot lose the evidence.
     pub(super) fn hear(&mut self, step: &mut Step<'_>, commit: &Commit) {
         let mut named = Vec::new();
         let Some(mirror) = self.mirrors.get_mut(&commit.log) else { return };
@@ -33,7 +32,7 @@ impl Engine {
         self.doubt(step, &commit.log, &newest(&named));
     }
 
-    /// Judges what waits, of all logs. A new roster may know the log or the keys that some of it is about.
+    /// Verifies all pending evidence. After a roster change, also retries evidence about unknown logs or keys.
     pub(super) fn judge_all_waiting(&mut self, step: &mut Step<'_>, is_new_roster: bool) {
         for log in self.busy() {
             if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| !mirror.unjudged.is_empty()) {
@@ -51,7 +50,7 @@ impl Engine {
             if !self.is_news(&waiting.share) {
                 continue;
             }
-            // Whoever floods spends the budget of their own log.
+            // Charge the reporting log, so that a flood affects only its sender.
             let budget = self.mirrors.get_mut(witness).map(|mirror| &mut mirror.evidence);
             if !waiting.awaits_roster && budget.is_some_and(|budget| budget.take(step.now)) {
                 match self.judge(step, &waiting.share) {
@@ -67,7 +66,7 @@ impl Engine {
         self.search_deeper(step);
     }
 
-    /// Asks for the notes behind heads that are not the disk's.
+    /// Requests signed checkpoints for reported heads that contradict the local copies.
     fn doubt(&mut self, step: &mut Step<'_>, witness: &LogId, heads: &[LogHead]) {
         let mut doubtful = step.history.contradicted(heads);
         doubtful.retain(|head| self.directory.log(&head.log).is_some() && !self.is_closed(&head.log));
@@ -76,7 +75,7 @@ impl Engine {
         }
         let wanted: Vec<_> = doubtful.iter().map(|head| WantedNote { log: head.log, size: Some(head.size) }).collect();
         let hub = self.directory.log(witness).map(|known| known.hub).filter(|hub| self.peers.contains_key(hub));
-        // Without its hub any one peer will do, another each time: every pair of connected hubs compares heads anyway.
+        // If the reporting hub is offline, rotate through the peers. All connected hubs compare heads anyway.
         let anybody = || {
             let turn = usize::try_from(step.now.0).unwrap_or_default().checked_rem(self.peers.len())?;
             self.peers.keys().nth(turn).copied()
@@ -84,7 +83,7 @@ impl Engine {
         let Some(peer) = hub.or_else(anybody) else { return };
         let Some(mirror) = self.mirrors.get_mut(witness) else { return };
         for wanted in wanted.chunks(NOTES_PER_REQUEST_MAX) {
-            // The log may name what it likes: it must not make this hub spend what others grant it.
+            // Rate-limit, so that invented heads cannot exhaust this hub's request quota with its peers.
             if mirror.doubts.take(step.now) {
                 step.out.push(Output::AskNotes { peer, wanted: wanted.to_vec() });
             }
@@ -93,7 +92,7 @@ impl Engine {
 }
 
 impl super::mirror::Mirror {
-    /// Of each accused log the newest piece is enough: honest hubs say the lowest fork last.
+    /// Keeps only the latest evidence per accused log, because honest hubs report the earliest fork last.
     fn note_evidence(&mut self, share: &EvidenceShare) {
         if self.unjudged.len() < UNJUDGED_MAX || self.unjudged.contains_key(&share.log) {
             self.unjudged.insert(share.log, Unjudged { share: share.clone(), awaits_roster: false });
@@ -101,10 +100,10 @@ impl super::mirror::Mirror {
     }
 }
 
-/// Of each log the head that was named last.
+/// The most recently reported head of each log.
 fn newest<'a>(named: &[&'a [LogHead]]) -> Cow<'a, [LogHead]> {
     match named {
-        // One leaf names no log twice.
+        // A single HEADS leaf has no duplicates.
         [] => Cow::default(),
         [heads] => Cow::Borrowed(heads),
         _ => {

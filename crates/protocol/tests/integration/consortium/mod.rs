@@ -1,4 +1,4 @@
-//! Hubs whose signatures are keyed hashes: sizes as in reality, no lattice arithmetic, every run the same.
+//! Test hubs whose signatures are keyed hashes: realistic in size, fast and deterministic.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a fixture that cannot be built is a failed test")]
 
 use std::collections::BTreeSet;
@@ -155,7 +155,7 @@ impl OwnLog {
         }
     }
 
-    /// Appends leaves that say nothing, each different.
+    /// Appends distinct dummy leaves.
     pub(crate) fn flush_bare(&mut self, count: u64) -> Announcement {
         let from = self.frontier.size().0;
         self.flush((from..from + count).map(bare).collect())
@@ -197,7 +197,7 @@ pub(crate) fn note_over(number: u8, size: u64, frontier: &Frontier, timestamp: U
     sign(number, checkpoint, timestamp).to_note(&keys(number))
 }
 
-/// A leaf that says nothing.
+/// A dummy leaf without header or opening.
 pub(crate) fn bare(n: u64) -> Entry {
     Entry::bare(Leaf {
         kind: LeafKind::Private,
@@ -225,7 +225,7 @@ pub(crate) fn policy(number: u8) -> Entry {
     Entry { leaf, header: None, opening: Some(opening) }
 }
 
-/// The body of every envelope here: one segment of 512 octets and its tag.
+/// The body of every test envelope: one segment of 512 bytes and its tag.
 pub(crate) fn body() -> Vec<u8> {
     vec![0xe5; 512 + 16]
 }

@@ -19,7 +19,7 @@ fn sample() -> Announcement {
     own.flush(vec![bare(5), policy(1), urgent(1), publish(1, false)])
 }
 
-/// The log of [`sample`] as it was before it.
+/// The log before the flush of [`sample`].
 fn before() -> OwnLog {
     let mut own = OwnLog::new(1);
     own.flush_bare(5);
@@ -85,7 +85,7 @@ fn a_note_under_keys_of_a_roster_to_come_may_be_valid_for_others() {
     let mut changed = sample();
     let lines: Vec<&str> = changed.note.lines().collect();
     changed.note = [&lines[..5], &lines[4..5]].concat().join("\n") + "\n";
-    // One line of known keys twice is malformed; one alone may have its partner among keys unknown here.
+    // A duplicated signature line is malformed. A missing line may just mean that the keys are unknown.
     assert!(matches!(verify(&changed), Err(AnnouncementError::Note(NoteRefused::Malformed(_)))));
     let note = sample().note;
     let lines: Vec<&str> = note.lines().collect();
@@ -157,7 +157,7 @@ fn inline_envelopes_must_fit_their_leaves() {
     inline(|a| a.inline[0].index = LeafIndex(4));
     inline(|a| a.inline[0].index = LeafIndex(5));
     inline(|a| a.inline[0].index = LeafIndex(9));
-    // The NORMAL lane never rides along.
+    // Envelopes of the NORMAL lane are never inlined.
     inline(|a| a.inline[0].index = LeafIndex(8));
     inline(|a| a.inline.push(a.inline[0].clone()));
     inline(|a| a.inline[0].bytes = vec![0; INLINE_ENVELOPE_BYTES_MAX + 1]);
@@ -172,7 +172,7 @@ fn both_signatures_must_verify() {
     for line in [4, 5] {
         let mut changed = sample();
         let mut lines: Vec<String> = changed.note.lines().map(str::to_owned).collect();
-        // Inside the signature: behind key id and time stamp.
+        // Corrupt the signature itself, after the key id and time stamp.
         let at = lines[line].len() - 30;
         let other = if lines[line].as_bytes()[at] == b'A' { "B" } else { "A" };
         lines[line].replace_range(at..=at, other);

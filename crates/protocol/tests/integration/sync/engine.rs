@@ -46,7 +46,7 @@ fn an_older_announcement_is_used_but_not_forwarded() {
     let first = own.flush_bare(2);
     let second = own.flush_bare(2);
     assert_eq!(brief(&announce(&mut engine, 1, &second)), ["Accept", "fetch 0..4 of 4 from 1"]);
-    // It joins, and so does what was kept behind it.
+    // The missing announcement is applied, followed by the queued one.
     assert_eq!(brief(&announce(&mut engine, 1, &first)), ["Ignore", "commit 0..2", "commit 2..4"]);
 }
 
@@ -80,7 +80,7 @@ fn kept_announcements_are_bounded() {
     for announcement in &kept {
         announce(&mut engine, 1, announcement);
     }
-    // The oldest was dropped, so that nothing behind it joins; the fetch brings it.
+    // The oldest queued announcement was evicted, which leaves a gap before the others.
     assert_eq!(brief(&announce(&mut engine, 1, &missing)), ["Ignore", "commit 0..1"]);
     assert_eq!(brief(&announce(&mut engine, 1, &kept[0]))[..2], ["Ignore", "commit 1..2"]);
 }
@@ -97,7 +97,7 @@ fn lies_are_rejected_and_unknowns_ignored() {
     check(|a| a.entries.swap(0, 1), &["Reject", "Announcement by 2"]);
     check(|a| a.note.clear(), &["Reject", "Announcement by 2"]);
     check(|a| a.log = log(0xee), &["Ignore"]);
-    // One's own log and one that may not grow any more are nobody's news.
+    // Announcements of the hub's own log or a removed hub's log are ignored.
     check(|a| a.log = log(0), &["Ignore"]);
     check(|a| a.log = log(REMOVED), &["Ignore"]);
     check(|a| a.note = note_over(1, 2, &Frontier::new(), UnixSeconds(KEYS_FROM.0 - 1)), &["Ignore"]);
@@ -217,7 +217,7 @@ fn a_stalled_fetch_goes_to_another_peer() {
     let tick = |engine: &mut Hub, seconds| brief(&engine.step(UnixSeconds(NOW.0 + seconds), Input::Tick));
     assert_eq!(tick(&mut engine, FETCH_STALL_S - 1), [""; 0]);
     assert_eq!(tick(&mut engine, FETCH_STALL_S), ["fetch 0..4 of 4 from 2"]);
-    // Nobody is left; the next head brings somebody back.
+    // All peers have timed out. A peer is tried again when it reports a head.
     assert_eq!(tick(&mut engine, 2 * FETCH_STALL_S - 1), [""; 0]);
     assert_eq!(tick(&mut engine, 2 * FETCH_STALL_S)[..2], ["ask 1", "ask 2"]);
     assert_eq!(brief(&tell_note(&mut engine, 1, 1, own.note())), ["fetch 0..4 of 4 from 1"]);
@@ -273,7 +273,7 @@ fn junk_spends_the_budget_of_the_neighbour_and_not_of_the_origin() {
         assert_eq!(brief(&announce_at(&mut engine, later, 2, lie.to_bytes()))[0], "Reject");
     }
     assert_eq!(brief(&announce_at(&mut engine, later, 2, lie.to_bytes())), ["Ignore"]);
-    // The origin is heard through everybody else.
+    // The origin's announcements are still accepted from other neighbours.
     assert_eq!(brief(&announce(&mut engine, 1, &own.flush_bare(1))), ["Accept", "commit 0..1"]);
 }
 

@@ -15,7 +15,7 @@ use cresset_protocol::sync::engine::{EVIDENCE_BURST, FORK_PAUSE_S, INQUIRY_S, IN
 use super::harness::{Hub, announce, brief, engine, package, tell_note};
 use crate::consortium::{CONSORTIUM, KeyedHash, NOW, OwnLog, bare, directory, hub, keys, log, roster};
 
-/// Two histories of log 1 that share `common` leaves and have so many more each.
+/// Two histories of log 1 that share `common` leaves, followed by `one` and `other` different leaves.
 fn forked(common: u64, one: u64, other: u64) -> (OwnLog, OwnLog) {
     let mut a = OwnLog::new(1);
     a.flush_bare(common);
@@ -33,7 +33,7 @@ fn holding(own: &OwnLog) -> Hub {
     engine
 }
 
-/// Answers every question about a leaf as hub 2 does, which holds `other`, until none is left.
+/// Responds to all proof requests as hub 2, which has the history `other`.
 fn answered(engine: &mut Hub, mut outputs: Vec<Output>, other: &OwnLog) -> Vec<Output> {
     while let Some(at) = outputs.iter().position(|output| matches!(output, Output::AskPath { .. })) {
         let Output::AskPath { peer, log, index, size, root } = outputs.remove(at) else { unreachable!() };
@@ -44,7 +44,7 @@ fn answered(engine: &mut Hub, mut outputs: Vec<Output>, other: &OwnLog) -> Vec<O
     outputs
 }
 
-/// The evidence of the one conviction, which anybody can verify.
+/// Asserts that exactly one fork was reported, and returns its evidence.
 fn convicted(outputs: &[Output], at: u64) -> EvidenceShare {
     let convictions = outputs.iter().filter_map(|output| match output {
         Output::Convicted { at, evidence } => Some((*at, evidence.as_ref().clone())),
@@ -80,7 +80,7 @@ fn evidence(common: u64) -> EvidenceShare {
     convicted(&outputs, common)
 }
 
-/// Gives the first package of every fetch from hub 2, and answers what follows.
+/// Serves the first package of a fetch as hub 2, and responds to the resulting proof requests.
 fn fetched(engine: &mut Hub, outputs: Vec<Output>, other: &OwnLog) -> Vec<Output> {
     let from = outputs.iter().find_map(|output| match output {
         Output::Fetch { from, .. } => Some(from.0),
@@ -193,12 +193,12 @@ fn a_fork_is_shown_even_if_nobody_has_the_other_history() {
         let (a, b) = forked(2, one, other);
         let mut engine = holding(&a);
         let outputs = tell_note(&mut engine, 2, 1, b.note());
-        // The log counts as far as the larger note until somebody shows where they part.
+        // The log is frozen at the larger checkpoint until the fork point is known.
         convicted(&answered(&mut engine, outputs, &nobody), 2 + one);
         let found = OwnLog::new(2).flush(vec![evidence_leaf(&evidence(2))]);
         assert_eq!(brief(&announce(&mut engine, 2, &found)), ["Accept", "convicted at 2", "commit 0..1"]);
     }
-    // Of a longer history nothing is known: it may be this one.
+    // A longer history proves nothing by itself, because it may extend the local one.
     let (a, b) = forked(2, 1, 3);
     let mut engine = holding(&a);
     tell_note(&mut engine, 2, 1, b.note());
@@ -246,7 +246,7 @@ fn evidence_in_a_log_freezes_once_and_only_ever_further_down() {
     assert_eq!(hear(&mut engine, &evidence(6)), ["convicted at 6", "testify"]);
     assert_eq!(hear(&mut engine, &evidence(6)), [""; 0]);
     assert_eq!(hear(&mut engine, &evidence(7)), [""; 0]);
-    // Each lower fork counts at once; the own log says the lowest, and not one leaf for each.
+    // Each earlier fork point applies immediately, but only the earliest is written to the hub's log.
     assert_eq!(hear(&mut engine, &evidence(4)), ["convicted at 4"]);
     assert_eq!(hear(&mut engine, &evidence(3)), ["convicted at 3"]);
     assert_eq!(engine.frozen_at(&log(1)), Some(TreeSize(3)));
@@ -260,7 +260,7 @@ fn evidence_in_a_log_freezes_once_and_only_ever_further_down() {
 #[test]
 fn lines_of_strangers_in_a_note_change_nothing() {
     let good = evidence(6);
-    // Any text may follow a note's name and key id; a time stamp in it is nobody's.
+    // Signature lines of unknown keys are unauthenticated, so their time stamps must be ignored.
     let decorated = |note: &String| {
         let mut strange = OwnLog::new(1).head();
         strange.timestamp = UnixSeconds(0);
@@ -272,7 +272,7 @@ fn lines_of_strangers_in_a_note_change_nothing() {
         let share = EvidenceShare { older: pick(&good.older, older), newer: pick(&good.newer, newer), ..good.clone() };
         assert_ne!(share, good);
         let outputs = announce(&mut engine(), 2, &OwnLog::new(2).flush(vec![evidence_leaf(&share)]));
-        // What is passed on is the same for everybody.
+        // The forwarded evidence is normalised.
         assert_eq!(convicted(&outputs, 6), good);
     }
 }
@@ -291,7 +291,7 @@ fn evidence_that_proves_nothing_freezes_nothing() {
     check(&|share| share.newer = share.older.clone(), directory());
     check(&|share| share.log = log(0xee), directory());
     check(&|share| share.log = log(0), directory());
-    // Keys that are no longer in force convict nobody: whoever finds them could forge with them.
+    // Evidence signed with retired keys is ignored, because a leaked old key could forge it.
     let mut retired = roster();
     retired.hubs[1].logs[0].keys[0].until = Some(NOW);
     check(&|_| {}, Directory::from_roster(CONSORTIUM, &retired));
@@ -312,7 +312,7 @@ fn a_hub_that_floods_with_evidence_spends_its_own_budget() {
     }
     announce(&mut engine, 2, &witness.flush(vec![evidence_leaf(&evidence(6))]));
     assert_eq!(engine.frozen_at(&log(1)), None);
-    // What had to wait is not lost.
+    // Rate-limited evidence is processed later.
     let outputs = engine.step(UnixSeconds(NOW.0 + 1), Input::Tick);
     assert!(brief(&outputs).contains(&"convicted at 6".to_owned()), "{:?}", brief(&outputs));
 }
@@ -329,7 +329,7 @@ fn nothing_more_is_taken_of_a_frozen_log() {
     assert_eq!(brief(&engine.step(NOW, Input::Heads { from: hub(2), heads: vec![head] })), [""; 0]);
     assert_eq!(brief(&package(&mut engine, 2, &a, 3)), ["Unsolicited by 2"]);
     assert_eq!((engine.mirror_size(&log(1)), engine.lag()), (TreeSize(3), 0));
-    // The hub's other peers and logs go on.
+    // Other logs continue to sync.
     assert_eq!(brief(&announce(&mut engine, 1, &OwnLog::new(2).flush_bare(1))), ["Accept", "commit 0..1"]);
 }
 
@@ -369,14 +369,14 @@ fn a_hub_hears_that_its_own_log_is_convicted() {
     let announcement = witness.flush(vec![evidence_leaf(&share)]);
     assert_eq!(brief(&announce(&mut engine, 2, &announcement)), ["Accept", "convicted at 0", "commit 0..1"]);
     assert_eq!(brief(&engine.step(NOW, Input::Tick)), [""; 0]);
-    // Its writer goes on hearing what others hold.
+    // The writer still receives peers' heads of its log.
     assert_eq!(brief(&tell_note(&mut engine, 1, 0, a.note())), ["own head 3"]);
     let head = LogHead { log: log(0), size: a.frontier.size(), root: a.frontier.root() };
     let outputs = engine.step(NOW, Input::Heads { from: hub(1), heads: vec![head] });
     assert_eq!(brief(&outputs), ["ask 1 for notes [None]"]);
 }
 
-/// Evidence of a second note over so many leaves that nobody has, as a hub that holds `own` makes it.
+/// Evidence that `own` conflicts with a checkpoint of `size` leaves which no peer has.
 fn evidence_of_a_lie(own: &OwnLog, size: u64) -> EvidenceShare {
     let mut lie = OwnLog::new(1);
     lie.flush((0..size).map(|n| bare(2_000_000 + n)).collect());
@@ -385,7 +385,7 @@ fn evidence_of_a_lie(own: &OwnLog, size: u64) -> EvidenceShare {
     convicted(&answered(&mut engine, outputs, &OwnLog::new(1)), own.frontier.size().0)
 }
 
-/// Lets a hub hear evidence through the log of hub 2, and answers as hub 2 does, which holds `other`.
+/// Delivers evidence through the log of hub 2, and responds to proof requests from the history `other`.
 fn hear(engine: &mut Hub, share: &EvidenceShare, other: &OwnLog) -> Vec<Output> {
     let outputs = announce(engine, 2, &OwnLog::new(2).flush(vec![evidence_leaf(share)]));
     answered(engine, outputs, other)
@@ -396,13 +396,13 @@ fn a_note_without_leaves_leaves_all_hubs_at_one_size() {
     let mut own = OwnLog::new(1);
     own.flush_bare(5);
     let lie = evidence_of_a_lie(&own, 3);
-    // Whoever is ahead stops there.
+    // A mirror beyond the frozen size stops.
     let mut longer = own.clone();
     longer.flush_bare(4);
     let mut ahead = holding(&longer);
     convicted(&hear(&mut ahead, &lie, &own), 5);
     assert_eq!(ahead.frozen_at(&log(1)), Some(TreeSize(5)));
-    // Whoever is behind goes on up to there.
+    // A mirror below the frozen size catches up to it.
     let mut shorter = OwnLog::new(1);
     shorter.flush_bare(2);
     let mut behind = holding(&shorter);
@@ -424,7 +424,7 @@ fn a_hub_with_another_history_than_a_lie_was_held_against_finds_the_fork() {
 
 #[test]
 fn a_shallow_fork_hides_no_deeper_one() {
-    // Hub 2 holds one of the two histories that part after 6 leaves; this hub holds a third, which left them after 3.
+    // Hub 2 has one of two histories that diverge after 6 leaves. This hub has a third, which diverges after 3.
     let (a, b) = forked(6, 3, 5);
     for (leaves, other) in [(2, &a), (9, &b)] {
         let mut third = OwnLog::new(1);
@@ -433,7 +433,7 @@ fn a_shallow_fork_hides_no_deeper_one() {
         let mut engine = holding(&third);
         hear(&mut engine, &evidence(6), other);
         if third.frontier.size() < TreeSize(6) {
-            // Too short to tell: the fetch up to the shallow fork shows it.
+            // The local copy is too short to compare, so only the fetch up to the known fork reveals the conflict.
             let outputs = engine.step(NOW, Input::Tick);
             assert_eq!(brief(&outputs), ["fetch 5..6 of 6 from 1"]);
             let outputs = package(&mut engine, 1, other, 5);
@@ -457,7 +457,7 @@ fn a_frozen_log_grows_up_to_its_end_under_any_note_that_fits() {
     engine.step(NOW, Input::FetchEnded { from: hub(2), log: log(1) });
     own.flush_bare(5);
     assert_eq!(brief(&tell_note(&mut engine, 2, 1, own.note())), ["fetch 4..6 of 9 from 2"]);
-    // Leaves behind the end are not taken from anybody.
+    // Leaves beyond the frozen size are never accepted.
     assert_eq!(brief(&package(&mut engine, 2, &own, 4)), [""; 0]);
     assert_eq!(engine.mirror_size(&log(1)), TreeSize(4));
 }

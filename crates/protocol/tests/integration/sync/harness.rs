@@ -1,4 +1,4 @@
-//! One engine with its disk, and what it says in words.
+//! A test harness: a sync engine with in-memory storage, and text summaries of its outputs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ pub(crate) fn package(engine: &mut Hub, from: u8, own: &OwnLog, start: u64) -> V
     engine.step(NOW, Input::Package { from: hub(from), log: log(own.number), bytes })
 }
 
-/// What happened, in words short enough to compare.
+/// Summarises the outputs as short strings for assertions.
 pub(crate) fn brief(outputs: &[Output]) -> Vec<String> {
     let one = |output: &Output| match output {
         Output::Report { verdict, .. } => format!("{verdict:?}"),

@@ -1,4 +1,4 @@
-//! Announcements and the sync engine: what must be accepted, and one test per way of being wrong.
+//! Tests of announcements and the sync engine with valid and invalid input.
 
 mod announcement;
 mod engine;
