@@ -1,4 +1,4 @@
-//! What identifies an advisory, and what a provider lists of it.
+//! The identity of an advisory, and the metadata that a provider lists for it.
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use jiff::Timestamp;
@@ -9,7 +9,7 @@ use super::validate::timestamp;
 use crate::format::ParseError;
 use crate::json::Value;
 
-/// The head of an advisory.
+/// The metadata of an advisory, from its `document` member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advisory {
     /// The version of the standard.
@@ -22,16 +22,16 @@ pub struct Advisory {
     pub title: String,
     /// `tracking.initial_release_date`.
     pub published: Timestamp,
-    /// The year in that date as it is written, which names its directory at a provider.
+    /// The year of `published` as written, which names the advisory's directory at a provider.
     pub year: String,
     /// `tracking.current_release_date`.
     pub updated: Timestamp,
-    /// Its version as an object.
+    /// The object version, derived from the revision history.
     pub version: ObjectVersion,
 }
 
 impl Advisory {
-    /// Reads the head of a document.
+    /// Reads the metadata of a CSAF document.
     ///
     /// # Errors
     /// A document without a publisher, an ID or release dates.
@@ -48,7 +48,7 @@ impl Advisory {
         let revisions = tracking.get("revision_history")?.members();
         let revisions: Vec<_> = revisions.filter_map(|revision| timestamp(&text(&revision, "date")?)).collect();
         let latest = revisions.iter().copied().fold(updated, Timestamp::max);
-        // Revisions may share a date. Each takes two numbers, so that one is free for the notice that it is superseded.
+        // Revisions may share a date. Each uses two version numbers, leaving one for the notice that it is superseded.
         let version = u64::try_from(latest.as_second()).unwrap_or(0) + 2 * (revisions.len() as u64).saturating_sub(1);
         Some(Self {
             standard: if text(head, "csaf_version")? == "2.1" { CsafVersion::V2_1 } else { CsafVersion::V2_0 },
@@ -62,7 +62,7 @@ impl Advisory {
         })
     }
 
-    /// Its identity as an object. The standard makes namespace and ID together unique, so every hub derives the same.
+    /// The object UUID. CSAF makes the pair of namespace and ID unique, so every hub derives the same UUID.
     pub fn uuid(&self) -> ObjectUuid {
         derived(&format!("csaf:advisory\n{}\n{}", self.namespace, self.id))
     }
@@ -81,7 +81,7 @@ pub fn file_name(id: &str) -> String {
     name
 }
 
-/// The UUID of the unit that holds a tracking ID with this [`file_name`], by which the index finds the file.
+/// The UUID of the tracking ID's unit, derived from its [`file_name`] so that the index can look up the file.
 pub fn file_uuid(name: &str) -> ObjectUuid {
     derived(&format!("csaf:file\n{name}"))
 }

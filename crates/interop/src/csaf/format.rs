@@ -18,9 +18,8 @@ use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, TransferScop
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample};
 use crate::json::{self, JsonError, Value};
 
-/// Largest advisory. It is validated in memory as a whole; the standard recommends 15 MB, and 50 MB from version 2.1 on.
+/// Maximum size of an advisory, which is validated in memory. CSAF 2.0 recommends 15 MB, and 2.1 recommends 50 MB.
 pub const DOCUMENT_BYTES_MAX: usize = 64 << 20;
-/// Violations that an error lists.
 const LISTED_MAX: usize = 12;
 
 /// CSAF 2.0 and 2.1. A document is one advisory, or several one after another.
@@ -126,7 +125,7 @@ fn advisories(native: &[u8]) -> Result<Vec<Value<'_>>, ParseError> {
     Ok(json::parse_sequence(native)?.collect::<Result<_, _>>()?)
 }
 
-/// Lists the first violation of each test before any second one.
+/// Turns violations into an error that lists the first violation of each test before any repeats.
 fn refuse(violations: &[Violation]) -> Result<(), IntakeError> {
     if violations.is_empty() {
         return Ok(());
@@ -141,12 +140,12 @@ fn refuse(violations: &[Violation]) -> Result<(), IntakeError> {
     Err(IntakeError::new(format!("invalid CSAF: {}", listed.join("; ")), hint))
 }
 
-/// An advisory that had no TLP, with this one.
+/// Adds a TLP label to an advisory that has none.
 fn with_label(advisory: &Value<'_>, standard: CsafVersion, tlp: Tlp) -> Result<Vec<u8>, IntakeError> {
     let mut document: serde_json::Value = serde_json::from_str(advisory.raw)
         .map_err(|error| IntakeError::new(error.to_string(), "state the label in document.distribution"))?;
     let label = write_labels(&Marking::new(tlp), standard).labels.tlp;
-    // CSAF 2.0 has no such label, so its text says it.
+    // CSAF 2.0 has no AMBER+STRICT label, so it is written to `distribution.text`.
     let is_strict = tlp == Tlp::AmberStrict && standard == CsafVersion::V2_0;
     let label = if is_strict { "AMBER" } else { label };
     fill(&mut document, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));

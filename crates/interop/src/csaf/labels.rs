@@ -1,4 +1,4 @@
-//! Labels of CSAF: `document.distribution`, which holds for the whole advisory, and labels in the text of its parts.
+//! CSAF labels: `document.distribution`, which applies to the whole advisory, and labels in the text of its parts.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -17,12 +17,11 @@ use crate::signs;
 /// Reads the labels of an advisory.
 ///
 /// # Errors
-/// Not strict JSON, or no CSAF advisory.
+/// The input is not strict JSON or not a CSAF advisory.
 pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
     read_document(&json::parse(native)?)
 }
 
-/// Whether a document looks like CSAF.
 pub(crate) fn is_csaf(document: &Value<'_>) -> bool {
     document.get("document").and_then(|head| head.get("csaf_version")).is_some()
 }
@@ -37,20 +36,19 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     Ok(MarkedDocument { format: "CSAF", name, marking, elements: Vec::new(), warnings })
 }
 
-/// What the head of an advisory states.
 pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     let mut reading = Reading::new("advisory", warnings);
     let Some(distribution) = head.get("distribution") else { return reading.finish() };
     let label = distribution.get("tlp").map(|tlp| tlp.get("label").and_then(Value::text));
     match label {
         Some(Some(label)) => reading.label(Label::of_colour(&label), &label),
-        // The schema of 2.1 has CLEAR as a default. Nobody has said so here.
+        // The 2.1 schema defaults to CLEAR, but only an explicit label is accepted here.
         Some(None) => reading.malformed("distribution.tlp"),
         None if !matches!(distribution.kind, Kind::Object(_)) => reading.malformed("distribution"),
         None => {}
     }
     if let Some(text) = distribution.get("text").and_then(Value::text) {
-        // Lines that are labels count as such, all others together as terms of use, in which a colour only restricts.
+        // Lines that are not labels form the terms of use. A TLP level mentioned in the terms can only restrict.
         let is_label =
             |line: &&str| is_condition(line) || !matches!(Label::of_tag(line), Label::Other | Label::Held(_));
         let (labels, terms): (Vec<&str>, Vec<&str>) = text.lines().partition(is_label);
@@ -84,10 +82,10 @@ fn is_condition(line: &str) -> bool {
     line.split_once(':').is_some_and(|(name, rest)| name.trim().eq_ignore_ascii_case("cresset") && rest.contains('='))
 }
 
-/// Takes in what the texts in a part of an advisory restrict beyond `around`, without the members that `is_apart` names.
+/// Adds restrictions stricter than `around` from the texts in `value`, skipping members that match `is_apart`.
 ///
-/// CSAF has no labels for parts, so authors write them into a note's title, audience or text. They only ever restrict. What is
-/// unclear, or is about the whole advisory, is left to the pass over the parsed object.
+/// CSAF has no labels for parts, so authors write them into a note's title, audience or text. They can only restrict. Unclear
+/// signs, and signs about the whole advisory, are left to the later scan of the parsed object.
 pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: Tlp, reading: &mut Reading<'_>) {
     if let Some(text) = value.text() {
         let signs = signs::in_text(&text);
@@ -107,19 +105,19 @@ pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: 
     }
 }
 
-/// Whether a note, given by its members, is a disclaimer or has nothing of its own to restrict.
+/// Whether a note applies to the whole advisory: it is a disclaimer, or contains only signs of restriction.
 pub(super) fn speaks_for_advisory<'t>(member: impl Fn(&str) -> Option<Cow<'t, str>>) -> bool {
     member("category").is_some_and(|category| {
         category == "legal_disclaimer" || member("text").is_some_and(|text| signs::is_only_signs(&text))
     })
 }
 
-/// Sharing group of 2.1 for what is public.
+/// The CSAF 2.1 sharing group for public advisories.
 const EVERYBODY: [u8; 16] = [0xff; 16];
-/// Sharing group of 2.1 for what is not to be shared.
+/// The CSAF 2.1 sharing group for advisories that must not be shared.
 const NOBODY: [u8; 16] = [0; 16];
 
-/// Version of CSAF that a receiver knows.
+/// A version of the CSAF standard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CsafVersion {
     /// 2.0: the four colours of TLP 1.
@@ -129,7 +127,7 @@ pub enum CsafVersion {
 }
 
 impl CsafVersion {
-    /// As `document.csaf_version` states it.
+    /// The value of `document.csaf_version`.
     pub const fn number(self) -> &'static str {
         match self {
             Self::V2_0 => "2.0",
@@ -145,7 +143,7 @@ impl CsafVersion {
         }
     }
 
-    /// What it can say beside TLP.
+    /// The parts of a marking, other than TLP, that this version can express.
     pub const fn sayable(self) -> &'static [Part] {
         match self {
             Self::V2_0 => &[Part::Pap, Part::Exercise, Part::Terms, Part::Attribution],
@@ -154,14 +152,14 @@ impl CsafVersion {
     }
 }
 
-/// A marking in CSAF's words: the members of `document.distribution`.
+/// A marking expressed as the members of `document.distribution`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CsafLabels {
     /// `tlp.label`.
     pub tlp: &'static str,
     /// `sharing_group.id`.
     pub sharing_group: Option<GroupId>,
-    /// `text`: tags for what is not TLP, and terms of use, one a line.
+    /// `text`: tags other than TLP, and terms of use, one per line.
     pub text: String,
 }
 

@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 use super::{CsafVersion, Violation, validate, write_labels};
 use crate::json::parse;
 
-/// Stands for a mandatory text that is not shown.
+/// Placeholder for a mandatory text that is withheld.
 const WITHHELD: &str = "Withheld";
-/// Each round removes one level of what has become empty or dangling.
+/// Each round removes one level of empty or dangling members.
 const ROUNDS_MAX: usize = 80;
 
-/// A document that is valid stays as it is, so that a withheld note leaves no trace. Any other gets placeholders for the mandatory
-/// fields of its head, loses what refers to withheld parts, and falls back to the base profile if it no longer meets its own.
+/// Leaves a valid document unchanged, so that a withheld note leaves no trace. Otherwise fills mandatory metadata with
+/// placeholders, removes references to withheld parts, and falls back to the base profile if necessary.
 pub(super) fn repair(text: Vec<u8>, view: &VerifiedView) -> Vec<u8> {
     let violations = |text: &[u8]| parse(text).map(|parsed| validate(&parsed)).unwrap_or_default();
     if violations(&text).is_empty() {
@@ -80,14 +80,14 @@ pub(super) fn fill(value: &mut Value, defaults: Value) {
 
 fn prune(document: &mut Value, violations: &[Violation]) {
     let faults = violations.iter().filter(|it| !it.test.starts_with("6.1.27.") && !is_in_head(&it.pointer));
-    // A statement without its products would count for all of them.
+    // Remove the whole statement, because without `product_ids` it would apply to all products.
     let mut pointers: Vec<&str> = faults.map(|it| it.pointer.trim_end_matches("/product_ids")).collect();
     if pointers.is_empty()
         && let Some(category) = document.pointer_mut("/document/category")
     {
         *category = "csaf_base".into();
     }
-    // From the back, so that no removal moves what is still to be removed.
+    // Remove in reverse order, so that the remaining array indices stay valid.
     pointers.sort_by_cached_key(|pointer| pointer.split('/').map(|step| (step.len(), step)).collect::<Vec<_>>());
     pointers.dedup();
     for (parent, last) in pointers.iter().rev().filter_map(|pointer| pointer.rsplit_once('/')) {

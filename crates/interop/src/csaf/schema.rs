@@ -9,13 +9,13 @@ use crate::json::keys;
 impl Schema for CsafFormat {
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         let path: Vec<&str> = keys(field).collect();
-        // Identifiers and versions look like addresses and telephone numbers, and are none.
+        // Identifiers and versions can look like addresses and telephone numbers, so detectors must skip them.
         let fixed = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
         let name = FieldRoles::PLAIN | FieldRoles::PUBLIC;
         let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE;
         let source = FieldRoles::ATTRIBUTION | FieldRoles::PUBLIC;
         match path.as_slice() {
-            // They could hold anything, so every obligation drops them.
+            // Extensions can contain anything, so every obligation drops them.
             _ if path.contains(&"x_extensions") => FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME,
             _ if path.iter().any(|key| key.starts_with("x_") && *key != "x_generic_uris") => FieldRoles::NONE,
             ["document", "title"] => FieldRoles::TITLE | FieldRoles::FREE_TEXT,

@@ -13,13 +13,13 @@ use crate::json::Step::{Index, Key};
 use crate::json::{self, Part, Step, Value};
 use crate::labelling::{Reading, Stated};
 
-/// Parts whose labels are reported one by one.
+/// Maximum number of parts for which label warnings are reported.
 const WARNED_PARTS_MAX: usize = 50;
 
 /// The media type of advisories.
 pub const CSAF_MEDIA_TYPE: &str = "application/csaf+json";
 
-/// The type of the items of a list that can be withheld one by one.
+/// The unit type of a list's items, if they can be withheld individually.
 fn item_type(list: &str) -> Option<&'static str> {
     Some(match list {
         "acknowledgments" => "acknowledgment",
@@ -36,7 +36,7 @@ fn item_type(list: &str) -> Option<&'static str> {
     })
 }
 
-/// Members whose labels do not count for what contains them.
+/// Whether labels in this member are excluded from its parent's marking.
 fn is_apart(key: &str) -> bool {
     item_type(key).is_some() || matches!(key, "vulnerabilities" | "distribution" | "revision_history")
 }
@@ -45,11 +45,11 @@ pub(super) fn parse(document: &Value<'_>) -> Result<Parsed, ParseError> {
     let advisory = Advisory::read(document)?;
     let mut warnings = Vec::new();
     let stated = document.get("document").map(|head| labels::stated(head, &mut warnings)).unwrap_or_default();
-    // Everything else refers to the head and the product tree, so a label in them counts for the whole advisory.
+    // All parts refer to the metadata and the product tree, so a label there applies to the whole advisory.
     let stated = with_labels_in(document, &stated, "advisory", &mut warnings);
     let marking = stated.marking()?;
 
-    // By place, because the rule may be asked twice.
+    // Keyed by location, because `json::cut` may call the rule twice for one value.
     let mut of_parts: BTreeMap<String, Vec<Warning>> = BTreeMap::new();
     let mut labelled = |path: &[Step<'_>], value: &Value<'_>| -> Result<Marking, ParseError> {
         let place = format!("part ({})", pointer(path));
@@ -58,7 +58,7 @@ pub(super) fn parse(document: &Value<'_>) -> Result<Parsed, ParseError> {
         if !found.is_empty() && of_parts.len() < WARNED_PARTS_MAX {
             of_parts.insert(place, found);
         }
-        // Units share the memory of equal markings.
+        // Merging lets units with equal markings share one allocation.
         Ok(marking.merge(&own))
     };
     let container = Part::new(UnitKind::Container, "advisory", marking.clone()).with_uuid(advisory.uuid());

@@ -1,4 +1,4 @@
-//! The document of one object: a batch of events from one feed (`protocol-spec/04-object.md`).
+//! A batch of events from one feed, which is shared as one object (`protocol-spec/04-object.md`).
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::intake::IntakeError;
 use crate::json::Value;
 use crate::labelling::Label;
 
-/// Events of a batch that is made here, and their bytes.
+/// Maximum number of events in a batch that this hub creates.
 pub const BATCH_EVENTS_MAX: usize = 10_000;
-/// A batch ends with the event that takes it beyond this size.
+/// A batch is closed once it reaches this size.
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
-/// Invalid events of a file that are listed. More means that it is not what it was taken for.
+/// Maximum number of invalid events skipped in a file. More suggests that the file has another format.
 const SKIPPED_MAX: usize = 1_000;
 
 pub(super) const EVENTS: &str = "events";
@@ -26,10 +26,10 @@ pub(super) const SKIPPED: &str = "skipped";
 const KEYS: [&str; 10] =
     ["__type", "uuid", "timestamp", "title", "feed", "default_tlp", "notify", "tags", SKIPPED, EVENTS];
 
-/// What a batch says besides its events.
+/// The metadata of a batch of events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// Its identity.
+    /// The object UUID.
     pub uuid: ObjectUuid,
     /// Its version, in POSIX seconds.
     pub timestamp: Option<u64>,
@@ -37,18 +37,18 @@ pub struct Batch {
     pub feed: Option<String>,
     /// The label of events that have none.
     pub default_tlp: Option<Tlp>,
-    /// The country whose victims it is about. It can go to the hubs of that country only.
+    /// For a victim notification, the victims' country. Only that country's hubs can receive the batch.
     pub notify: Option<Country>,
 }
 
 impl Batch {
-    /// What lists call it.
+    /// The title shown in object lists.
     pub fn title(&self) -> String {
         let subject = self.notify.map_or("IntelMQ events".to_owned(), |country| format!("Victims in {country}"));
         self.feed.as_ref().map_or(subject.clone(), |feed| format!("{subject} from {feed}"))
     }
 
-    /// The document; `events` are JSON objects with commas between them.
+    /// Serialises the batch. `events` is a comma-separated list of JSON objects.
     pub fn write(&self, events: &str) -> String {
         self.write_with(events, None)
     }
@@ -63,7 +63,7 @@ impl Batch {
         self.default_tlp.inspect(|tlp| document.put_text("default_tlp", tlp.label().trim_start_matches("TLP:")));
         if let Some(country) = self.notify {
             document.put_text("notify", country.as_str());
-            // Recipients know the kind of an object by its tags.
+            // Recipients derive an object's kind from its tags.
             document.put("tags", r#"["cresset:information=\"victim-notification\""]"#);
         }
         skipped.inspect(|skipped| document.put(SKIPPED, skipped));
@@ -71,7 +71,6 @@ impl Batch {
         document.finish()
     }
 
-    /// The batch with its list of events.
     pub(super) fn read<'v, 'a>(document: &'v Value<'a>) -> Result<(Self, &'v Value<'a>), ParseError> {
         let invalid = |reason| ParseError::NotThisFormat { format: FORMAT, reason };
         if !is_batch(document) || document.fields().any(|(key, _)| !KEYS.contains(&key)) {
@@ -102,12 +101,11 @@ pub(super) fn is_batch(document: &Value<'_>) -> bool {
     document.get("__type").is_some_and(|name| name.raw == "\"Batch\"")
 }
 
-/// The inside of an array.
 pub(super) fn inside<'a>(array: &Value<'a>) -> &'a str {
     array.raw.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or_default()
 }
 
-/// Makes batches of a file's events, one per line and without a version. The first lists the events that are invalid.
+/// Groups a file's events into unversioned batches, one batch per line. The first batch lists the invalid events.
 pub(super) fn batches_of_file(text: &[u8], secret: &[u8; 32]) -> Result<String, IntakeError> {
     let mut feeds = BTreeMap::<Option<String>, Vec<(usize, String)>>::new();
     let mut skipped = Vec::new();
@@ -136,7 +134,7 @@ pub(super) fn batches_of_file(text: &[u8], secret: &[u8; 32]) -> Result<String, 
     let namespace = ObjectUuid(secret.first_chunk().copied().unwrap_or_default());
     let mut document = String::new();
     for (feed, batches) in feeds {
-        // Two batches of a file can have the same events.
+        // Chain the UUIDs, because two batches of a file can have identical events.
         let mut uuid = namespace;
         for (_, events) in batches {
             uuid = derived_uuid(&uuid, &events);

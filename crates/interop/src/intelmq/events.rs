@@ -1,4 +1,4 @@
-//! Reads events as bots and files have them: one, an array or ND-JSON, flat or nested. An invalid event fails alone.
+//! Reads one event, an array or ND-JSON, with flat or nested keys. An invalid event does not affect the others.
 
 use std::borrow::Cow;
 
@@ -11,20 +11,20 @@ use crate::intake::IntakeError;
 use crate::json::{self, JsonError, Kind, Value, quoted, write_key};
 use crate::labelling::printable;
 
-/// Largest event. `raw` can hold a whole mail.
+/// Maximum size of an event. `raw` can hold a whole email.
 pub const EVENT_BYTES_MAX: usize = 1 << 20;
-/// Fields of one event, after flattening. IntelMQ has 82, and `extra.*`.
+/// Maximum number of fields in a flattened event. IntelMQ defines 82, plus `extra.*`.
 const FIELDS_MAX: usize = 1_000;
 const FEED_BYTES_MAX: usize = 500;
 
 /// A valid event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// With flat keys, on one line.
+    /// The event as one line of JSON with flat keys.
     pub json: String,
     /// Its `feed.name`.
     pub feed: Option<String>,
-    /// The country of its victim, if it names one and its label lets it go to a hub that is addressed.
+    /// The victim's country, if the event names one and its labels allow automatic routing to that country's hub.
     pub victim_country: Option<Country>,
     /// Whether a hub served it. Publishing it again would drop its origin and markings.
     pub is_served: bool,
@@ -48,7 +48,7 @@ pub fn read_events(text: &[u8], mut visit: impl FnMut(usize, Result<Event, Strin
         .map_or(Ok(()), |cause| Err(IntakeError::new(cause, "correct that event, so that its restriction applies")))
 }
 
-/// Skipping such an event would drop what it says about the others.
+/// Whether an event's text restricts the whole file. Skipping such an event would lose the restriction.
 fn restricts_document(raw: &[u8]) -> bool {
     let signs = crate::signs::in_text(&String::from_utf8_lossy(raw));
     signs.is_about_document && (signs.suspected.is_some() || signs.tlp > Some(Tlp::Clear))
@@ -79,7 +79,7 @@ pub(super) fn invalid_json(text: &[u8], error: JsonError) -> IntakeError {
     IntakeError::new(format!("invalid JSON: {}", error.fault), hint).at(text, error.offset)
 }
 
-/// Whether one of the first two lines is a whole object, which no line of an indented document is before the second.
+/// Detects ND-JSON: one of the first two lines is a complete object, which is never true of an indented document.
 fn has_lines(text: &[u8]) -> bool {
     let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
     let first: Vec<&[u8]> = lines.take(2).collect();
@@ -105,7 +105,7 @@ impl Event {
         }
         let Kind::Object(fields) = &value.kind else { return Err("an event must be a JSON object".to_owned()) };
         if !is_event(value) {
-            return Err("it has no field of an IntelMQ event".to_owned());
+            return Err("no IntelMQ event field found".to_owned());
         }
         if !fields.iter().any(|(key, member)| is_group(key, member)) {
             return Self::of_flat(value);
@@ -113,20 +113,22 @@ impl Event {
         let mut flat = ObjectWriter::default();
         flatten("", value, &mut flat)?;
         let flat = flat.finish();
-        Self::of_flat(&json::parse(flat.as_bytes()).map_err(|error| format!("with flat keys: {}", error.fault))?)
+        Self::of_flat(
+            &json::parse(flat.as_bytes())
+                .map_err(|error| format!("invalid after flattening its keys: {}", error.fault))?,
+        )
     }
 
     fn of_flat(event: &Value<'_>) -> Result<Self, String> {
         check(event)?;
         let feed = feed_of(event).map(Cow::into_owned);
         let victim_country = victim_country(event).filter(|_| is_routable(event));
-        // Strings have their line breaks escaped, so these are white space.
+        // Line breaks inside strings are escaped, so raw line breaks are only whitespace.
         let json = event.raw.replace(['\n', '\r'], "");
         Ok(Self { json, feed, victim_country, is_served: event.get(OBJECT).is_some() })
     }
 }
 
-/// Why a flat event is invalid.
 pub(super) fn check(event: &Value<'_>) -> Result<(), String> {
     if !(1..=FIELDS_MAX).contains(&event.fields().count()) {
         return Err(format!("an event must have 1 to {FIELDS_MAX} fields"));
@@ -138,7 +140,7 @@ pub(super) fn check(event: &Value<'_>) -> Result<(), String> {
         return Err(format!("`{FEED}` has more than {FEED_BYTES_MAX} bytes"));
     }
     for (key, value) in event.fields() {
-        // Nested, a victim's address or a label would not be seen for what it is.
+        // A nested victim address or label would not be recognised.
         let checked = if is_group(key, value) { Err("written with flat keys") } else { Ok(()) };
         let checked = checked.and_then(|()| FieldType::of(key).map_or(Ok(()), |of_key| of_key.check(value)));
         checked.map_err(|expected| format!("`{}` must be {expected}", printable(key)))?;
@@ -176,7 +178,7 @@ fn flatten(prefix: &str, group: &Value<'_>, flat: &mut ObjectWriter) -> Result<(
                 flatten("extra.", &extra, flat)?;
             }
         }
-        // Long keys are repeated for each field below them.
+        // Flattening repeats a key for each field below it, so the text can grow.
         if flat.text.len() > 2 * EVENT_BYTES_MAX {
             return Err(format!("the event has more than {EVENT_BYTES_MAX} bytes"));
         }
@@ -184,7 +186,6 @@ fn flatten(prefix: &str, group: &Value<'_>, flat: &mut ObjectWriter) -> Result<(
     Ok(())
 }
 
-/// Writes a JSON object from keys and JSON texts.
 #[derive(Default)]
 pub(super) struct ObjectWriter {
     text: String,

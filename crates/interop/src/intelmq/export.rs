@@ -1,4 +1,4 @@
-//! Any object as IntelMQ events: its own if it is a batch, else one for each indicator.
+//! Exports any object as IntelMQ events: the events of a batch, or else one event per indicator.
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::coarser::CoarserForm;
@@ -22,12 +22,12 @@ use crate::labelling::{condition_tags, four_colours};
 use crate::observable::Observable;
 use crate::registry::Formats;
 
-/// Gives each event of a view as one line of JSON, in the same order each time. `hub` is its origin, if that may be named.
+/// Emits each event of a view as one line of JSON, in a stable order. `hub` is the origin, if it may be disclosed.
 ///
-/// Returns how many indicators have no event: those that are not for detection, and types for which IntelMQ has no field.
+/// Returns the number of skipped indicators: those not meant for detection, and those without an IntelMQ field.
 ///
 /// # Errors
-/// A batch whose fields make no events.
+/// The fields of a batch cannot be rebuilt into events.
 pub fn export(
     formats: &Formats,
     view: &VerifiedView,
@@ -37,7 +37,7 @@ pub fn export(
     export_identified(formats, view, hub, |_, event| emit(event))
 }
 
-/// [`export`], which also gives the UUID of the [`Indicator`] that an event is about, if it has one.
+/// Like [`export`], but also passes the UUID of each event's [`Indicator`], if any.
 ///
 /// # Errors
 /// As [`export`].
@@ -62,7 +62,7 @@ pub fn export_identified(
         };
         return json::each_member(view.units(), &[EVENTS], visit).map(|()| 0);
     }
-    // Only the container's: a title in a unit of its own can be stricter than the label that an event gets.
+    // Read only the container: a title in a separate unit can be marked more strictly than the exported event.
     let of_container = |schema: &dyn Schema, role| Some(texts(schema, container.as_ref()?, role).next()?.into_owned());
     let title = of_container(schema, FieldRoles::TITLE);
     let creator = of_container(schema, FieldRoles::CREATOR_NAME);
@@ -83,7 +83,7 @@ fn of_member(member: &Member, is_notification: bool) -> Result<Line, RebuildErro
     let stored = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
     let mut event = Line::default();
     for (key, value) in stored.fields() {
-        // These are the hub's to write.
+        // The hub sets these fields itself.
         if key != "tlp" && ![OBJECT, HUB].contains(&extra_key(key).as_str()) {
             event.put(key, value.raw);
         }
@@ -97,13 +97,13 @@ fn of_member(member: &Member, is_notification: bool) -> Result<Line, RebuildErro
     Ok(event)
 }
 
-/// A notification is limited to its victims' country, where it has to reach them: that alone does not make it RED.
+/// The event's TLP. A notification must reach its victims, so its country restriction alone does not make it RED.
 fn colour(marking: &Marking, is_notification: bool) -> &'static str {
     let is_plain = marking.tlp == Tlp::Amber && marking.groups.is_none() && marking.releasable_to_hubs.is_none();
     if is_notification && is_plain { four_colours(marking.tlp) } else { write_labels(marking).labels }
 }
 
-/// The field for a value of which only a coarser form is shown.
+/// The key and JSON value for a field that is disclosed only in generalised form.
 fn generalised(key: &str, form: CoarserForm, token: &str) -> (String, String) {
     match (key.strip_suffix(".ip").filter(|side| ["source", "destination"].contains(side)), form) {
         (Some(side), CoarserForm::Network) => (format!("{side}.network"), token.to_owned()),
@@ -140,7 +140,7 @@ fn of_indicator(indicator: &Indicator) -> Option<Line> {
     Some(event)
 }
 
-/// Keys with JSON texts.
+/// The IntelMQ fields for an observable, as keys and JSON values.
 fn fields_for(observable: &Observable) -> Vec<(&'static str, String)> {
     let written = observable.to_string();
     let key = match observable {

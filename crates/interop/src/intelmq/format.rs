@@ -135,7 +135,7 @@ impl Format for IntelMqFormat {
     }
 }
 
-/// Visits each batch of a document: all of it, its own fields and its events.
+/// Calls `visit` with each batch's JSON value, metadata and events.
 fn each_batch(
     text: &[u8],
     mut visit: impl FnMut(&Value<'_>, Batch, &Value<'_>) -> Result<(), IntakeError>,
@@ -153,7 +153,7 @@ fn invalid(text: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
     IntakeError::new(cause, "correct it there, or publish the events without their batch").at(text, offset)
 }
 
-/// A label can be added as long as any event has none.
+/// The least restrictive label of the events, or `Absent` if any event has none, so that a label can be added.
 fn label_of(batch: &Batch, events: &Value<'_>) -> StatedLabel {
     let mut widest = None;
     for event in events.members() {
@@ -166,7 +166,7 @@ fn label_of(batch: &Batch, events: &Value<'_>) -> StatedLabel {
     widest.map_or(StatedLabel::Unreadable, StatedLabel::Tag)
 }
 
-/// The events with commas between them, each with the field that `change` gives for it; `None` if it gives none.
+/// Sets the field that `change` returns in each event, and joins the events with commas. `None` if nothing changed.
 fn rewrite(
     events: &Value<'_>,
     mut change: impl FnMut(&Value<'_>) -> Result<Option<(&'static str, String)>, CorrectError>,

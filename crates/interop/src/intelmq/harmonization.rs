@@ -18,7 +18,6 @@ pub(super) const HUB: &str = "extra.cresset_hub";
 pub(super) const TYPE: &str = "classification.type";
 pub(super) const FEED: &str = "feed.name";
 
-/// The type of a harmonised field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FieldType {
     Text,
@@ -76,7 +75,7 @@ impl FieldType {
         })
     }
 
-    /// What a value should have been, if it is not of this type. Like IntelMQ, it takes numbers in quotes and ignores empty values.
+    /// Checks a value, returning the expected type on error. Like IntelMQ, accepts quoted numbers and ignores empty values.
     pub(super) fn check(self, value: &Value<'_>) -> Result<(), &'static str> {
         if self == Self::Any || is_empty(value) {
             return Ok(());
@@ -104,20 +103,19 @@ pub(crate) fn is_dotted_field(name: &str) -> bool {
     name.contains('.') && FieldType::of(name).is_some()
 }
 
-/// Also a whole number with a point, as pandas writes a column that has gaps.
+/// Parses an integer. Accepts `1.0`, which pandas writes for columns with missing values.
 pub(super) fn integer(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     whole.parse().ok().filter(|_| fraction.bytes().all(|digit| digit == b'0'))
 }
 
-/// IntelMQ also takes names of one label, such as `localhost`.
+/// IntelMQ also accepts single-label names such as `localhost`.
 pub(super) fn is_host_name(text: &str) -> bool {
     let is_plain = |label: &str| (1..64).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_graphic());
     let is_plain = text.trim_matches('.').split('.').all(is_plain) && !text.contains([':', '/', '?', '#']);
     if text.is_ascii() { is_plain && text.parse::<IpAddr>().is_err() } else { DomainName::read(text).is_some() }
 }
 
-/// Values that IntelMQ drops.
 pub(super) fn is_empty(value: &Value<'_>) -> bool {
     value.kind == Kind::Scalar && matches!(value.raw, "null" | "\"\"" | "\"-\"" | "\"N/A\"")
 }

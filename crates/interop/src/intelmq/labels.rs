@@ -1,4 +1,4 @@
-//! The labels of IntelMQ events, read and written.
+//! Reads and writes the labels of IntelMQ events.
 
 use cresset_protocol::limits::ATTRIBUTES_MAX;
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
@@ -15,7 +15,7 @@ use crate::signs;
 /// Reads the labels of one event, of a list of events, or of events in lines (ND-JSON).
 ///
 /// # Errors
-/// Not strict JSON, or something that is no event.
+/// The input is not strict JSON, or contains a value that is not an event.
 pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
     if is_lines(native) { read_lines(native) } else { read_document(&json::parse(native)?) }
 }
@@ -27,12 +27,11 @@ pub(crate) fn is_lines(native: &[u8]) -> bool {
     lines.next().is_some() && json::parse(first).is_ok_and(|event| is_event(&event))
 }
 
-/// Whether a document looks like IntelMQ's.
 pub(crate) fn is_intelmq(document: &Value<'_>) -> bool {
     is_event(document.as_slice().and_then(<[_]>::first).unwrap_or(document))
 }
 
-/// Keys of IntelMQ's harmonisation, flat and nested, that no other format has at its top.
+/// Whether a value has a flat or nested IntelMQ key that no other format has at the top level.
 pub(super) fn is_event(value: &Value<'_>) -> bool {
     const GROUPS: [&str; 4] = ["feed", "source", "destination", "classification"];
     value.fields().any(|(key, member)| match key.split_once('.') {
@@ -55,7 +54,6 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     }
 }
 
-/// Reads one event per line.
 pub(crate) fn read_lines(native: &[u8]) -> Result<MarkedDocument, ParseError> {
     let mut markings = Vec::new();
     let mut warnings = Vec::new();
@@ -84,12 +82,12 @@ pub(super) const FORMAT: &str = "IntelMQ";
 
 fn marking_of(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking, ParseError> {
     if !is_event(event) {
-        return Err(ParseError::NotThisFormat { format: FORMAT, reason: "no field of an event" });
+        return Err(ParseError::NotThisFormat { format: FORMAT, reason: "no event field found" });
     }
     Ok(stated_by(event, warnings).marking()?)
 }
 
-/// What an event states: its `tlp`, its tags, and restrictions that the feed wrote elsewhere.
+/// Reads an event's labels: `tlp`, tags, and restrictions in free-text fields.
 pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     let mut reading = Reading::new("event", warnings);
     match event.get("tlp").filter(|tlp| tlp.raw != "null").map(Value::text) {
@@ -106,7 +104,7 @@ pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> State
         |key: &str| key != TAGS && (key.starts_with("extra.") || matches!(key, "comment" | "event_description.text"));
     for (key, field) in event.fields().filter(|(key, _)| is_free(key)) {
         let texts = field.text().into_iter().chain(field.members().filter_map(|member| member.text()));
-        // What is unclear or speaks of the whole batch is left to the pass over the parsed object.
+        // Unclear signs, and signs about the whole batch, are left to the later scan of the parsed object.
         for signs in texts.map(|text| signs::in_field(key, &text)).filter(|signs| !signs.is_about_document) {
             signs.restrictions().into_iter().for_each(|label| reading.label(label, key));
         }
@@ -120,13 +118,13 @@ fn read_tag(reading: &mut Reading<'_>, tag: &Value<'_>) {
     reading.add(&Stated { role: IdentifierRole::of_tag(&without_case_and_spaces(&name)), ..Stated::default() });
 }
 
-/// Whether an event may go to a hub that a program names. For TLP:RED it takes a person.
+/// Whether an event may be routed to a hub automatically. For TLP:RED, a person must name the recipient.
 pub(super) fn is_routable(event: &Value<'_>) -> bool {
     let stated = stated_by(event, &mut Vec::new());
     stated.held.is_none() && stated.role.is_none() && stated.tlp.max(stated.floor) <= Some(Tlp::Amber)
 }
 
-/// What IntelMQ can say beside TLP.
+/// The parts of a marking, other than TLP, that IntelMQ can express.
 pub const SAYABLE: [Part; 0] = [];
 
 /// Writes a marking for an event's `tlp`.

@@ -1,7 +1,7 @@
 //! One served event, written so that IntelMQ 3.5 parses it.
 //!
-//! IntelMQ's JSON parser gives up on a whole download at the first key or value that it refuses. Every field therefore passes
-//! through [`Line::put`], which moves such a field to `extra`, where IntelMQ takes anything.
+//! IntelMQ's JSON parser aborts a whole download at the first invalid key or value. [`Line::put`] therefore moves such fields to
+//! `extra`, where IntelMQ accepts anything.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -19,7 +19,7 @@ use crate::json::quoted;
 
 /// Python refuses to read a longer integer.
 const DIGITS_MAX: usize = 4_300;
-/// Arrays and objects in the text of `output`, which Python parses recursively.
+/// Maximum number of arrays and objects in `output`, which Python parses recursively.
 const OUTPUT_BRACKETS_MAX: usize = 500;
 /// With the spellings of IntelMQ 2, which IntelMQ 3 still reads.
 const TAXONOMIES: &str = "abusive-content,abusive content,availability,fraud,information-content-security,\
@@ -34,7 +34,7 @@ const TRANSPORTS: &str = "tcp,udp,icmp,ip,igmp,ggp,ipencap,st2,cbt,egp,igp,bbn-r
     mtp,ax.25,ipip,micp,scc-sp,etherip,encap,gmtp,ifmp,pnni,pim,aris,scps,qnx,a/n,ipcomp,snp,compaq-peer,ipx-in-ip,vrrp,\
     pgm,l2tp,ddx,iatp,st,srp,uti,smp,sm,ptp,isis,fire,crtp,crdup,sscopmce,iplt,sps,pipe,sctp,fc,divert";
 
-/// An event that is being written. Of two fields with one key, the first counts.
+/// Writes one event. If a key is added twice, the first value wins.
 #[derive(Default)]
 pub(super) struct Line {
     fields: ObjectWriter,
@@ -84,7 +84,7 @@ pub(super) fn extra_key(key: &str) -> String {
     parts.fold("extra".to_owned(), |key, part| key + "." + &part)
 }
 
-/// The JSON text that IntelMQ takes for a field outside `extra`; `None` if there is none.
+/// The JSON value to write for a field outside `extra`; `None` if IntelMQ would reject the field.
 fn harmonised<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
     let field_type = FieldType::of(key).filter(|_| !key.starts_with("extra."))?;
     let value = json::parse(json.as_bytes()).ok()?;
@@ -119,7 +119,7 @@ fn harmonised<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
             unchanged(text.parse::<f64>().is_ok_and(|percent| (0.0..=100.0).contains(&percent)))
         }
         FieldType::Text if !is_valid_text(key, name, &text) => None,
-        // IntelMQ makes no text of the number 0, and no lower-case text of any number.
+        // IntelMQ cannot convert the number 0 to a string, nor any number to a lower-case string.
         FieldType::Text if !json.starts_with('"') => Some(Cow::Owned(quoted(&text))),
         _ => unchanged(true),
     }
@@ -146,13 +146,13 @@ fn is_valid_text(key: &str, name: &str, text: &str) -> bool {
     }
 }
 
-/// In Punycode, because IntelMQ's own conversion follows IDNA 2003 and fails on newer names.
+/// Converts a host name to Punycode, because IntelMQ's own conversion follows IDNA 2003 and fails on newer names.
 fn host_name(text: &str) -> Option<String> {
     let name = if text.is_ascii() { text.to_owned() } else { idna::domain_to_ascii(text).ok()? };
     is_host_name(name.trim_matches('.')).then_some(name)
 }
 
-/// Whether Python's `urlsplit` finds a host, and no fault in it.
+/// Whether Python's `urlsplit` would find a valid host.
 fn is_url(text: &str) -> bool {
     let Some((scheme, rest)) = text.split_once("://") else { return false };
     let is_scheme = scheme.starts_with(|first: char| first.is_ascii_alphabetic())
@@ -172,7 +172,7 @@ fn is_url(text: &str) -> bool {
     is_scheme && is_host
 }
 
-/// A time in UTC stays as it is. Any other spelling becomes that, since IntelMQ reads some of them differently or not at all.
+/// Normalises a time to UTC, because IntelMQ misreads or rejects some other forms. A UTC time is unchanged.
 fn time(text: &str) -> Option<String> {
     let moment = Timestamp::from_second(seconds(text)?.try_into().ok()?).ok()?;
     let utc = moment.strftime("%Y-%m-%dT%H:%M:%S").to_string();

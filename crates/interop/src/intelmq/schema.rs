@@ -9,12 +9,11 @@ use super::harmonization::{FieldType, Source, TAGS, TYPE};
 use crate::fields::{seconds, text};
 pub use crate::format::INTELMQ_MEDIA_TYPE;
 
-/// Types of the unit with the fields of an event that stay in the country: with the address of a target, and without.
+/// Unit types for the event fields that stay in the country: `TARGET` with a target's address, `NATIONAL` without.
 pub(super) const TARGET: &str = "target-machine";
 pub(super) const NATIONAL: &str = "national-fields";
 const HASH_TYPES: [&str; 3] = ["md5", "sha1", "sha256"];
 
-/// The roles of IntelMQ's fields.
 pub(super) struct IntelMqSchema;
 
 impl Schema for IntelMqSchema {
@@ -74,7 +73,6 @@ fn is_time(field: &Attribute) -> bool {
     field.path.len() == 3 && text(field).is_some_and(|text| seconds(&text).is_some())
 }
 
-/// The type of a field that holds the hash of a file.
 pub(super) fn hash_type(key: &str) -> Option<&'static str> {
     let name = key.strip_prefix("malware.hash.")?;
     HASH_TYPES.into_iter().find(|known| *known == name)
@@ -88,7 +86,7 @@ fn is_subject(unit: &Unit, key: &str) -> bool {
     };
     match (unit.type_name.as_str(), key) {
         ("ip-src" | "ip-dst", "source.ip") => has_address(),
-        // Beside an address it is the route that covers it.
+        // If the event has an address, the network is only the route that covers it.
         ("ip-src" | "ip-dst", "source.network") => !has_address(),
         ("url", "source.url") | ("domain", "source.fqdn") | ("account", "source.account") => true,
         (TARGET, "destination.ip") => true,
@@ -111,7 +109,7 @@ fn of_batch_field(key: &str) -> FieldRoles {
 
 fn of_event_field(key: &str) -> FieldRoles {
     let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
-    // Every obligation drops what could hold anything.
+    // Every obligation drops fields that can contain arbitrary data.
     let anything = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME;
     let time = FieldRoles::TIME | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
     match key.split_once('.').unwrap_or(("", key)) {

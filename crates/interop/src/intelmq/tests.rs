@@ -48,7 +48,7 @@ fn exported(view: &VerifiedView) -> (Vec<Value>, usize) {
     (events, skipped.unwrap())
 }
 
-/// What the baseline policy releases to everybody.
+/// Whether the baseline policy releases a unit to everybody.
 fn is_released(unit: &Unit) -> bool {
     unit.marking.tlp <= Tlp::Green && unit.marking.identifier_role.is_none()
 }

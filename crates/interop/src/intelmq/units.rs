@@ -22,28 +22,26 @@ use crate::format::{ParseError, Parsed, Warning};
 use crate::json::{Kind, Value};
 use crate::labelling::printable;
 
-/// Warnings about the labels of one batch.
 const WARNINGS_MAX: usize = 20;
-/// Bytes of the keys of one event, counted for each value below them.
+/// Maximum total size of an event's keys, counting a key once for each value below it.
 const KEY_BYTES_MAX: usize = 4 << 20;
 
 /// Fields below `extra` whose meaning is known. Feeds put anything into the others, such as the target of an attack.
 const SHARED_EXTRAS: [&str; 6] =
     [TAGS, "extra.tags", "extra.first_seen", "extra.last_seen", "extra.valid_until", "extra.confidence"];
 
-/// Gives each event of a batch its marking and its UUID.
 pub(super) struct Marker<'b> {
     batch: &'b Batch,
-    /// For each marking, a namespace and the events so far. Counting by marking leaves no gap where an event is withheld.
+    /// A UUID namespace and event count per marking, so that withheld events leave no gaps in the numbering.
     classes: BTreeMap<Marking, (Uuid, u32)>,
-    /// What holds for everything in a victims' notification.
+    /// The marking that applies to all units of a victim notification.
     notification: Option<Marking>,
     pub(super) warnings: Vec<Warning>,
 }
 
 impl<'b> Marker<'b> {
     pub(super) fn new(batch: &'b Batch) -> Result<Self, ParseError> {
-        // In place of the victim's role, which no policy releases: the same readers at the other hub, and no block list.
+        // Replaces the victim role, which no policy releases. It allows the same readers at the recipient, and no blocking.
         let to =
             |country| Handling { pap: Pap::Red, releasable_to: Some([country].into()), ..Handling::new(Tlp::Amber) };
         let notification = batch.notify.map(|country| Marking::stated(to(country))).transpose()?;
@@ -70,7 +68,7 @@ impl<'b> Marker<'b> {
         Ok((ObjectUuid(Uuid::new_v5(namespace, &count.to_be_bytes()).into_bytes()), marking))
     }
 
-    /// Whoever gets any event needs the container, so it has the widest of their labels.
+    /// The container gets the least restrictive label of the events, because every recipient of an event needs it.
     fn container(&self) -> Result<Marking, ParseError> {
         let widest = self.classes.keys().map(|marking| (marking.tlp, !marking.tlp_is_default)).min();
         let (tlp, is_stated) = widest.unwrap_or((Tlp::AmberStrict, false));
@@ -80,7 +78,6 @@ impl<'b> Marker<'b> {
     }
 }
 
-/// Parses one batch.
 pub(super) fn object_of(document: &Value<'_>) -> Result<Parsed, ParseError> {
     let (batch, events) = Batch::read(document)?;
     let mut marker = Marker::new(&batch)?;
@@ -90,9 +87,12 @@ pub(super) fn object_of(document: &Value<'_>) -> Result<Parsed, ParseError> {
     let victim = Marking::stated(victim)?;
     for event in events.members() {
         check(&event).map_err(|_| ParseError::NotThisFormat { format: FORMAT, reason: "an event is invalid" })?;
-        // Defaults and limits by source apply to whole objects.
+        // A batch must have one feed, because per-source defaults and limits apply to whole objects.
         if feed_of(&event).is_some_and(|feed| Some(feed.as_ref()) != batch.feed.as_deref()) {
-            return Err(ParseError::NotThisFormat { format: FORMAT, reason: "an event is not of the batch's `feed`" });
+            return Err(ParseError::NotThisFormat {
+                format: FORMAT,
+                reason: "an event's feed differs from the batch's `feed`",
+            });
         }
         let (uuid, marking) = marker.next(&event)?;
         units.extend(units_of_event(&event, uuid, &marking, &victim)?);
@@ -127,7 +127,7 @@ pub(super) fn object_of(document: &Value<'_>) -> Result<Parsed, ParseError> {
     Ok(Parsed { object, warnings })
 }
 
-/// The event's own unit first, so that what detectors find in it restricts the others too.
+/// Splits an event into units. The main unit comes first, so that detector findings in it also restrict the others.
 fn units_of_event(
     event: &Value<'_>,
     uuid: ObjectUuid,
@@ -145,7 +145,7 @@ fn units_of_event(
     let mut key_bytes = 0;
     for (key, value) in event.fields() {
         path.push(PathStep::Key(key.into()));
-        // Listed and not only mentioned, so that a victim's event which names the same server does not hold it back.
+        // Make the value an indicator of its own, so that a victim event naming the same server does not hold it back.
         let further = type_of(key, source).filter(|it| *it != subject && source != Source::Victim && !is_empty(value));
         if let Some(type_name) = further {
             let mut further = unit(UnitKind::Attribute, type_name, marking);
@@ -169,9 +169,9 @@ fn units_of_event(
     Ok([own].into_iter().filter(|own| !own.attributes.is_empty()).chain(others).collect())
 }
 
-/// Whether a field stays in the country even if its event does not: the target of an attack, the inside of a network, the feed's own
-/// record and a hash over it, the feed's URL, which may hold a key, and whatever IntelMQ does not define. Of an event about a victim
-/// only a notification leaves, which needs its details.
+/// Whether a field stays in the country even if its event is shared: attack targets, internal hosts, the raw record and its hash,
+/// the feed URL (which may contain a key), and unknown fields. A victim event leaves only as a notification, which needs its
+/// details.
 fn is_national(key: &str, source: Source) -> bool {
     let is_unknown_extra = key.starts_with("extra.") && !SHARED_EXTRAS.contains(&key);
     let may_name_target = key.starts_with("destination.") || key == "event_description.target" || is_unknown_extra;
@@ -193,7 +193,7 @@ fn type_of(key: &str, source: Source) -> Option<&'static str> {
     }
 }
 
-/// The type of what an event is about. A URL's host and address are context: others may share them.
+/// The type of an event's main value. A URL's host and address are only context, because others may share them.
 fn subject_type(event: &Value<'_>, source: Source) -> &'static str {
     const HASHES: [&str; 3] = ["malware.hash.sha256", "malware.hash.sha1", "malware.hash.md5"];
     let keys = source.is_machine().then_some("source.ip").into_iter();
@@ -224,7 +224,6 @@ fn tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Result<Vec
     Ok(units)
 }
 
-/// Adds the scalars and empty containers of a value.
 fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &mut usize) -> Result<(), ParseError> {
     let before = unit.attributes.len();
     let mut below = |step, member: &Value<'_>| {

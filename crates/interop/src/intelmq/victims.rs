@@ -1,4 +1,4 @@
-//! Whom the units of a batch are about.
+//! Identifies the systems and accounts that a batch's units refer to.
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 
@@ -10,18 +10,17 @@ use crate::observable::Observable;
 /// The fields of `source` and `destination` that say whose system or account it is.
 const IDENTIFYING: [&str; 7] = ["ip", "network", "asn", "fqdn", "reverse_dns", "url", "account"];
 
-/// Whether the container of a batch says that it notifies a country of its victims.
+/// Whether a batch's container marks it as a victim notification.
 pub(crate) fn is_notification(container: &Unit) -> bool {
     container.attributes.iter().any(|field| matches!(field.path.as_slice(), [PathStep::Key(key)] if key == "notify"))
 }
 
-/// Whether a unit is part of an event, and not of the batch around it.
 pub(crate) fn is_of_event(unit: &Unit) -> bool {
     unit.attributes.first().is_some_and(|field| event_key(field).is_some())
 }
 
-/// What identifies the endpoint that a unit is about. That is the source if it has one: an infected system's destination is the
-/// attacker's server. The target of an attack has a unit of its own.
+/// The identifiers of the endpoint that a unit describes. Prefers the source, because an infected system's destination is the
+/// attacker's server. The target of an attack has its own unit.
 pub(crate) fn endpoint(unit: &Unit) -> Vec<Observable> {
     let has_source = unit.attributes.iter().any(|field| identifying(field, "source.").is_some());
     let side = if has_source { "source." } else { "destination." };

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::PathStep;
 use crate::error::RebuildError;
 use crate::json::parser::{Kind, parse};
 
-/// Gathers attributes in any grouping; members keep the order in which they first appear.
+/// Builds a document from fields in any order. Members keep the order in which they first appear.
 #[derive(Default)]
 pub struct DocumentBuilder {
     root: Option<Node>,
@@ -21,18 +21,18 @@ enum Node {
 struct Container {
     is_object: bool,
     members: Vec<(PathStep, Node)>,
-    /// Where each member stands, as soon as there are many.
+    /// The position of each member. Empty until there are more than `SCANNED_MAX`.
     index: BTreeMap<PathStep, usize>,
 }
 
-/// Members that are looked through one by one: the fields of an element, not the elements of a list.
+/// Maximum number of members searched linearly. Larger containers get an index.
 const SCANNED_MAX: usize = 32;
 
 impl DocumentBuilder {
-    /// Places one token. A coarser form of a value is no member of the document.
+    /// Inserts one token. Generalised forms of a value are ignored.
     ///
     /// # Errors
-    /// A value that is no scalar or empty container, and a path that contradicts an earlier one.
+    /// The value is not a scalar or empty container, or the path conflicts with an earlier one.
     pub fn insert(&mut self, path: &[PathStep], value: &str) -> Result<(), RebuildError> {
         if matches!(path.last(), Some(PathStep::Coarser(_))) {
             return Ok(());
@@ -60,7 +60,7 @@ impl DocumentBuilder {
         }
     }
 
-    /// Whether something stands at the path.
+    /// Whether a value exists at `path`.
     pub fn contains(&self, path: &[PathStep]) -> bool {
         let mut node = self.root.as_ref();
         for step in path {
@@ -72,7 +72,7 @@ impl DocumentBuilder {
         node.is_some()
     }
 
-    /// The document, without white space; `None` when nothing was placed.
+    /// Serialises the document without whitespace; `None` if nothing was inserted.
     pub fn finish(&self) -> Option<Vec<u8>> {
         let mut out = String::new();
         write_node(self.root.as_ref()?, &mut out);
@@ -91,7 +91,7 @@ impl Container {
 
     fn place_of(&self, step: &PathStep) -> Option<usize> {
         match self.members.last() {
-            // Documents are mostly placed in their own order.
+            // Fast path: fields usually arrive in document order.
             Some((last, _)) if last == step => Some(self.members.len() - 1),
             _ if self.index.is_empty() => self.members.iter().position(|(known, _)| known == step),
             _ => self.index.get(step).copied(),
@@ -158,7 +158,6 @@ pub(crate) fn write_key(key: &str, out: &mut String) {
     }
 }
 
-/// A text as a JSON string.
 pub(crate) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

@@ -5,11 +5,11 @@ use cresset_protocol::object::cti::{Attribute, PathStep};
 use crate::json::document::write_key;
 use crate::json::parser::{Kind, parse};
 
-/// Members of one container: each is compared with those before it.
+/// Maximum number of members per container, because the duplicate check is quadratic.
 const MEMBERS_MAX: usize = 64;
 
-/// The value that some fields make below the first `depth` steps of their paths. `None` for all but the usual case, for which
-/// [`DocumentBuilder`](super::DocumentBuilder) gives the same text.
+/// Serialises `fields`, skipping the first `depth` steps of their paths. This is a fast path with the same output as
+/// [`DocumentBuilder`](super::DocumentBuilder), and returns `None` for unusual input.
 pub(super) fn text_of(fields: &[Attribute], depth: usize) -> Option<String> {
     let mut out = String::with_capacity(fields.iter().map(|field| field.value.len() + 16).sum());
     write(fields, depth, &mut out).map(|()| out)
@@ -41,7 +41,7 @@ fn write(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
     Some(())
 }
 
-/// Whether a text is exactly one scalar. Another hub could otherwise put members into a document that no unit shows.
+/// Whether a text is exactly one scalar. Without this check, a peer could inject members that appear in no unit.
 fn is_token(text: &str) -> bool {
     let is_plain = |inside: &str| inside.bytes().all(|byte| !matches!(byte, b'"' | b'\\' | 0..=0x1f));
     text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).is_some_and(is_plain)

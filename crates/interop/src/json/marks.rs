@@ -1,6 +1,6 @@
-//! What a text would become in memory shows in its punctuation, before anything is parsed.
+//! Scans JSON punctuation, so that memory use can be estimated before parsing.
 
-/// The brackets, commas and colons of a JSON text that stand outside its strings. Checks nothing.
+/// The brackets, commas and colons outside the strings of a JSON text. Does not validate the text.
 pub fn marks(json: &[u8]) -> impl Iterator<Item = u8> {
     let mut is_text = false;
     let mut is_escaped = false;

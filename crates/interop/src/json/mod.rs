@@ -1,9 +1,9 @@
 //! Strict JSON (RFC 8259) that keeps every scalar as the exact token of its source.
 //!
-//! Refused on top of what the grammar refuses: byte order marks, invalid UTF-8, duplicate keys, lone surrogates, depth
-//! and counts beyond the protocol's limits. Every refusal names the byte offset.
+//! The parser also rejects byte order marks, invalid UTF-8, duplicate keys, lone surrogates, and depths and counts above the
+//! protocol's limits. Every error includes the byte offset.
 //!
-//! A JSON format [`cut`]s its documents into units by a rule of its own, and [`rebuild`]s them from any subset of those.
+//! Each JSON format [`cut`]s its documents into units with its own rule, and [`rebuild`]s them from any subset of the units.
 
 mod document;
 mod in_order;

@@ -24,7 +24,7 @@ pub enum Kind<'a> {
     Scalar,
     /// Members in order.
     Array(Vec<Value<'a>>),
-    /// A long array, out of [`parse_large`] only: see [`Value::members`].
+    /// A lazily parsed array, produced only by [`parse_large`]. See [`Value::members`].
     Long(LongArray<'a>),
     /// Members in order, keys decoded and distinct.
     Object(Vec<(Cow<'a, str>, Value<'a>)>),
@@ -39,7 +39,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The members of an array; of anything else none.
+    /// The members of an array; empty for other values.
     pub fn members(&self) -> impl Iterator<Item = Cow<'_, Value<'a>>> {
         let (ready, mut parser) = match &self.kind {
             Kind::Array(members) => (members.as_slice(), Parser::new("", 0)),
@@ -49,7 +49,6 @@ impl<'a> Value<'a> {
         ready.iter().map(Cow::Borrowed).chain(std::iter::from_fn(move || parser.next_member().map(Cow::Owned)))
     }
 
-    /// The keys and values of an object; of anything else none.
     pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &Value<'a>)> {
         let fields = if let Kind::Object(fields) = &self.kind { fields.as_slice() } else { &[] };
         fields.iter().map(|(key, value)| (key.as_ref(), value))
@@ -60,7 +59,6 @@ impl<'a> Value<'a> {
         if let Kind::Array(members) = &self.kind { Some(members) } else { None }
     }
 
-    /// Whether it is an array, long or not.
     pub(crate) fn is_array(&self) -> bool {
         matches!(self.kind, Kind::Array(_) | Kind::Long(_))
     }
@@ -87,27 +85,27 @@ pub(crate) fn offset_in(text: &[u8], token: &str) -> usize {
     token.as_ptr().addr().saturating_sub(text.as_ptr().addr())
 }
 
-/// An array whose members are read anew whenever they are needed: all together they would take many times the room of their text.
+/// An array whose members are parsed again on each use, because the parsed tree would be many times the size of the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LongArray<'a> {
-    /// What stands between the brackets. It was read before, so that it is known to be right.
+    /// The already validated text between the brackets.
     inside: &'a str,
-    /// Levels of long arrays that may still stand in it.
+    /// Remaining levels of nested long arrays.
     long_levels: u8,
 }
 
-/// Text of an array whose members are kept in any case.
+/// Arrays up to this size always keep their parsed members.
 const ARRAY_BYTES_KEPT: usize = 64 << 10;
 /// A document up to this size keeps all of its first [`VALUES_KEPT`] values, so that most documents are read once.
 const DOCUMENT_BYTES_KEPT: usize = 8 << 20;
 /// About 30 MB as a tree.
 const VALUES_KEPT: usize = 1 << 18;
-/// Long arrays within each other: a list of events, and the attributes of one. Each level reads all that is in it once more.
+/// Maximum nesting of long arrays, such as events and their attributes. Each level parses its contents once more.
 const LONG_LEVELS_MAX: u8 = 2;
-/// So many keys of an object are compared one by one with the next; most objects have no more.
+/// Up to this many keys, duplicates are found by linear search. Most objects have fewer.
 const KEYS_SCANNED: usize = 24;
 
-/// Shorter texts are single tokens, whose count would only make threads contend.
+/// Shorter texts are single tokens. Counting them would only cause contention between threads.
 const COUNTED_BYTES_MIN: usize = 256;
 
 static BYTES_PARSED: AtomicU64 = AtomicU64::new(0);
@@ -120,7 +118,7 @@ pub fn bytes_parsed() -> u64 {
 /// Parses one document.
 ///
 /// # Errors
-/// The first departure from strict JSON, with its byte offset.
+/// The first violation of strict JSON, with its byte offset.
 pub fn parse(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
     parse_with(bytes, 0)
 }
@@ -141,7 +139,7 @@ pub fn parse_sequence(bytes: &[u8]) -> Result<impl Iterator<Item = Result<Value<
     let mut parser = Parser::new(text_of(bytes)?, LONG_LEVELS_MAX);
     Ok(std::iter::from_fn(move || {
         parser.skip_space();
-        // Each of several files that were concatenated may have brought its own.
+        // Each concatenated file may have its own byte order mark.
         if parser.bytes.get(parser.at..)?.starts_with(BYTE_ORDER_MARK) {
             parser.at += BYTE_ORDER_MARK.len();
             parser.skip_space();
@@ -184,7 +182,7 @@ struct Parser<'a> {
     values: usize,
     /// Levels of long arrays whose members are not kept.
     long_levels: u8,
-    /// No array counts as long before so many values were read.
+    /// No array is treated as long until this many values have been parsed.
     values_kept: usize,
 }
 
@@ -204,7 +202,7 @@ impl<'a> Parser<'a> {
         self.skip_space();
         self.peek()?;
         self.values = 0;
-        Some(self.value(0).expect("an array is read again as it was read first"))
+        Some(self.value(0).expect("the array was validated when it was first parsed"))
     }
 
     fn value(&mut self, depth: usize) -> Result<Value<'a>, JsonError> {
@@ -299,7 +297,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Passes over a string that starts here. Returns whether it has an escape.
+    /// Skips the string at the current position. Returns whether it contains an escape.
     fn string(&mut self) -> Result<bool, JsonError> {
         self.at += 1;
         let mut has_escape = false;
@@ -349,7 +347,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The four digits after `u`, which stands here.
+    /// Reads the `u` at the current position and the four hex digits after it.
     fn code_unit(&mut self) -> Result<u16, JsonError> {
         self.at += 1;
         let mut unit = 0;
@@ -450,7 +448,6 @@ fn plain_bytes(text: &[u8]) -> usize {
     words.len() * 8 + rest.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0..=0x1f)).count()
 }
 
-/// Decodes a string token that the parser has already accepted.
 fn decode_string(raw: &str) -> Option<Cow<'_, str>> {
     let inner = raw.strip_prefix('"')?.strip_suffix('"')?;
     if inner.contains('\\') { serde_json::from_str(raw).ok().map(Cow::Owned) } else { Some(Cow::Borrowed(inner)) }

@@ -12,23 +12,23 @@ use crate::json::document::DocumentBuilder;
 use crate::json::in_order;
 use crate::json::units::is_derived;
 
-/// What is shown of one member of an array.
+/// The disclosed part of one array member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its name in the array.
+    /// The path step that identifies the member in the array.
     pub step: PathStep,
     /// Its text, without generalised values; `{}` if it has nothing else.
     pub json: String,
-    /// The strictest of its units.
+    /// The strictest marking of its units.
     pub marking: Marking,
-    /// Values that are shown in a generalised form only: the path inside the member, the finest form, and its token.
+    /// Values disclosed only in generalised form: the path inside the member, the most precise form, and its token.
     pub generalised: Vec<(Path, CoarserForm, String)>,
 }
 
-/// Places all fields but derived and generalised ones. The format adds what a redacted document still needs.
+/// Inserts all fields except derived and generalised ones. The caller adds whatever a redacted document still needs.
 ///
 /// # Errors
-/// Fields that make no JSON document.
+/// The fields do not form a JSON document.
 pub fn rebuild(units: &Units) -> Result<DocumentBuilder, RebuildError> {
     let mut document = DocumentBuilder::default();
     for unit in units.iter() {
@@ -37,18 +37,17 @@ pub fn rebuild(units: &Units) -> Result<DocumentBuilder, RebuildError> {
     Ok(document)
 }
 
-/// Rebuilds the members of the array under some keys, one at a time and ignoring everything else. A complete copy gives them in
-/// document order.
+/// Rebuilds the members of the array at the path `list`, one at a time. A complete copy yields them in document order.
 ///
 /// # Errors
-/// As [`rebuild`], a unit with fields of several members, and the visitor's.
+/// As [`rebuild`]. Also fails if a unit spans several members, or if `visit` fails.
 pub fn each_member(
     units: &Units,
     list: &[&str],
     mut visit: impl FnMut(Member) -> Result<(), RebuildError>,
 ) -> Result<(), RebuildError> {
     let list: Path = list.iter().map(|key| PathStep::Key((*key).into())).collect();
-    // A redacted copy is in order of markings, so the units of one member can be far apart.
+    // A redacted copy is sorted by marking, so the units of one member can be far apart.
     let mut last_units = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
         last_units.extend(member_of(&unit, &list)?.map(|step| (step.clone(), number)));
@@ -105,7 +104,7 @@ fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
     unit.attributes.iter().filter(|field| !is_derived(field))
 }
 
-/// The finest form of each value that is missing. Forms follow their value directly, the finest first.
+/// The most precise generalised form of each withheld value. Forms directly follow their value, most precise first.
 fn generalised(unit: &Unit) -> impl Iterator<Item = (&[PathStep], CoarserForm, &Attribute)> {
     let mut before: Option<&[PathStep]> = None;
     stated(unit).filter_map(move |field| {
@@ -117,7 +116,6 @@ fn generalised(unit: &Unit) -> impl Iterator<Item = (&[PathStep], CoarserForm, &
     })
 }
 
-/// The member of a list that a unit is in.
 fn member_of<'u>(unit: &'u Unit, list: &[PathStep]) -> Result<Option<&'u PathStep>, RebuildError> {
     let mut steps = stated(unit).map(|field| {
         let step = field.path.strip_prefix(list)?.first()?;

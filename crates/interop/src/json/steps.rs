@@ -7,18 +7,18 @@ use cresset_protocol::object::cti::PathStep;
 use cresset_protocol::object::marking::Marking;
 use sha2::{Digest, Sha256};
 
-/// Names the members of one array without showing gaps.
+/// Assigns path steps to the members of an array, so that withheld members leave no visible gaps.
 #[derive(Default)]
 pub(crate) struct Steps {
     used: BTreeSet<PathStep>,
     plain: u32,
-    /// The next ordinal of each class that is not the container's, by its first.
+    /// The next ordinal for each marking other than the container's, keyed by that marking's first ordinal.
     of_class: BTreeMap<u32, u32>,
 }
 
 impl Steps {
-    /// The member's own name where that is distinct, else an ordinal within its marking class. `outer` is the marking of the unit
-    /// around the array, if the member is a unit.
+    /// Returns `named` if it is unused, otherwise the next ordinal for `marking`. If the member is a unit, `outer` is the marking
+    /// of the unit that contains the array.
     pub(crate) fn next(&mut self, named: Option<PathStep>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
         let mut step = match named.filter(|step| !self.used.contains(step)) {
             Some(step) => step,
@@ -44,7 +44,7 @@ impl Steps {
     }
 }
 
-/// First ordinal of a class that is not its container's: far apart, so that one class says nothing about another's size.
+/// The first ordinal for a marking. Ranges are far apart, so that one reveals nothing about the size of another.
 fn class_base(marking: &Marking) -> u32 {
     let digest: [u8; 32] = Sha256::digest(encode(marking)).into();
     let [a, b, c, d, ..] = digest;

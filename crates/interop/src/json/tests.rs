@@ -58,7 +58,7 @@ fn tokens_are_kept_exactly() {
     assert_eq!(members[4].text().unwrap(), "é/");
 }
 
-/// Accepted by the grammar and refused here on purpose: two members of one name mean two things to two readers.
+/// Valid by the grammar but rejected on purpose, because parsers disagree on which duplicate key wins.
 const REFUSED_ON_PURPOSE: [&str; 2] = ["y_object_duplicated_key.json", "y_object_duplicated_key_and_value.json"];
 
 #[test]

@@ -10,13 +10,13 @@ use crate::error::ParseError;
 use crate::json::parser::{Kind, Value};
 use crate::json::steps::Steps;
 
-/// Units inside one outermost unit, which is in memory as a whole.
+/// Maximum number of units inside one top-level unit, which is held in memory as a whole.
 const OPEN_UNITS_MAX: usize = 1 << 17;
-/// Bytes of their paths.
+/// Maximum total size of the paths inside one top-level unit.
 const OPEN_PATHS_BYTES_MAX: u64 = 128 << 20;
-/// The name of the path step under which derived units stand. No member of a JSON object has such a step.
+/// The path step under which derived units are stored. It cannot collide with a JSON member's step.
 const DERIVED: &str = "derived";
-/// The type of a unit that the rule did not ask for: a sibling of one that it did.
+/// The unit type of an array member that is a unit only because a sibling is one.
 const SIBLING: &str = "member";
 
 /// One step from the root of a document to a value.
@@ -24,35 +24,35 @@ const SIBLING: &str = "member";
 pub enum Step<'a> {
     /// A member of an object.
     Key(&'a str),
-    /// A member of an array, from 0. Only the rule sees it: paths have no positions.
+    /// A zero-based array index. Only the rule sees it, because stored paths contain no positions.
     Index(usize),
 }
 
-/// A unit that opens at a value.
+/// Describes a unit that starts at a JSON value.
 #[derive(Clone, Debug)]
 pub struct Part {
-    /// What it is.
+    /// The kind of unit.
     pub kind: UnitKind,
-    /// Its type in the format's words; never a value.
+    /// The format's name for the unit's type. It must not contain a value.
     pub type_name: String,
-    /// Names it in its array. Unlike an ordinal, that leaves no gap when detectors restrict a sibling later.
+    /// Identifies the unit in its array. Unlike an ordinal, it leaves no gap if detectors later restrict a sibling.
     pub uuid: Option<ObjectUuid>,
-    /// Its own marking; that of the unit around it is merged in.
+    /// The unit's own marking, which is merged with its parent's.
     pub marking: Marking,
-    /// Units that follow from it.
+    /// Units derived from this one.
     pub derived: Vec<Derived>,
 }
 
-/// A unit that is not in the text, such as a value out of a pattern. It is indexed and decided on like any other, and never rebuilt.
+/// A unit computed from the document, such as a value in a pattern. It is indexed and subject to policy, but never rebuilt.
 #[derive(Clone, Debug)]
 pub struct Derived {
-    /// What it is.
+    /// The kind of unit.
     pub kind: UnitKind,
-    /// Its type.
+    /// The format's name for the unit's type.
     pub type_name: String,
-    /// Its identity.
+    /// The unit's UUID.
     pub uuid: Option<ObjectUuid>,
-    /// Its own marking; that of the unit that it follows from is merged in.
+    /// The unit's own marking, which is merged with that of the unit it is derived from.
     pub marking: Marking,
     /// Distinct keys, each with the token of a JSON scalar.
     pub fields: Vec<(&'static str, String)>,
@@ -64,7 +64,7 @@ impl Part {
         Self { kind, type_name: type_name.into(), uuid: None, marking, derived: Vec::new() }
     }
 
-    /// The same with a UUID.
+    /// Sets the UUID.
     #[must_use]
     pub fn with_uuid(self, uuid: ObjectUuid) -> Self {
         Self { uuid: Some(uuid), ..self }
@@ -73,12 +73,11 @@ impl Part {
 
 /// Cuts a document into units, the container first.
 ///
-/// `rule` is asked about every value below the root, about some more than once. Where it names a part, that value and everything
-/// below it is a unit, until it names another. If a unit opens anywhere in an array, each member of the array is a unit, so that
-/// the order of units is the order of members.
+/// `rule` is called at least once for every value below the root. Where it returns a part, that value and its descendants form a
+/// unit, except for nested units. If an array contains any unit, each of its members becomes a unit, which preserves their order.
 ///
 /// # Errors
-/// The rule's, and [`ParseError::Overfull`] beyond the limits of a unit or an object.
+/// Any error from `rule`, or [`ParseError::Overfull`] if a unit or the object exceeds its limits.
 pub fn cut(
     document: &Value<'_>,
     container: Part,
@@ -113,15 +112,15 @@ type Rule<'r> = &'r mut dyn FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<Part
 struct Cutter<'r> {
     rule: Rule<'r>,
     path: Path,
-    /// The container, and behind it the units whose fields may still come.
+    /// The container, followed by the units that may still receive fields.
     open: Vec<Unit>,
     done: Units,
-    /// Bytes of all paths, and of those before the open units.
+    /// Total size of all paths. `flushed` is its value at the last flush.
     paths: u64,
     flushed: u64,
 }
 
-/// The unit that takes the fields at some place.
+/// The unit that receives the fields at the current position.
 #[derive(Clone, Copy)]
 struct Around<'m> {
     unit: usize,
@@ -149,7 +148,7 @@ impl Cutter<'_> {
         Ok(())
     }
 
-    /// Distributes what is in a value, which opens no further unit itself.
+    /// Assigns the contents of `value` to the enclosing unit or to nested units.
     fn inside(&mut self, value: &Value<'_>, place: &[Step<'_>], around: Around<'_>) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Object(members) if !members.is_empty() => {
@@ -174,7 +173,6 @@ impl Cutter<'_> {
         }
     }
 
-    /// An array in which every member is a unit.
     fn list(&mut self, list: &Value<'_>, place: &[Step<'_>], around: Around<'_>) -> Result<(), ParseError> {
         let mut place = place.to_vec();
         let mut steps = Steps::default();
@@ -191,7 +189,6 @@ impl Cutter<'_> {
         Ok(())
     }
 
-    /// Whether the rule opens a unit anywhere below a value.
     fn opens_any(&mut self, value: &Value<'_>, place: &[Step<'_>]) -> Result<bool, ParseError> {
         if value.kind == Kind::Scalar {
             return Ok(false);
@@ -216,7 +213,6 @@ impl Cutter<'_> {
         Ok(false)
     }
 
-    /// Puts a value and everything below it into one unit.
     fn keep(&mut self, value: &Value<'_>, around: Around<'_>) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Scalar => self.put(around.unit, value.raw.to_owned()),
@@ -254,7 +250,7 @@ impl Cutter<'_> {
         if is_overfull { Err(ParseError::Overfull) } else { Ok(()) }
     }
 
-    /// Steps out of a member. Back in the container, the units that it opened are complete.
+    /// Leaves a member. On returning to the container, flushes the completed units.
     fn leave(&mut self, around: Around<'_>) {
         self.path.pop();
         if around.unit == 0 {

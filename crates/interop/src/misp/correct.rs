@@ -1,6 +1,6 @@
-//! Corrections of an event by whoever publishes it: each becomes a tag in the document, as if it had been set at the source.
+//! Applies a publisher's correction to an event by adding a tag, as if it had been set at the source.
 //!
-//! Everything else is kept, token by token. The event gets the next version, so that whoever has this one takes the correction.
+//! All other tokens are preserved. The event's version is incremented, so that recipients accept the correction.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,10 @@ use crate::correction::{CorrectError, Corrected, Correction};
 use crate::json::{self, Kind, Value, quoted};
 use crate::labelling::{Reading, Stated, printable, without_case_and_spaces};
 
-/// Puts a correction into a document of one event.
+/// Applies a correction to a document that contains one event.
 ///
 /// # Errors
-/// Anything that has to be decided at the source.
+/// The correction cannot be applied here and must be made at the source.
 pub fn correct(native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
     let document = json::parse(native)?;
     let event = document.get(WRAPPER).unwrap_or(&document);
@@ -30,10 +30,9 @@ pub fn correct(native: &[u8], correction: &Correction) -> Result<Corrected, Corr
     Ok(Corrected { native: edits.apply(), at_the_source })
 }
 
-/// Changes of single tokens.
 struct Edits<'a> {
     native: &'a [u8],
-    /// Start, end, what stands there instead.
+    /// Start offset, end offset and replacement text.
     edits: Vec<(usize, usize, String)>,
 }
 
@@ -67,7 +66,7 @@ impl Edits<'_> {
         role: IdentifierRole,
     ) -> Result<String, CorrectError> {
         let tag = role.tag().ok_or(CorrectError::NoRole)?;
-        // Only members of lists: a reference holds a copy of its target, with the same UUID.
+        // Match only list members, because a reference holds a copy of its target with the same UUID.
         let mut found = vec![(Model::Event, event)];
         each_element(event, &mut |element| {
             for (key, field) in element.fields() {
@@ -77,7 +76,7 @@ impl Edits<'_> {
             }
         });
         found.retain(|(_, element)| uuid_at(element, "uuid").is_some_and(|uuid| elements.contains(&uuid)));
-        // A proposal to change an attribute has that attribute's UUID. Any other twin would be answered for unseen.
+        // A proposal shares its attribute's UUID. Reject other duplicates, which would be tagged without review.
         let mut distinct = BTreeSet::new();
         let is_distinct =
             found.iter().all(|(model, element)| distinct.insert((*model == Model::Proposal, uuid_at(element, "uuid"))));
@@ -88,7 +87,7 @@ impl Edits<'_> {
         let found: Vec<_> = found.into_iter().map(|(_, element)| element).collect();
         for element in &found {
             self.add_tag(element, tag)?;
-            // Servers take a changed tag of an attribute only with a newer attribute. The event's turn comes last.
+            // MISP accepts a tag change only if the attribute is newer. The caller updates the event's own timestamp.
             if !std::ptr::eq(*element, event) && element.get("timestamp").is_some() {
                 self.next_version(element)?;
             }
@@ -132,7 +131,6 @@ impl Edits<'_> {
         self.edits.push((start, start + token.raw.len(), text));
     }
 
-    /// Behind the bracket that opens a container.
     fn insert_into(&mut self, container: &str, text: String) {
         let at = json::offset_in(self.native, container) + 1;
         self.edits.push((at, at, text));
@@ -161,7 +159,7 @@ fn tag_names<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = &'d Value<'
 fn is_unclear(name: &Value<'_>) -> bool {
     match stated(name).held {
         Some(HeldReason::LookAlikeLabel) => true,
-        // An IEP policy or a mistyped condition is held as well, and a colour does not say what it limits.
+        // IEP policies and mistyped conditions are also held, but a TLP label cannot replace them.
         Some(HeldReason::UnknownLabel) => name.text().is_some_and(|name| {
             let name = without_case_and_spaces(&name);
             name.contains("tlp") && !name.starts_with("iep")
@@ -170,7 +168,6 @@ fn is_unclear(name: &Value<'_>) -> bool {
     }
 }
 
-/// What one tag alone states.
 fn stated(name: &Value<'_>) -> Stated {
     let mut warnings = Vec::new();
     let mut reading = Reading::new("tag", &mut warnings);
@@ -180,10 +177,9 @@ fn stated(name: &Value<'_>) -> Stated {
     reading.finish()
 }
 
-/// Every JSON object, outermost first.
 fn each_element<'d, 'a>(value: &'d Value<'a>, visit: &mut impl FnMut(&'d Value<'a>)) {
     match &value.kind {
-        // `parse` keeps every array.
+        // `parse` never produces `Kind::Long`.
         Kind::Scalar | Kind::Long(_) => {}
         Kind::Array(members) => members.iter().for_each(|member| each_element(member, visit)),
         Kind::Object(members) => {

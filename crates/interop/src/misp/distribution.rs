@@ -1,4 +1,4 @@
-//! MISP's distribution levels and what a hop makes of them.
+//! MISP's distribution levels, and how they change on each synchronisation hop.
 
 use std::collections::BTreeSet;
 
@@ -7,25 +7,25 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::labelling::Stated;
 
-/// Whom MISP lets see an element.
+/// Who may see an element in MISP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Distribution {
-    /// 0: the organisation whose server it is.
+    /// 0: the owning organisation only.
     Organisation,
     /// 1: organisations of this server, and those whose servers synchronise with it.
     Community,
-    /// 2: one community further.
+    /// 2: this community and directly connected communities.
     ConnectedCommunities,
     /// 3: everybody.
     All,
     /// 4: the members of a sharing group, by its UUID.
     SharingGroup(GroupId),
-    /// 5: as the element around it.
+    /// 5: inherited from the parent element.
     Inherit,
 }
 
 impl Distribution {
-    /// MISP's number for it.
+    /// MISP's numeric level.
     pub const fn level(self) -> u8 {
         match self {
             Self::Organisation => 0,
@@ -37,12 +37,11 @@ impl Distribution {
         }
     }
 
-    /// The level as MISP writes it.
     pub(super) fn text(self) -> String {
         self.level().to_string()
     }
 
-    /// What the next server stores: one community less.
+    /// The level that the next server stores after synchronisation.
     #[must_use]
     pub const fn after_hop(self) -> Self {
         match self {
@@ -52,14 +51,14 @@ impl Distribution {
         }
     }
 
-    /// What it states about an element that leaves its server.
+    /// The restrictions that this level implies for an element shared beyond its server.
     pub(super) fn stated(self) -> Stated {
         let groups = match self {
             Self::Organisation => Some(BTreeSet::new()),
             Self::SharingGroup(group) => Some([group].into()),
             _ => None,
         };
-        // Whoever gets it is one hop away. What the hop leaves of the level is what these labels allow there.
+        // Recipients are one hop away, so use the TLP level that matches the distribution after that hop.
         let floor = match self {
             Self::Community => Some(Tlp::AmberStrict),
             Self::ConnectedCommunities => Some(Tlp::Green),

@@ -1,4 +1,4 @@
-//! The restrictions on one element: its labels, whose identifier it holds, and MISP's own flags that keep it from other servers.
+//! The restrictions on one element: its labels, its identifier role, and MISP's flags that prevent synchronisation.
 
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::IdentifierRole;
@@ -12,26 +12,24 @@ use crate::misp::roles::{UNKNOWN_ROLE_TAG, is_flagged_account, role_of, with_sta
 use crate::misp::schema::Model;
 use crate::misp::victims::Attacked;
 
-/// What stands around the members of a list.
+/// The context that the members of a list inherit.
 pub(super) struct Around<'o> {
-    /// The element that has the list.
     pub(super) element: &'o Value<'o>,
-    /// What it and everything around it state.
+    /// The combined labels of that element and its ancestors.
     pub(super) labels: &'o Stated,
-    /// Whom the event says somebody attacked.
+    /// The victims that the event names.
     pub(super) attacked: &'o Attacked,
-    /// The event, if the list is one of its own.
+    /// The event's identity, if the list belongs directly to the event.
     pub(super) event: Option<&'o EventIdentity>,
 }
 
 impl Around<'_> {
-    /// Why a member does not have the marking of the event, if it does not.
+    /// The reason, if any, why the event's marking does not apply to a member.
     pub(super) fn foreign(&self, member: &Value<'_>, model: Model) -> Option<Foreign> {
         self.event?.check(member, model)
     }
 }
 
-/// The kind of the units of a model.
 pub(super) const fn unit_kind(model: Model) -> UnitKind {
     match model {
         Model::Attribute => UnitKind::Attribute,
@@ -41,7 +39,7 @@ pub(super) const fn unit_kind(model: Model) -> UnitKind {
     }
 }
 
-/// What a member of an array states, together with everything around it.
+/// The labels of a list member, combined with those that it inherits.
 pub(super) fn labels_of(
     member: &Value<'_>,
     model: Model,
@@ -116,7 +114,6 @@ fn is_never_synchronised(element: &Value<'_>, model: Model) -> bool {
     }
 }
 
-/// Whether a flag is present and not set.
 fn is_false(flag: Option<&Value<'_>>) -> bool {
     flag.is_some_and(|flag| matches!(flag.raw, "false" | "0" | "\"0\"" | "\"false\""))
 }

@@ -1,4 +1,4 @@
-//! Elements that stand in an event while their marking is stated somewhere else.
+//! Detects elements that appear in an event but whose marking is defined elsewhere.
 //!
 //! MISP's extended view merges the attributes, objects, reports, proposals, galaxies and tags of other events into one, without the
 //! distribution of those events (`Event::__mergeExtensions`). A flattened export lists the attributes of objects without the objects.
@@ -10,12 +10,12 @@ use crate::labelling::Label;
 use crate::misp::labels::{is_nothing, tag_name, uuid_at};
 use crate::misp::schema::Model;
 
-/// Why an element does not have the marking of the event around it.
+/// Why the enclosing event's marking does not apply to an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Foreign {
     /// It belongs, or may belong, to another event.
     OtherEvent,
-    /// It belongs to an object or attribute, and stands outside it.
+    /// It belongs to an object or attribute, but is listed outside it.
     Detached,
 }
 
@@ -23,9 +23,9 @@ pub(super) enum Foreign {
 #[derive(Default)]
 pub(super) struct EventIdentity {
     uuid: Option<ObjectUuid>,
-    /// Its number at the server that exported it.
+    /// The event's ID on the server that exported it.
     id: Option<String>,
-    /// Its number at this hub, which clients send back with the elements that they add.
+    /// The event's ID at this hub, which clients send back with new elements.
     served_id: String,
     is_extended_view: bool,
 }
@@ -43,7 +43,7 @@ impl EventIdentity {
     /// Checks a member of one of the event's own lists.
     pub(super) fn check(&self, element: &Value<'_>, model: Model) -> Option<Foreign> {
         let is_of_other_event = match model {
-            // Nothing says which of the merged events they came from. Labels stay, since they apply to the whole view.
+            // Galaxies and tags do not name their source event. Labels are kept, because they apply to the whole view.
             Model::Galaxy => self.is_extended_view,
             Model::Tag => {
                 self.is_extended_view && tag_name(element).is_none_or(|name| Label::of_tag(&name) == Label::Other)

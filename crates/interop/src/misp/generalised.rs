@@ -1,7 +1,7 @@
-//! Values of which a view shows a coarser form only, as MISP can say it.
+//! Writes generalised values, such as a network instead of an address, into MISP events.
 //!
-//! MISP has a type for them, `anonymised`, which every category takes and no IDS export uses; a tag
-//! `generalised:<field>="<form>"` on the element says what was done to which field.
+//! They get the type `anonymised`, which every category allows and IDS exports ignore. The tag `generalised:<field>="<form>"` on
+//! the element records which field was generalised, and how.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +11,12 @@ use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use crate::format::{Loss, RebuildError};
 use crate::json::DocumentBuilder;
 
-/// The values of a unit that a view lacks, with the finest form that it shows of each.
+/// The withheld values of a unit, each with the most precise generalised form that the view discloses.
 pub(super) struct Generalised<'u> {
     by_path: BTreeMap<&'u [PathStep], CoarserForm>,
-    /// Elements whose `value` is among them.
+    /// Elements whose `value` is generalised.
     elements: BTreeSet<&'u [PathStep]>,
-    /// Elements that get a mark: those with any of them.
+    /// Elements with any generalised field, which get a `generalised:` tag.
     marked: BTreeSet<&'u [PathStep]>,
 }
 
@@ -27,7 +27,7 @@ impl<'u> Generalised<'u> {
         for attribute in &unit.attributes {
             match attribute.coarser_of() {
                 None => value = &attribute.path,
-                // The finest form stands first.
+                // The most precise form comes first.
                 Some((path, form)) if path != value => drop(by_path.entry(path).or_insert(form)),
                 Some(_) => {}
             }
@@ -41,11 +41,11 @@ impl<'u> Generalised<'u> {
         Self { by_path, elements, marked }
     }
 
-    /// Places the unit: values as they are, or the finest form in their place.
+    /// Inserts the unit's fields, replacing each withheld value with its most precise generalised form.
     pub(super) fn insert(&self, unit: &Unit, document: &mut DocumentBuilder) -> Result<(), RebuildError> {
         for attribute in &unit.attributes {
             match attribute.coarser_of() {
-                // Identity comes from the share.
+                // The UUID and version were already taken from the share.
                 None if unit.kind == UnitKind::Container && document.contains(&attribute.path) => continue,
                 None => match self.said_of(&attribute.path, &attribute.value) {
                     Some(token) => document.insert(&attribute.path, token)?,
@@ -67,7 +67,6 @@ impl<'u> Generalised<'u> {
         Ok(())
     }
 
-    /// What a rebuilt document lacks of the unit.
     pub(super) fn losses(&self, unit: &'u Unit) -> impl Iterator<Item = Loss> {
         let type_name = &unit.type_name;
         self.by_path.iter().map(move |(path, form)| Loss {
@@ -75,7 +74,7 @@ impl<'u> Generalised<'u> {
         })
     }
 
-    /// The token of a field beside a generalised value; `None` for the empty list that would be in the way of the mark.
+    /// Adjusts a field next to a generalised value. Returns `None` for an empty `Tag` list, which the new tag replaces.
     fn said_of<'t>(&self, path: &[PathStep], token: &'t str) -> Option<&'t str> {
         let Some((PathStep::Key(field), element)) = path.split_last() else { return Some(token) };
         match field.as_str() {

@@ -9,7 +9,7 @@ use super::server::portable_uuid;
 /// Characters of a hyphenated UUID.
 const UUID_CHARS: usize = 36;
 
-/// Replaces the mapped UUIDs of these groups in a JSON document by their ids, which markings and rosters go by.
+/// Replaces the mapped UUIDs of these groups in a JSON document with the group IDs that markings and rosters use.
 pub fn resolve_groups(document: &mut [u8], groups: &[GroupId]) {
     let ids = groups
         .iter()

@@ -1,4 +1,4 @@
-//! Labels of MISP: tags, distribution and sharing group of an element, both ways.
+//! Reads and writes MISP labels: an element's tags, distribution and sharing group.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use crate::json::{Kind, Value};
 use crate::labelling::{Part, Reading, Stated, Written, losses, narrowest_tlp};
 use crate::misp::distribution::Distribution;
 
-/// What an element states that stands inside `outer`, together with it.
+/// Reads an element's labels and combines them with the inherited labels `outer`.
 pub(super) fn of(
     element: &Value<'_>,
     place: &str,
@@ -40,14 +40,14 @@ pub(super) fn of(
     Ok(all)
 }
 
-/// The restrictions of labels that stand beside `Event` in its document.
+/// Reads restrictions from labels next to the `Event` wrapper.
 pub(super) fn beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     let mut reading = Reading::new("document", warnings);
     read_stray_labels(document, &|_| true, &mut reading);
     reading.finish()
 }
 
-/// Reads labels under keys where MISP has none, as scripts write them: `"tags": ["tlp:red"]`, `"tlp": "red"`. They only restrict.
+/// Reads labels under non-standard keys that scripts write, such as `"tags": ["tlp:red"]`. They can only restrict.
 fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut Reading<'_>) {
     const KEYS: [&str; 7] = ["tag", "tags", "eventtag", "attributetag", "labels", "marking", "tlp"];
     for (key, field) in element.fields() {
@@ -61,7 +61,7 @@ fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, readi
     }
 }
 
-/// What labels anywhere inside a field say that the format does not know; `None` if there are none.
+/// Combines all labels found anywhere inside an unknown field; `None` if there are none.
 pub(super) fn inside(
     field: &Value<'_>,
     place: &str,
@@ -83,7 +83,7 @@ pub(super) fn inside(
     Ok(all)
 }
 
-/// Whether something is what exporters write for an empty list.
+/// Whether a value is one of the forms that exporters write for an empty list.
 pub(super) fn is_nothing(value: &Value<'_>) -> bool {
     match &value.kind {
         Kind::Array(members) => members.is_empty(),
@@ -93,12 +93,10 @@ pub(super) fn is_nothing(value: &Value<'_>) -> bool {
     }
 }
 
-/// Whether a flag is set.
 pub(super) fn is_true(value: Option<&Value<'_>>) -> bool {
     value.is_some_and(|value| matches!(value.raw, "true" | "1" | "\"1\"" | "\"true\""))
 }
 
-/// The UUID in a field.
 pub(super) fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(&element.get(field)?.text()?).ok()
 }
@@ -106,7 +104,7 @@ pub(super) fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
 /// Longest label that is read; MISP's own column holds 255 characters.
 const LABEL_BYTES_MAX: usize = 4096;
 
-/// What distribution and sharing group state. Local numeric ids of groups mean nothing here.
+/// Reads the restrictions from distribution and sharing group. Numeric group IDs are server-local and ignored.
 fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> Stated {
     let group = sharing_group(element);
     let level = element.get("distribution");
@@ -138,7 +136,6 @@ fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -
     }
 }
 
-/// The sharing group that an element names by UUID.
 pub(super) fn sharing_group(element: &Value<'_>) -> Option<GroupId> {
     let uuid = element
         .get("SharingGroup")
@@ -147,16 +144,15 @@ pub(super) fn sharing_group(element: &Value<'_>) -> Option<GroupId> {
     ObjectUuid::parse_hyphenated(&uuid.text()?).ok().map(|uuid| GroupId(uuid.0))
 }
 
-/// Where an element has its tags, in the current and in the older form.
+/// The keys of an element's tag list, in current and older MISP versions.
 pub(super) const TAG_KEYS: [&str; 3] = ["Tag", "EventTag", "AttributeTag"];
 
-/// Names of the tags directly on an element.
 pub(super) fn tag_names(element: &Value<'_>) -> impl Iterator<Item = String> {
     let tags = TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(tags_of);
     tags.filter_map(|tag| tag.as_deref().and_then(tag_name))
 }
 
-/// The members of a list of tags; `None` for something else that stands in its place.
+/// The members of a tag list, or a single `None` if the value is not a list.
 fn tags_of<'v, 'a>(list: &'v Value<'a>) -> Vec<Option<Cow<'v, Value<'a>>>> {
     match &list.kind {
         Kind::Array(_) | Kind::Long(_) => list.members().map(Some).collect(),
@@ -171,7 +167,7 @@ pub(super) fn tag_name(tag: &Value<'_>) -> Option<String> {
     inner.get("name").unwrap_or(inner).text().map(|name| name.into_owned())
 }
 
-/// A marking in MISP's words.
+/// A marking expressed as MISP tags and a distribution level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MispLabels {
     /// Names of tags.
@@ -183,35 +179,35 @@ pub struct MispLabels {
 /// What the receiving MISP does to the distribution that it is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receiver {
-    /// It pulls from a server, and stores one community less.
+    /// The server pulls, and lowers the distribution by one hop.
     Pulls,
-    /// It is pushed to or edited, and stores what it gets.
+    /// The server receives a push or an edit, and stores the distribution unchanged.
     Stores,
 }
 
-/// Writes a marking for a MISP. Tags and distribution each keep the marking by themselves.
+/// Converts a marking to MISP labels. The tags and the distribution each enforce the marking independently.
 pub fn write_labels(marking: &Marking, receiver: Receiver) -> Written<MispLabels> {
     let tlp = narrowest_tlp(marking, &SAYABLE);
     let mut tags = vec![tlp.label().to_lowercase()];
     tags.extend(tags_beside_tlp(marking));
     let group = marking.groups.as_ref().filter(|groups| groups.len() == 1).and_then(|groups| groups.first());
     let distribution = match (tlp, group, receiver) {
-        // A colour says nothing about personal data, and MISP passes on whatever the distribution allows.
+        // TLP does not cover personal data, and MISP forwards whatever the distribution allows.
         _ if marking.identifier_role > Some(IdentifierRole::Attacker) => Distribution::Organisation,
         (Tlp::Clear | Tlp::Green | Tlp::Amber, Some(group), _) => Distribution::SharingGroup(*group),
         (Tlp::Clear, None, _) => Distribution::All,
         (Tlp::Green, None, Receiver::Pulls) => Distribution::ConnectedCommunities,
         (Tlp::Green, None, Receiver::Stores) => Distribution::Community,
-        // MISP knows no need to know and no named persons: its own organisation has to share out the rest.
+        // MISP cannot express need-to-know or named recipients, so further sharing is left to the organisation.
         _ => Distribution::Organisation,
     };
     Written { labels: MispLabels { tags, distribution }, losses: losses(marking, &SAYABLE) }
 }
 
-/// What MISP can say beside TLP.
+/// The parts of a marking, other than TLP, that MISP can express.
 pub const SAYABLE: [Part; 4] = [Part::Pap, Part::Group, Part::Exercise, Part::Attribution];
 
-/// Tags for what is not TLP; other languages carry the same words.
+/// Tags for the parts of a marking other than TLP. Other formats use the same tags.
 pub(crate) fn tags_beside_tlp(marking: &Marking) -> Vec<String> {
     let mut tags = vec![marking.pap.label().to_owned()];
     tags.extend(marking.strip_attribution.then(|| "tlp:ex:chr".to_owned()));

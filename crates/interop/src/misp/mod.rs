@@ -152,7 +152,7 @@ fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {
     check_media_type(view, MISP_MEDIA_TYPE)
 }
 
-/// How the labels of a document are read: one answer for each event.
+/// Reads the labels of each event in a document.
 ///
 /// # Errors
 /// As [`Format::parse_all`].
@@ -193,13 +193,12 @@ fn element_name(unit: &Unit) -> String {
 
 const WRAPPER: &str = "Event";
 
-/// The events of a document, each with its wrapper if it has one.
 fn each_event<'a>(
     document: &Value<'a>,
     visit: &mut dyn FnMut(&Value<'a>) -> Result<(), ParseError>,
 ) -> Result<(), ParseError> {
     match &document.kind {
-        Kind::Scalar => Err(not_misp("a scalar stands alone")),
+        Kind::Scalar => Err(not_misp("it is a single value")),
         Kind::Array(members) if members.is_empty() => Err(not_misp("the list is empty")),
         Kind::Array(_) | Kind::Long(_) => document.members().try_for_each(|member| visit(single(&member)?)),
         Kind::Object(members) => match (document.get("response"), members.len()) {
@@ -210,14 +209,14 @@ fn each_event<'a>(
     }
 }
 
-/// Fields that every event has one of, and no other MISP or STIX document has at its top.
+/// Every event has at least one of these fields, and no other MISP or STIX document has any at the top level.
 const EVENT_FIELDS: [&str; 3] = ["info", "threat_level_id", "analysis"];
 
-/// What MISP also sends on its own, and what only its event gives a marking.
+/// Elements that MISP also exports separately. They have no marking without their event.
 const ELEMENTS: [&str; 8] =
     ["Attribute", "Object", "ShadowAttribute", "Note", "Opinion", "Relationship", "GalaxyCluster", "EventReport"];
 
-/// Why a JSON object that has nothing of MISP is refused.
+/// The rejection reason for a JSON object without any MISP field.
 pub(crate) const FOREIGN_JSON: &str = "neither an `Event` nor the fields of one";
 
 fn single<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
@@ -281,7 +280,7 @@ pub fn texts_of(native: &[u8]) -> Result<BTreeMap<[u8; 32], &str>, ParseError> {
     Ok(texts)
 }
 
-/// The organisation that made an event, as [`CtiObject::source`] has it, out of the units of a complete copy.
+/// Reads an event's creator organisation ([`CtiObject::source`]) from the units of a complete copy.
 pub fn source_of(units: &Units) -> Option<String> {
     let is_it = |attribute: &&Attribute| {
         let path = attribute.path.strip_prefix([PathStep::Key(WRAPPER.into())].as_slice());
@@ -290,7 +289,6 @@ pub fn source_of(units: &Units) -> Option<String> {
     units.iter().find_map(|unit| unit.attributes.iter().find(is_it).map(|uuid| uuid.value.trim_matches('"').to_owned()))
 }
 
-/// The document that some units of a view make.
 fn document_of<'u>(
     view: &VerifiedView,
     is_wrapped: bool,
@@ -303,7 +301,7 @@ fn document_of<'u>(
     let mut document = DocumentBuilder::default();
     let share = view.share();
     if !view.is_full() {
-        // A redacted copy keeps the identity that the share states anyway, so that every reader can file it.
+        // A redacted copy always gets the UUID and version, which the share discloses anyway and readers need to store it.
         document.insert(&path("uuid"), &format!("\"{}\"", share.uuid.hyphenated()))?;
         document.insert(&path("timestamp"), &format!("\"{}\"", share.version))?;
     }
@@ -314,16 +312,14 @@ fn document_of<'u>(
     }
     let title = path("info");
     if !view.is_full() && shows_event && !document.contains(&title) {
-        // MISP takes no event without one.
+        // MISP rejects an event without a title.
         document.insert(&title, &format!("\"{TITLE_WITHHELD}\""))?;
     }
     Ok(document)
 }
 
-/// The title of a copy that lacks its own.
 const TITLE_WITHHELD: &str = "(title withheld)";
 
-/// Whether the event stands in a member of its document.
 fn is_wrapped(units: &Units) -> bool {
     let is_inside = |attribute: &Attribute| {
         matches!(attribute.path.first(), Some(PathStep::Key(key)) if key == WRAPPER) && attribute.path.len() > 1

@@ -1,7 +1,7 @@
-//! Events in portions: as a document a large one takes many times the room of its units.
+//! Splits large events into portions, because a rebuilt document needs many times the memory of its units.
 //!
-//! Every portion has all that is the event's own, and a run of elements of its lists, each with everything that belongs to it. In a redacted
-//! copy the units of one element can stand far apart, so that all are looked at first.
+//! Each portion has all event-level fields and a consecutive range of complete elements. In a redacted copy the units of one
+//! element can be far apart, so all units are scanned first.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -15,33 +15,32 @@ use super::{WRAPPER, document_of, is_wrapped};
 use crate::format::RebuildError;
 use crate::json::DocumentBuilder;
 
-/// Lists that are an event's content, in the order in which portions have them. All else is the event's own.
+/// The lists that are split across portions, in order. All other fields are event-level.
 pub(super) const CONTENT: [&str; 6] =
     ["Attribute", "Object", "ShadowAttribute", "RelatedEvent", "EventReport", "CryptographicKey"];
 
-/// Bits that tell these lists apart.
+/// Bits needed for an index into `CONTENT`.
 const LIST_BITS: u32 = usize::BITS - CONTENT.len().leading_zeros();
 
-/// Room for the elements of a portion, as values in memory: some thousand attributes.
+/// Memory budget for the elements of one portion: a few thousand attributes.
 const PORTION_BYTES: usize = 8 << 20;
-/// What a value takes beside its text.
+/// Estimated memory overhead per value.
 const VALUE_BYTES: usize = 128;
-/// What an element takes beside its values: a server has much to add.
+/// Estimated memory overhead per element, for the fields added when it is served.
 const ELEMENT_BYTES: usize = 2 << 10;
 
-/// Which units of a view make each portion of its event.
+/// Assigns the units of a view to portions.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     is_wrapped: bool,
-    /// Units that are the event's own.
+    /// The event-level units.
     own: Units,
-    /// Portion and number of each of the others, ascending.
+    /// The portion and unit index of every other unit, sorted.
     placed: Vec<(u32, u32)>,
-    /// Whether a number is in it that no [`serde_json::Value`] holds.
+    /// Whether the event contains a number that [`serde_json::Value`] cannot represent.
     pub(super) has_strange_number: bool,
 }
 
-/// An element on its way into a portion.
 struct Element {
     list: usize,
     /// Attributes and objects in it, itself included.
@@ -53,7 +52,7 @@ impl Plan {
     /// Plans portions of the usual size.
     ///
     /// # Errors
-    /// A unit that stands in several elements: nobody could say whose labels count.
+    /// A unit spans several elements, so its labels would be ambiguous.
     pub(super) fn of(view: &VerifiedView) -> Result<Self, RebuildError> {
         Self::with_room(view, PORTION_BYTES)
     }
@@ -65,7 +64,7 @@ impl Plan {
         let mut has_strange_number = false;
         let mut elements = Vec::<Element>::new();
         let mut placed = Vec::new();
-        // By digest: two elements of one list that share one come into the same portion, which does no harm.
+        // Keyed by hash. A collision only puts two elements of one list into the same portion.
         let mut known = HashMap::<u64, u32>::new();
         let digests = RandomState::new();
         for (number, unit) in (0..).zip(view.units().iter()) {
@@ -91,7 +90,7 @@ impl Plan {
             }
             placed.push((element, number));
         }
-        // What every portion repeats is at most half of it.
+        // Grow the budget, so that the repeated event-level fields are at most half of a portion.
         let portions = portions_of(&elements, room.max(own_bytes));
         for (place, _) in &mut placed {
             *place = portions.get(*place as usize).copied().unwrap_or_default();
@@ -100,15 +99,15 @@ impl Plan {
         Ok(Self { is_wrapped, own, placed, has_strange_number })
     }
 
-    /// Number of portions; an event without any element has one, too.
+    /// The number of portions, at least one.
     pub(super) fn len(&self) -> u32 {
         self.placed.last().map_or(1, |(last, _)| last + 1)
     }
 
-    /// The document of one portion of the view that this was planned for.
+    /// Builds the document of one portion. `view` must be the view that was planned.
     ///
     /// # Errors
-    /// Units that make no document.
+    /// The units do not form a document.
     pub(super) fn document(&self, view: &VerifiedView, portion: u32) -> Result<DocumentBuilder, RebuildError> {
         let start = self.placed.partition_point(|(of, _)| *of < portion);
         let placed = self.placed.get(start..).unwrap_or_default().iter();
@@ -135,7 +134,7 @@ fn portions_of(elements: &[Element], room: usize) -> Vec<u32> {
     portions
 }
 
-/// The element of the event's content that a unit stands in; `None` for what is the event's own.
+/// The list and element that contain a unit; `None` for an event-level unit.
 fn place_of(unit: &Unit, is_wrapped: bool) -> Result<Option<(usize, &PathStep)>, RebuildError> {
     let mut places = unit.attributes.iter().map(|attribute| place(attribute, is_wrapped));
     let first = places.next().flatten();
@@ -160,7 +159,7 @@ fn place(attribute: &Attribute, is_wrapped: bool) -> Option<(usize, &PathStep)> 
 /// Shorter numbers without an exponent are never out of range.
 const PLAIN_DIGITS: usize = 300;
 
-/// Whether a token is a number beyond all that readers of JSON hold.
+/// Whether a token is a number outside the range of `f64`.
 fn is_strange_number(token: &str) -> bool {
     token.starts_with(|first: char| first == '-' || first.is_ascii_digit())
         && (token.len() > PLAIN_DIGITS || token.contains(['e', 'E']))

@@ -1,5 +1,5 @@
-//! Elements that refer to another one. MISP puts a copy of that one beside the reference, value included, without its tags:
-//! a reference must be no way around a label.
+//! Labels for elements that refer to others. MISP embeds a copy of the target, with its value but without its tags, so a reference
+//! could otherwise bypass the target's labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::misp::element_labels::{Around, labels_of};
 pub(super) use crate::misp::labels::uuid_at;
 use crate::misp::schema::Model;
 
-/// What those elements of an event state that something in it refers to, by UUID.
+/// The labels of an event's referenced elements, by UUID.
 #[derive(Default)]
 pub(super) struct Referenced {
     named: BTreeSet<ObjectUuid>,
@@ -21,7 +21,7 @@ pub(super) struct Referenced {
 
 /// Fields that name another element: of references, relationships, sightings, proposals and notes.
 const NAMES: [&str; 5] = ["referenced_uuid", "related_object_uuid", "attribute_uuid", "old_uuid", "object_uuid"];
-/// The ones whose element may be copied beside them, and where the copy stands.
+/// The reference fields whose target may be embedded. `COPIES` lists the keys of the embedded copies.
 const COPIED: [&str; 2] = ["referenced_uuid", "related_object_uuid"];
 pub(super) const COPIES: [&str; 3] = ["Attribute", "Object", "related_object"];
 
@@ -40,7 +40,7 @@ impl Referenced {
             let Some(model) = Model::of_list(key) else { continue };
             for member in field.members() {
                 let member = &*member;
-                // The walk itself warns.
+                // Discard warnings, because the main traversal reports them.
                 let labels = labels_of(member, model, "", around, &mut Vec::new())?;
                 self.add_members(&Around { element: member, labels: &labels, attacked: around.attacked, event: None })?;
                 if let Some(uuid) = uuid_at(member, "uuid").filter(|uuid| self.named.contains(uuid)) {
@@ -52,7 +52,7 @@ impl Referenced {
         Ok(())
     }
 
-    /// Labels of an element together with those of all that it refers to. A copy from another event has labels that nobody here knows.
+    /// Adds the labels of an element's targets. A copy from another event has unknown labels, so it is not shared.
     pub(super) fn with_theirs(&self, labels: Stated, element: &Value<'_>) -> Stated {
         let theirs = |name: &&str| self.labels.get(&uuid_at(element, name)?);
         let all = NAMES.iter().filter_map(theirs).fold(labels, |all, theirs| all.and(theirs));
@@ -73,7 +73,7 @@ fn add_named(value: &Value<'_>, named: &mut BTreeSet<ObjectUuid>) {
     }
 }
 
-/// The elements that may stand as copies in this one.
+/// The UUIDs of the elements that may be embedded in this one.
 pub(super) fn copied_in(element: &Value<'_>) -> impl Iterator<Item = ObjectUuid> {
     COPIED.iter().filter_map(|name| uuid_at(element, name))
 }

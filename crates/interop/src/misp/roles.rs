@@ -1,18 +1,16 @@
-//! Whose identifier a MISP attribute holds, from its category and type, and where these leave it open from a tag: free text decides
-//! nothing.
+//! Derives an attribute's identifier role (attacker or victim) from its category, type and tags, never from free text.
 
 use cresset_protocol::object::marking::IdentifierRole;
 
-/// Says that the source leaves the role open. It is not in the namespace `cresset`, whose unknown tags earlier releases hold.
+/// Marks the role as unknown at the source. Not in the `cresset` namespace, whose unknown tags older releases hold for review.
 pub(crate) const UNKNOWN_ROLE_TAG: &str = "source:identifier=\"unknown\"";
 
-/// Role of an attribute's identifier.
 pub(super) fn role_of(category: &str, type_name: &str) -> IdentifierRole {
     if category == "Targeting data" || type_name.starts_with("target-") {
         return IdentifierRole::Victim;
     }
     if !could_be_personal(type_name) || WALLETS.contains(&type_name) {
-        // Whatever type somebody chose there, it describes a person.
+        // Any attribute in the `Person` category describes a person, whatever its type.
         return if category == "Person" { IdentifierRole::Unknown } else { IdentifierRole::Attacker };
     }
     if ATTACKER_CATEGORIES.contains(&category) && !names_a_recipient(type_name) {
@@ -21,15 +19,15 @@ pub(super) fn role_of(category: &str, type_name: &str) -> IdentifierRole {
     IdentifierRole::Unknown
 }
 
-/// Whether an attribute is an account on a public service that its author flagged for detection (`to_ids`), and so calls malicious.
+/// Whether an attribute is a social network account that its author marked as malicious with `to_ids`.
 pub(super) fn is_flagged_account(category: &str, type_name: &str, to_ids: bool) -> bool {
     to_ids && category == "Social network" && matches!(type_name, "github-username" | "twitter-id" | "jabber-id")
 }
 
-/// An event lists a wallet because it receives the ransom, unless its place in the event says otherwise.
+/// Wallets are assumed to receive a ransom, unless their position in the event indicates otherwise.
 const WALLETS: [&str; 2] = ["btc", "xmr"];
 
-/// What counts of category and type on one side and a tag on the other: an answer where these leave it open, else the stricter.
+/// Combines the derived role with a tagged role. The tag resolves an unknown role; otherwise the stricter role wins.
 pub(super) fn with_stated(role: IdentifierRole, stated: Option<IdentifierRole>) -> IdentifierRole {
     match (role, stated) {
         (IdentifierRole::Unknown, Some(stated)) => stated,
@@ -76,7 +74,7 @@ const PERSONAL: [&str; 22] = [
     "chrome-extension-id",
 ];
 
-/// MISP types of the category `Person`, by their beginning.
+/// Prefixes of the MISP types in the `Person` category.
 const PERSONAL_PREFIXES: [&str; 22] = [
     "email",
     "whois-registrant",
@@ -106,7 +104,7 @@ pub(super) fn could_be_personal(type_name: &str) -> bool {
     PERSONAL.contains(&type_name) || PERSONAL_PREFIXES.iter().any(|prefix| type_name.starts_with(prefix))
 }
 
-/// Whoever receives a message is rarely its author.
+/// The recipient of a message is rarely the attacker.
 fn names_a_recipient(type_name: &str) -> bool {
     matches!(type_name, "email-dst" | "email-dst-display-name")
 }

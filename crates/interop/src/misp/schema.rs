@@ -26,11 +26,10 @@ pub(super) enum Model {
     SharingGroup,
     GroupMember,
     Server,
-    /// Correlations and sightings, which stay at home as a whole.
+    /// Correlations and sightings, which never leave the hub as part of an event.
     Local,
 }
 
-/// What a key holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Field {
     /// A string, number, boolean or null.
@@ -46,7 +45,6 @@ pub(super) enum Field {
 }
 
 impl Model {
-    /// The model of the members of a list of elements.
     pub(super) fn of_list(key: &str) -> Option<Self> {
         Some(match key {
             "Attribute" => Self::Attribute,
@@ -192,7 +190,7 @@ const ORGANISATION_DETAILS: [&str; 10] = [
     "landingpage",
 ];
 
-/// What a server computes or looks up for the user who asks.
+/// Fields that a server computes or looks up for the requesting user.
 const ANNOTATIONS: [&str; 15] = [
     "user_id",
     "User",

@@ -6,12 +6,12 @@ use cresset_protocol::object::marking::Marking;
 use crate::json::{self, Kind, Value};
 use crate::misp::labels::{tag_name, uuid_at};
 
-/// Names the members of one array without showing gaps.
+/// Assigns path steps to the members of an array, so that withheld members leave no visible gaps.
 #[derive(Default)]
 pub(super) struct Steps(json::Steps);
 
 impl Steps {
-    /// By UUID or tag name where that is distinct, else by ordinal within the marking class.
+    /// Uses the member's UUID or tag name if it is unique, otherwise the next ordinal for its marking.
     pub(super) fn next(&mut self, member: &Value<'_>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
         let uuid = uuid_at(member, "uuid");
         let is_tag = matches!(member.kind, Kind::Object(_)) && uuid.is_none() && member.get("value").is_none();

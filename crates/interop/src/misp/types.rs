@@ -68,12 +68,10 @@ pub(crate) fn default_category(type_name: &str) -> Option<&'static str> {
     DEFAULT_CATEGORIES.get(type_name).copied()
 }
 
-/// The name of a type that MISP knows.
 pub(crate) fn known_type(type_name: &str) -> Option<&'static str> {
     DEFAULT_CATEGORIES.get_key_value(type_name).map(|(name, _)| *name)
 }
 
-/// Whether MISP knows this category.
 pub(crate) fn is_category(name: &str) -> bool {
     CATEGORIES.iter().any(|(category, _)| *category == name)
 }

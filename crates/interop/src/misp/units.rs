@@ -1,9 +1,9 @@
 //! Walks a MISP event and cuts it into units.
 //!
-//! A unit opens at a known key directly inside the element of another unit. So
-//! the members of one array are either all units or all of one unit, and their order is the order of units.
+//! A unit starts at a known key directly inside another unit's element. The members of an array are therefore either all separate
+//! units, in order, or all part of one unit.
 //!
-//! A field stays with its element only if [`Model::field`] knows it. Any other becomes a unit for the own organisation alone.
+//! A field stays in its element's unit only if [`Model::field`] knows it. Any other gets a unit limited to the owning organisation.
 
 use std::collections::BTreeSet;
 
@@ -27,12 +27,10 @@ use crate::misp::victims::Attacked;
 
 pub(super) use crate::misp::labels::is_true;
 
-/// Units and warnings gathered so far.
 #[derive(Default)]
 pub(super) struct Walk {
-    /// Where the walk stands in the document.
     path: Path,
-    /// The container and, behind it, units of that member of the event which is under way: its fields may still come.
+    /// The container, followed by the units of the current top-level element, which may still receive fields.
     open: Vec<Unit>,
     done: Units,
     warnings: Vec<Warning>,
@@ -43,27 +41,25 @@ pub(super) struct Walk {
     unknown: BTreeSet<(&'static str, String)>,
     /// Reasons for foreign elements that were reported.
     foreign: BTreeSet<Foreign>,
-    /// Members of lists of elements that are none.
+    /// The number of list members that are not valid elements.
     misfits: usize,
-    /// Octets of all paths, and of those before the member under way.
+    /// Total size of all paths in bytes. `paths_done` excludes the current top-level element.
     paths: u64,
     paths_done: u64,
 }
 
-/// One that slipped in is held for review. A short text can have millions, and then it is no event.
+/// Maximum number of invalid list members. A few are held for review, but a small document could contain millions.
 const MISFITS_MAX: usize = 1_000;
-/// Units in one member of an event's lists, such as an object with its attributes and their tags: it is in memory as a whole.
+/// Maximum number of units in a top-level element, such as an object with its attributes, which is held in memory as a whole.
 pub(super) const ELEMENT_UNITS_MAX: usize = 1 << 15;
-/// Octets of their paths.
+/// Maximum total size of the paths in a top-level element.
 const ELEMENT_PATHS_BYTES_MAX: u64 = 128 << 20;
 
-/// Unknown fields that get a warning of their own.
 const UNKNOWN_FIELDS_NAMED_MAX: usize = 20;
 
-/// The container's place among open units.
 const CONTAINER: usize = 0;
 
-/// An element under way: the unit that takes its fields and what its containers state.
+/// The element being processed, with the unit that receives its fields and its effective labels.
 #[derive(Clone, Copy)]
 struct Element<'e> {
     value: &'e Value<'e>,
@@ -123,7 +119,7 @@ impl Walk {
         Ok(marking)
     }
 
-    /// The fields of an element: units of their own where the key says so, else the element's.
+    /// Assigns each field to the element's unit or to a new unit, depending on its key.
     fn fields(&mut self, element: &Element<'_>) -> Result<(), ParseError> {
         let members = match &element.value.kind {
             Kind::Object(members) if !members.is_empty() => members,
@@ -167,7 +163,7 @@ impl Walk {
         }
     }
 
-    /// Something else where a list of elements belongs. Each might have labels, and nobody can say where.
+    /// Holds a malformed element list for review, because any labels in it cannot be located.
     fn misshapen(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
         self.warnings.push(Warning::NoElement { place: key.to_lowercase() });
         let marking = outer.labels.and(&Stated::held()).marking()?;
@@ -175,7 +171,7 @@ impl Walk {
         self.keep(member, unit)
     }
 
-    /// A field of open structure. It opens no unit, unless something in it has labels.
+    /// Handles a free-form field, which gets its own unit only if it contains labels.
     fn open_field(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
         let unit = match labels::inside(member, "field", outer.labels, &mut self.warnings)? {
             Some(labels) => self.open(UnitKind::Other, short_name(key, "field"), None, &labels.marking()?),
@@ -184,7 +180,7 @@ impl Walk {
         self.keep(member, unit)
     }
 
-    /// An object that is part of its element. It opens no unit, unless it is more restricted.
+    /// Handles an embedded record, which gets its own unit only if it is more restricted.
     fn part(
         &mut self,
         member: &Value<'_>,
@@ -194,7 +190,7 @@ impl Walk {
         outer: &Element<'_>,
     ) -> Result<(), ParseError> {
         let part = Element { value: member, model, is_part: true, ..*outer };
-        // The original of a copy has raised the same warnings.
+        // Discard warnings, because the original element has already reported them.
         let own = is_copy.then(|| labels::of(member, "copy", outer.labels, &mut Vec::new())).transpose()?;
         let inside = labels::inside(member, "field", own.as_ref().unwrap_or(outer.labels), &mut self.warnings)?;
         let Some(labels) = inside.or(own) else { return self.fields(&part) };
@@ -206,7 +202,6 @@ impl Walk {
         self.fields(&Element { unit, labels: &labels, marking: &marking, ..part })
     }
 
-    /// A list of such objects.
     fn parts(&mut self, list: &Value<'_>, key: &str, model: Model, outer: &Element<'_>) -> Result<(), ParseError> {
         let mut steps = Steps::default();
         for member in list.members() {
@@ -220,7 +215,6 @@ impl Walk {
         Ok(())
     }
 
-    /// An array in which every member is a unit.
     fn list(&mut self, list: &Value<'_>, key: &str, model: Model, outer: &Element<'_>) -> Result<(), ParseError> {
         let mut steps = Steps::default();
         let kind = unit_kind(model);
@@ -229,7 +223,7 @@ impl Walk {
             let member = &*member;
             self.misfits += usize::from(kind != UnitKind::Tag && !matches!(member.kind, Kind::Object(_)));
             if self.misfits > MISFITS_MAX {
-                return Err(not_misp("its lists hold something else than elements"));
+                return Err(not_misp("its lists contain too many values that are not elements"));
             }
             let event = (outer.unit == CONTAINER).then_some(&self.identity);
             let around = Around { element: outer.value, labels: outer.labels, attacked: &self.attacked, event };
@@ -241,7 +235,7 @@ impl Walk {
                 });
             }
             let labels = if kind == UnitKind::Other { self.referenced.with_theirs(labels, member) } else { labels };
-            // Shared markings are compared by address in every later pass.
+            // Reuse the parent's marking if equal, because later passes compare shared markings by pointer.
             let marking =
                 Some(labels.marking()?).filter(|own| own != outer.marking).unwrap_or_else(|| outer.marking.clone());
             let step = steps.next(member, &marking, Some(outer.marking));
@@ -259,7 +253,7 @@ impl Walk {
         Ok(())
     }
 
-    /// A sharing group's description is for its members only, and for nobody when it cannot be named.
+    /// Limits a sharing group's description to its members. If the group has no UUID, the description is not shared.
     fn group(&mut self, member: &Value<'_>, outer: &Element<'_>) -> Result<(), ParseError> {
         let labels = outer.labels.clone().limited_to(sharing_group(outer.value).into_iter().collect());
         let marking = labels.marking()?;
@@ -268,14 +262,14 @@ impl Walk {
         self.fields(&Element { value: member, model, is_part: true, unit, labels: &labels, marking: &marking })
     }
 
-    /// A field that concerns the own organisation only.
+    /// Puts a field into a unit limited to the owning organisation.
     fn local(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>) -> Result<(), ParseError> {
         let marking = outer.labels.clone().own_organisation_only().marking()?;
         let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
         self.keep(member, unit)
     }
 
-    /// A field that the format does not have, or not in this shape. Labels inside it still apply within the own organisation.
+    /// Limits an unknown or malformed field to the owning organisation, where any labels inside it still apply.
     fn unknown(
         &mut self,
         member: &Value<'_>,
@@ -300,7 +294,6 @@ impl Walk {
         self.open.len() - 1
     }
 
-    /// Puts a value and all below it into one unit.
     fn keep(&mut self, value: &Value<'_>, unit: usize) -> Result<(), ParseError> {
         match &value.kind {
             Kind::Array(_) | Kind::Long(_) if !is_nothing(value) => {
@@ -329,7 +322,7 @@ impl Walk {
     fn put(&mut self, unit: usize, token: &str) -> Result<(), ParseError> {
         let Some(attributes) = self.open.get_mut(unit).map(|unit| &mut unit.attributes) else { return Ok(()) };
         attributes.push(Attribute { path: self.path.clone(), value: token.to_owned() });
-        // A long path stands once in the text, and here once for each value below it.
+        // A long key occurs once in the text, but is copied for each value below it.
         self.paths += path_octets(&self.path);
         let is_overfull = attributes.len() > UNIT_ATTRIBUTES_MAX
             || self.open.len() > ELEMENT_UNITS_MAX
@@ -339,12 +332,11 @@ impl Walk {
     }
 }
 
-/// Whether lists of other elements are expected in an element.
 const fn has_lists(model: Model) -> bool {
     matches!(model, Model::Event | Model::Attribute | Model::Object)
 }
 
-/// The format's own word for the type; never a value, and never longer than a type can be.
+/// The unit's MISP type name. It is never a value, and its length is bounded.
 fn type_name(member: &Value<'_>, key: &str, kind: UnitKind) -> String {
     let field = match kind {
         UnitKind::Attribute => "type",
@@ -360,5 +352,5 @@ fn short_name(text: &str, otherwise: &str) -> String {
     if is_name { text.to_owned() } else { otherwise.to_owned() }
 }
 
-/// Longest type name that MISP's own table has room for.
+/// Maximum length of a type name in MISP's database.
 const TYPE_BYTES_MAX: usize = 100;

@@ -1,4 +1,4 @@
-//! Victims that an event names by its structure: what a `victim` object holds has ordinary types and categories.
+//! Finds victims from an event's structure, because the attributes of a `victim` object have ordinary types and categories.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -10,16 +10,15 @@ use crate::json::Value;
 use crate::misp::labels::uuid_at;
 use crate::misp::roles::could_be_personal;
 
-/// Elements that a reference calls attacked.
+/// The elements that object references mark as attack targets.
 #[derive(Default)]
 pub(super) struct Attacked(BTreeSet<ObjectUuid>);
 
-/// Relationships by which one element attacks the other, and the ones that say so from the other side.
+/// Relationship types whose target is attacked. `ATTACKED_BY` lists the inverse types.
 const ATTACKS: [&str; 5] = ["targets", "affects", "impacts", "compromised", "attacking-other-group"];
 const ATTACKED_BY: [&str; 4] = ["targeted-by", "is-targeted-by", "affected-by", "impacted-by"];
 
 impl Attacked {
-    /// Reads the references of an event's objects.
     pub(super) fn in_event(event: &Value<'_>) -> Self {
         let mut attacked = Self::default();
         for object in members(event, "Object") {
@@ -39,7 +38,7 @@ impl Attacked {
         !self.0.is_empty() && uuid_at(element, "uuid").is_some_and(|uuid| self.0.contains(&uuid))
     }
 
-    /// Whose identifiers everything in an object is; `None` if it does not say.
+    /// The identifier role that applies to a whole object, if it implies one.
     pub(super) fn role_of_object(&self, object: &Value<'_>) -> Option<IdentifierRole> {
         let name = text(object, "name");
         let is_victim =
@@ -54,9 +53,9 @@ impl Attacked {
         stated.chain(is_victim.then_some(IdentifierRole::Victim)).max()
     }
 
-    /// Whose identifier an attribute holds, by its place in an object and by references to it.
+    /// The identifier role implied by an attribute's relation to its object and by references to it.
     pub(super) fn role_of_attribute(&self, around: &Value<'_>, attribute: &Value<'_>) -> IdentifierRole {
-        // It is read for each attribute, and no template has a long name.
+        // Skip long names, which match no template and would be decoded again for each attribute.
         let object = around.get("name").filter(|name| name.raw.len() <= TEMPLATE_BYTES_MAX).and_then(Value::text);
         let object = object.unwrap_or_default().into_owned();
         let relation = text(attribute, "object_relation");
@@ -70,19 +69,19 @@ impl Attacked {
         {
             return IdentifierRole::Victim;
         }
-        // Names, passwords and addresses are plain text there.
+        // These templates store names, passwords and addresses as plain `text` attributes.
         let is_open = !relation.is_empty() && OF_PERSONS.contains(&object.as_str());
         if is_open { IdentifierRole::Unknown } else { IdentifierRole::Attacker }
     }
 }
 
-/// Longest name of a template below, each letter escaped.
+/// Upper bound for the template names below, even with every letter escaped.
 const TEMPLATE_BYTES_MAX: usize = 256;
 
 /// Templates that describe a victim and nothing else.
 const OF_VICTIMS: [&str; 2] = ["victim", "target-system"];
 
-/// Templates that describe somebody or somebody's machine. A vulnerability that is a target is no victim.
+/// Templates for a person, organisation or machine. Other targets, such as vulnerabilities, are not victims.
 const OF_SOMEBODY: [&str; 10] = [
     "device",
     "domain-ip",
@@ -96,7 +95,7 @@ const OF_SOMEBODY: [&str; 10] = [
     "user-account",
 ];
 
-/// Templates that hold personal data of whoever it may be.
+/// Templates that hold personal data without implying a role.
 const OF_PERSONS: [&str; 4] = ["credential", "employee", "person", "user-account"];
 
 /// Attributes that hold a victim's identifier in an object about the attack.

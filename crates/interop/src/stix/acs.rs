@@ -1,12 +1,11 @@
 //! Markings of the US Access Control Specification (ACS 3.0), which CISA puts on its advisories and its AIS feed.
 //!
-//! Only a marking that limits nobody is read. All others name US agencies and sectors, for which a marking has no words.
+//! Only unrestricted ACS markings are supported. All others name US agencies and sectors, which a hub's marking cannot express.
 
 use super::document::strings;
 use super::validate::text;
 use crate::json::Value;
 
-/// The id of its extension definition.
 pub(super) const EXTENSION: &str = "extension-definition--3a65884d-005a-4290-8335-cb2d778a83ce";
 
 const PUBLIC_RELEASE: &str = "PUBREL";

@@ -1,4 +1,5 @@
-//! Targets that name nobody. STIX requires a name for an identity, so producers invent one where they state only sectors and countries.
+//! Detects placeholder victims. STIX requires an identity to have a name, so producers invent one to state only sectors and
+//! countries.
 
 use std::collections::HashSet;
 
@@ -6,29 +7,29 @@ use super::document::strings;
 use super::validate::text;
 use crate::json::Value;
 
-/// Properties that do not tell one organisation from another. Any further one, such as a description, may.
+/// Properties that cannot identify an organisation. Any other, such as a description, might.
 #[rustfmt::skip] // A table.
 const IMPERSONAL_PROPERTIES: &[&str] = &[
     "confidence", "created", "created_by_ref", "id", "identity_class", "lang", "modified", "name", "object_marking_refs", "revoked",
     "sectors", "spec_version", "type", "x_cta_country",
 ];
 
-/// The words of placeholders. "Target" is also a company.
+/// Words used in placeholder names. "Target" is excluded because it is also a company.
 #[rustfmt::skip] // A table.
 const PLACEHOLDER_WORDS: &[&str] = &[
     "anonymous", "industry", "information", "organisation", "organisations", "organization", "organizations", "sector", "sectors",
     "targeted", "targeting", "undisclosed", "unknown", "unnamed", "victim", "victims",
 ];
 
-/// The name of an organisation that may stand for no particular one.
+/// An organisation name that may be a placeholder.
 pub(super) enum Placeholder {
     /// Generic words and its own sectors, such as `Targeting Information` or `Energy sector`.
     Generic,
-    /// `Identity (NAME)`. It says nothing new if a campaign has that name.
+    /// `Identity (NAME)`, which reveals nothing if a campaign has that name.
     Campaign(String),
 }
 
-/// `None` for any other object.
+/// Classifies an identity's placeholder name; `None` for any other object.
 pub(super) fn placeholder(object: &Value<'_>) -> Option<Placeholder> {
     let is_impersonal = text(object, "identity_class")? == "organization"
         && object.fields().all(|(key, _)| IMPERSONAL_PROPERTIES.contains(&key));

@@ -1,4 +1,4 @@
-//! Which properties stay at this hub because nobody here knows what they mean (`protocol-spec/04-object.md`, 4.11).
+//! Finds unknown properties, which must stay at this hub (`protocol-spec/04-object.md`, 4.11).
 //!
 //! Platforms export ticket numbers, customers and analysts' names in custom properties that their users never see beside the label. A
 //! property travels if its meaning is public, or if its producer has declared it or marked it.
@@ -26,7 +26,7 @@ const OF_DOMAIN_OBJECTS: &[&str] = &[
     "incident_type", "labels", "likelihood", "modules", "object_modified", "result_name", "severity", "source", "submitted",
 ];
 
-/// The same for observables.
+/// The known properties of observables.
 #[rustfmt::skip] // A table.
 const OF_OBSERVABLES: &[&str] = &[
     "account_created", "account_expires", "account_first_login", "account_last_login", "account_login", "account_type",
@@ -46,7 +46,7 @@ const OF_OBSERVABLES: &[&str] = &[
 pub(super) fn unknown_fields(unit: &Unit) -> Vec<usize> {
     let type_name = unit.type_name.as_str();
     let is_standard = is_domain_object(type_name) || is_observable(type_name);
-    // An object of a custom type consists of custom properties, so its label is about them. The same goes for definitions.
+    // A custom type has only custom properties, so its label covers them. The same applies to definitions.
     let is_custom_type = !is_standard && (unit.kind == UnitKind::Object || type_name.ends_with("-definition"));
     let declares_properties =
         || unit.attributes.iter().any(|field| field.value == TOP_LEVEL_EXTENSION && is_extension(field));
@@ -71,7 +71,7 @@ fn is_extension(field: &Attribute) -> bool {
     keys(field).nth(1) == Some(EXTENSIONS)
 }
 
-/// At any depth, but not inside an extension or a well-known property.
+/// Whether the path has an unknown `x_` key at any depth, outside extensions and well-known properties.
 fn has_unknown_custom_key(field: &Attribute) -> bool {
     let first = keys(field).find(|key| *key == EXTENSIONS || key.starts_with(CUSTOM_PREFIX));
     first.is_some_and(|key| key != EXTENSIONS && !has_known_prefix(key))
@@ -81,7 +81,7 @@ fn has_known_prefix(key: &str) -> bool {
     KNOWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
 }
 
-/// For a property of an object whose type STIX defines.
+/// Whether a property of a standard STIX type is known.
 fn is_known(unit: &Unit, property: &str, field: &Attribute) -> bool {
     if property == EXTENSIONS || has_known_prefix(property) {
         true

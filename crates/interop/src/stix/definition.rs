@@ -1,6 +1,6 @@
 //! Writes a marking as marking definitions.
 //!
-//! What is not TLP travels as statements in the words of MISP's tags, which is what MISP makes of them as well.
+//! Restrictions other than TLP become statement markings that contain MISP tags, which MISP converts back to tags.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::misp::tags_beside_tlp;
 
 pub(super) const TLP_2_EXTENSION: &str = "extension-definition--60a3c5c5-0d10-413e-aab3-9e08dde9e88d";
 
-/// A marking in STIX's words.
+/// A marking expressed as STIX marking definitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StixLabels {
     /// For the object's `object_marking_refs`.
@@ -23,7 +23,7 @@ pub struct StixLabels {
     pub definitions: Vec<serde_json::Value>,
 }
 
-/// What STIX can say beside TLP.
+/// The parts of a marking, other than TLP, that STIX can express.
 pub const SAYABLE: [Part; 4] = [Part::Pap, Part::Exercise, Part::Terms, Part::Attribution];
 
 /// Writes a marking as marking definitions.
@@ -42,7 +42,7 @@ pub fn write_labels(marking: &Marking, version: TlpVersion) -> Written<StixLabel
     Written { labels: StixLabels { object_marking_refs: ids, definitions }, losses }
 }
 
-/// References for something that stands under all of these: of several colours the strictest.
+/// Merges marking references, keeping only the strictest TLP level.
 pub(super) fn under_all<'r>(references: impl Iterator<Item = &'r str>) -> Vec<String> {
     let all: BTreeSet<&str> = references.collect();
     let strictest = all.iter().filter_map(|id| colour_of(id)).max();
@@ -50,12 +50,11 @@ pub(super) fn under_all<'r>(references: impl Iterator<Item = &'r str>) -> Vec<St
     all.into_iter().filter(counts).map(str::to_owned).collect()
 }
 
-/// The id of a colour for an object of either version of STIX. TLP 1 has no AMBER+STRICT.
+/// The marking definition id of a TLP level for a STIX 2.0 or 2.1 object. TLP 1 has no AMBER+STRICT.
 pub(super) fn id_of_colour(tlp: Tlp, is_2_1: bool) -> &'static str {
     id_of(tlp, if is_2_1 || tlp == Tlp::AmberStrict { TlpVersion::Two } else { TlpVersion::One })
 }
 
-/// The text of a TLP definition, as STIX 2.1.
 pub(crate) fn definition_of(id: &str) -> Option<String> {
     let (version, tlp, _) = TLP_DEFINITIONS.into_iter().find(|(_, _, known)| *known == id)?;
     Some(if version == TlpVersion::One { tlp_1(tlp) } else { tlp_2(tlp) }.to_string())
@@ -84,7 +83,7 @@ fn tlp_2(tlp: Tlp) -> serde_json::Value {
     })
 }
 
-/// The same text is the same definition at every hub.
+/// A statement marking whose id is derived from its text, so that it is the same at every hub.
 fn statement(text: &str) -> serde_json::Value {
     json!({
         "type": "marking-definition", "spec_version": "2.1",

@@ -1,7 +1,7 @@
 //! A STIX document as it is submitted, and as the hub keeps it until it is parsed.
 //!
-//! STIX gives a bundle no version and an envelope no identity. The intake writes both around the document, so that the objects stay
-//! as their producer wrote them: `{"x_cresset": {"uuid": "...", "version": 1}, "stix": ...}`. See [`Header`].
+//! A STIX bundle has no version and an envelope has no id. The hub adds both in a wrapper, leaving the objects unchanged:
+//! `{"x_cresset": {"uuid": "...", "version": 1}, "stix": ...}`. See [`Header`].
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,10 +21,10 @@ const CONTENT: &str = "stix";
 pub(super) const LABELLED: &str = "labelled";
 const ANSWERS: &str = "answers";
 
-/// How the objects of a document are packed. Its name is the type of the container.
+/// The top-level structure of a document. Its name is the container unit's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
-    /// A bundle, or a TAXII envelope, which becomes one.
+    /// A bundle, or a TAXII envelope, which is converted to a bundle.
     Bundle,
     List,
     Object,
@@ -40,16 +40,14 @@ impl Shape {
     }
 }
 
-/// One document.
 pub(super) struct Document<'v, 'a> {
-    /// What was submitted.
+    /// The submitted document, without the hub's header.
     pub(super) content: &'v Value<'a>,
     pub(super) shape: Shape,
     header: Option<&'v Value<'a>>,
 }
 
 impl<'v, 'a> Document<'v, 'a> {
-    /// Reads a document with or without a header.
     pub(super) fn of(value: &'v Value<'a>) -> Result<Self, ParseError> {
         let (header, content) = value.get(HEADER).zip(value.get(CONTENT)).unzip();
         let content = content.unwrap_or(value);
@@ -85,8 +83,7 @@ impl<'v, 'a> Document<'v, 'a> {
         (self.shape == Shape::Bundle && self.content.get("type").is_some()).then_some(self.content)
     }
 
-    /// The UUID in its own id, else one that follows from the ids of its objects. The secret keeps that from confirming a guess about
-    /// a hidden one.
+    /// The document's own UUID, or one derived from its object ids. The secret prevents using it to confirm a guessed hidden id.
     pub(super) fn uuid(&self, secret: &[u8; 32]) -> ObjectUuid {
         let stated = self.header.and_then(|header| ObjectUuid::parse_hyphenated(&text(header, "uuid")?).ok());
         let own = || split_id(&text(self.content, "id")?).map(|(_, uuid)| uuid);
@@ -98,14 +95,13 @@ impl<'v, 'a> Document<'v, 'a> {
         })
     }
 
-    /// The version in its header. A document that is named after one STIX object has that object's `modified`, in milliseconds, so
-    /// that an older version never replaces a newer one. The hub numbers all others by their content.
+    /// The version from the header. A document identified by a single STIX object uses its `modified` time in milliseconds, so that
+    /// an older version never replaces a newer one. The hub versions all others by their content.
     pub(super) fn version(&self) -> Option<u64> {
         let stated = self.header.and_then(|header| header.get("version")?.raw.parse().ok());
         stated.or_else(|| (self.bundle().is_none() && self.ids().len() == 1).then(|| self.modified())?)
     }
 
-    /// Its header as it would be written again.
     pub(super) fn header(&self, secret: &[u8; 32]) -> Header {
         let other = properties(self.header).filter(|(key, _)| !matches!(*key, "uuid" | "version" | LABELLED | ANSWERS));
         Header {
@@ -145,8 +141,7 @@ impl<'v, 'a> Document<'v, 'a> {
         self.objects().filter_map(|object| text(&object, "id")).collect()
     }
 
-    /// Its content with each object replaced by what `edit` returns, and `added` behind them if it is a bundle. An empty text removes
-    /// the object.
+    /// Rewrites each object with `edit`, where an empty string removes the object. Appends `added` if the document is a bundle.
     pub(super) fn rewritten(
         &self,
         mut edit: impl FnMut(usize, &Value<'_>) -> Option<String>,
@@ -171,7 +166,7 @@ impl<'v, 'a> Document<'v, 'a> {
     }
 }
 
-/// The header of one document. The content behind a header that [`Header::write`] wrote is not read, and may be invalid.
+/// Parses a document's header. If [`Header::write`] wrote it, the content after it is not parsed, and may be invalid.
 pub(super) fn header_of(document: &[u8]) -> Option<Value<'_>> {
     let written = || {
         let rest = document.strip_prefix(format!("{{\"{HEADER}\":").as_bytes())?;
@@ -183,7 +178,7 @@ pub(super) fn header_of(document: &[u8]) -> Option<Value<'_>> {
     written().or_else(|| Document::of(&json::parse_large(document).ok()?).ok()?.header.cloned())
 }
 
-/// What the intake keeps beside a document.
+/// The metadata that the hub stores with a submitted document.
 pub(super) struct Header {
     pub(super) uuid: ObjectUuid,
     pub(super) version: Option<u64>,
@@ -251,7 +246,6 @@ impl<'v> Edited<'v> {
     }
 }
 
-/// The strings in a list that is a property of an object.
 pub(super) fn strings<'a>(object: &Value<'a>, key: &str) -> Vec<Cow<'a, str>> {
     object.get(key).into_iter().flat_map(Value::members).filter_map(|member| member.text()).collect()
 }

@@ -114,8 +114,8 @@ impl StixFormat {
         json::parse_sequence(native)?.map(|document| parse(&document?, stored)).collect()
     }
 
-    /// As [`Format::restrict_dependents`], for the objects that [`StixFormat::parse_with`] returned. What was restricted since also
-    /// reaches the unlabelled objects that it names, and passes through stored objects.
+    /// Like [`Format::restrict_dependents`], for the results of [`StixFormat::parse_with`]. Restrictions added since parsing also
+    /// propagate to referenced unlabelled objects, and through stored objects.
     ///
     /// # Errors
     /// As [`Format::parse_all`].
@@ -180,7 +180,7 @@ fn restrict_through(units: &mut Units, outside: Outside<'_>, survey: &Survey<'_>
     Ok(())
 }
 
-/// Objects outside a document may restrict all of its content. Its container and definitions then go nowhere by themselves.
+/// If outside objects restrict all of a document's content, also restricts its container and definitions.
 fn restrict_container(units: &mut Units, marking: Marking) -> Marking {
     let content = units.of_kind(UnitKind::Object).map(|unit| unit.marking.clone());
     let Some(common) = content.reduce(|all, marking| widest(&all, &marking)) else { return marking };

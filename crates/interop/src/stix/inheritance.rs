@@ -1,7 +1,8 @@
-//! What an object without a label of its own takes from the objects that name it.
+//! Computes the markings that unlabelled objects inherit from the objects that refer to them.
 //!
-//! A member has the marking of its containers. Whatever only restricted objects name is as restricted as the widest of them. Each rule
-//! only adds, so the result does not depend on the order of objects, and each reference is followed a bounded number of times.
+//! A member inherits the markings of its containers. An object referenced only by restricted objects gets the least strict of their
+//! restrictions. The rules are monotonic, so the result is independent of object order, and each reference is followed a bounded
+//! number of times.
 
 use std::collections::{HashSet, VecDeque};
 use std::rc::Rc;
@@ -12,7 +13,7 @@ use super::links::{Link, Relation};
 use crate::format::ParseError;
 use crate::labelling::Stated;
 
-/// Times that a marking is passed to a member, on average. Real documents have a few distinct markings.
+/// Maximum average number of propagations per reference. Real documents have few distinct markings.
 const PASSES_MAX: usize = 64;
 
 /// Types that describe the attacker. They are meant to be shared, and identify no victim or source.
@@ -21,25 +22,23 @@ const THREAT_TYPES: [&str; 9] = [
     "attack-pattern", "campaign", "course-of-action", "indicator", "intrusion-set", "malware", "threat-actor", "tool", "vulnerability",
 ];
 
-/// One version of an object.
 pub(super) struct Node<'n> {
     pub(super) type_name: &'n str,
     pub(super) stated: Rc<Stated>,
     pub(super) has_own_label: bool,
     pub(super) is_personal: bool,
     pub(super) is_foreign: bool,
-    /// A restriction that it has for any reason, which may be one of the objects that it depends on.
+    /// An externally imposed restriction, which may come from an object that this one depends on.
     pub(super) imposed: Option<Tlp>,
 }
 
-/// What follows for an object.
 #[derive(Clone, Default)]
 pub(super) struct Outcome {
     /// The markings of its containers.
     pub(super) inherited: Option<Rc<Stated>>,
     /// The restriction of the objects that name it.
     pub(super) floor: Option<Tlp>,
-    /// All in all, with the objects that it depends on.
+    /// The overall restriction, including those of the objects that it depends on.
     pub(super) restriction: Option<Tlp>,
 }
 
@@ -64,13 +63,12 @@ struct Edge {
     to: usize,
     relation: Relation,
     restriction: Option<Tlp>,
-    /// While it is not restricted, it shows that its target is known more widely.
+    /// Whether this edge, while unrestricted, shows that its target may be shared more widely.
     vouches: bool,
-    /// It is in somebody else's object, and never keeps its target open.
+    /// Whether the edge is from another owner's object. Such an edge never keeps its target unrestricted.
     is_foreign: bool,
 }
 
-/// Objects and their references, by position.
 pub(super) struct Graph {
     vertices: Vec<Vertex>,
     edges: Vec<Edge>,
@@ -83,7 +81,7 @@ impl Graph {
         Self { vertices: vec![Vertex::default(); count], edges: Vec::new(), replaced: Vec::new() }
     }
 
-    /// Adds a version to the vertex `at`; `of_id` is another one if the version is replaced.
+    /// Adds a version to the vertex `at`. `of_id` is the vertex of the current versions, and differs for a replaced one.
     pub(super) fn add<'l, 'a: 'l>(
         &mut self,
         at: usize,
@@ -120,7 +118,7 @@ impl Graph {
     pub(super) fn solve(mut self, intern: Intern<'_>) -> Result<Vec<Outcome>, ParseError> {
         self.connect();
         let mut spread = Spread::run(&self);
-        // An imposed restriction that references do not explain is the object's own, and reaches what the object names.
+        // Treat an imposed restriction that references do not explain as the object's own, and propagate it.
         let mut is_changed = false;
         for (vertex, state) in self.vertices.iter_mut().zip(&spread) {
             if vertex.imposed > state.any {
@@ -135,7 +133,7 @@ impl Graph {
         Ok(spread.into_iter().zip(self.inherited(intern)?).map(outcome).collect())
     }
 
-    /// A replaced version still restricts what it named, unless a current one names that too.
+    /// Finalises the edges. A replaced version still restricts its targets, unless a current version also refers to them.
     fn connect(&mut self) {
         if !self.replaced.is_empty() {
             let current: HashSet<_> = self.edges.iter().map(|edge| (edge.from, edge.to)).collect();
@@ -167,7 +165,7 @@ impl Graph {
             for (_, edge) in self.outgoing(from).filter(|(_, edge)| edge.relation == Relation::Member) {
                 passes += 1;
                 let Some((target, flag)) = all.get_mut(edge.to).zip(is_queued.get_mut(edge.to)) else { continue };
-                // Whose identifier a container holds says nothing about its members.
+                // Members do not inherit the container's identifier role.
                 let both = Stated { role: target.role, ..target.and(&source) };
                 if both != **target {
                     *target = intern(&both)?;
@@ -188,7 +186,7 @@ impl Graph {
         Ok(self.vertices.iter().zip(all).zip(authors).map(outcome).collect())
     }
 
-    /// For each organisation that wrote a labelled report, the marking of the widest one: a report is not shared without its author.
+    /// Gives each authoring organisation the marking of its least restricted labelled report, so that they are shared together.
     fn authors(&self, stated: &[Rc<Stated>]) -> Vec<Option<Rc<Stated>>> {
         let mut authors: Vec<Option<Rc<Stated>>> = vec![None; stated.len()];
         let rank =
@@ -207,7 +205,7 @@ impl Graph {
     }
 }
 
-/// The colour by which an object's own text keeps it from the community.
+/// The TLP restriction implied by an object's own labels, if it is AMBER or stricter.
 fn restriction(stated: &Stated) -> Option<Tlp> {
     let implied = [stated.held.map(|_| Tlp::Red), stated.groups.as_ref().map(|_| Tlp::AmberStrict)];
     implied.into_iter().chain([stated.tlp, stated.floor]).flatten().max().filter(|tlp| *tlp >= Tlp::Amber)
@@ -215,22 +213,22 @@ fn restriction(stated: &Stated) -> Option<Tlp> {
 
 type Intern<'i> = &'i mut dyn FnMut(&Stated) -> Result<Rc<Stated>, ParseError>;
 
-/// How far a vertex is restricted, and what still names it openly.
+/// The restriction of a vertex so far, and counts of its unrestricted incoming edges.
 #[derive(Clone, Default)]
 struct State {
     /// Whether it is restricted by its own text or by the objects that name it.
     is_direct: bool,
-    /// The colour of the latter.
+    /// The TLP imposed by the objects that refer to it.
     floor: Option<Tlp>,
-    /// The strictest colour, which may be that of an object that it depends on.
+    /// The strictest TLP, including those of the objects that it depends on.
     any: Option<Tlp>,
     is_named_by_restricted: bool,
-    /// Edges to it that are not restricted: those that vouch, and all that are not a container's.
+    /// Unrestricted incoming edges with `vouches` set. `namers` counts those that are not from a container.
     vouchers: usize,
     namers: usize,
 }
 
-/// Restricts vertices colour by colour, the strictest first, so that each gets its final colour at once.
+/// Propagates restrictions one TLP level at a time, strictest first, so that a vertex's first level is final.
 struct Spread<'g> {
     graph: &'g Graph,
     tlp: Tlp,
@@ -279,7 +277,7 @@ impl<'g> Spread<'g> {
         graph.outgoing(at).for_each(|(number, edge)| self.close(number, edge, is_direct));
     }
 
-    /// Takes in that an edge is restricted: directly, or only because its object depends on a restricted one.
+    /// Marks an edge as restricted: directly, or only because its source depends on a restricted object.
     fn close(&mut self, number: usize, edge: &Edge, is_direct: bool) {
         let Some((target, vertex)) = self.states.get_mut(edge.to).zip(self.graph.vertices.get(edge.to)) else { return };
         let is_member = edge.relation == Relation::Member;
@@ -287,7 +285,7 @@ impl<'g> Spread<'g> {
             target.vouchers -= usize::from(edge.vouches);
             target.namers -= usize::from(!is_member && !edge.is_foreign);
         }
-        // The secret of a sighting is who saw an indicator, and not the indicator.
+        // A restricted sighting protects who saw the indicator, not the indicator itself.
         target.is_named_by_restricted |= is_direct && !(vertex.is_threat && edge.relation == Relation::Sighted);
         let is_restricted = (is_member && is_direct)
             || (target.is_named_by_restricted && target.vouchers == 0)

@@ -1,5 +1,4 @@
-//! What a hub does to a submitted STIX file: it checks each object, settles identity and version, and writes the operator's label or a
-//! reviewer's answer into it.
+//! Prepares a submitted STIX file: validates objects, assigns UUID and version, and applies labels and review decisions.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +25,7 @@ pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<Normalised, In
     let mut normalised = Normalised { document: Vec::with_capacity(file.len() + 128), lacks_timestamp: false };
     let mut lines = Lines::of(file);
     each_document(file, |document| {
-        // A submitted header may be anybody's: only what restricts is kept of it.
+        // A submitted header is untrusted, so keep only the parts that restrict.
         let mut header = Header { answers: BTreeMap::new(), ..document.header(secret) };
         header.other.retain(|(key, _)| key == skipped::MEMBER);
         normalised.lacks_timestamp |= header.version.is_none();
@@ -38,11 +37,11 @@ pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<Normalised, In
     if normalised.document.is_empty() { Err(IntakeError::new("the file is empty", HINT)) } else { Ok(normalised) }
 }
 
-/// Normalises a bundle with a new UUID whose objects have all passed [`validate`](super::validate()), without parsing it. `version`
-/// numbers it by the digest that its summary would have.
+/// Normalises a bundle with a new UUID without parsing it. All its objects must have passed [`validate`](super::validate()).
+/// `version` maps the summary's digest to a version number.
 ///
 /// # Errors
-/// That of `version`.
+/// Any error from `version`.
 pub fn normalise_validated<E>(
     uuid: ObjectUuid,
     bundle: &str,
@@ -127,13 +126,13 @@ pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<Correcte
     Ok(Corrected { native, at_the_source })
 }
 
-/// The survey that decides which objects take a label. A missing definition may be a stored statement, and holds its users otherwise.
+/// Analyses which objects need a label. Ignores missing definitions, which are either stored or hold their users later.
 fn survey<'a>(document: &Document<'_, 'a>, header: &Header) -> Result<Survey<'a>, ParseError> {
     let outside = Outside { answers: header.answers.clone(), ignores_missing: true, ..Outside::of_header(document) };
     Survey::of(document, &outside, &[])
 }
 
-/// The content with a label on every object that takes it, which the header then lists; `None` if none does.
+/// Labels every eligible object and lists it in `header`. Returns the new content, or `None` if nothing changed.
 fn labelled(document: &Document<'_, '_>, survey: &Survey<'_>, label: Tlp, header: &mut Header) -> Option<String> {
     let is_2_1 = |object: &Value<'_>| {
         text(object, "spec_version").as_deref() == Some("2.1")
@@ -141,7 +140,7 @@ fn labelled(document: &Document<'_, '_>, survey: &Survey<'_>, label: Tlp, header
     };
     let is_2_1 = document.objects().any(|object| is_2_1(&object));
     let id = id_of_colour(label, is_2_1);
-    // The definitions of TLP are fixed, so STIX 2.0 and documents that are not bundles can do without.
+    // TLP definitions are well known, so they can be omitted in STIX 2.0 and outside bundles.
     let missing = definition_of(id).filter(|_| is_2_1 && !survey.by_id.contains_key(id));
     let mut is_changed = false;
     let edit = |at, object: &Value<'_>| {
@@ -155,12 +154,12 @@ fn labelled(document: &Document<'_, '_>, survey: &Survey<'_>, label: Tlp, header
     is_changed.then_some(content)
 }
 
-/// The weakest label that an object can be given; `None` if it has one, or follows the objects that use it.
+/// The least restrictive label that an object may get; `None` if it is already labelled or is a definition.
 fn floor(facts: &Facts<'_>) -> Option<Tlp> {
     (!facts.is_labelled && !facts.is_definition()).then(|| facts.floor.unwrap_or(Tlp::Clear))
 }
 
-/// An object with a further string in a list.
+/// The object's JSON with `added` appended to the list under `key`.
 fn appended(object: &Value<'_>, key: &str, added: &str) -> String {
     let known = strings(object, key);
     let others = known.iter().map(|known| &**known).filter(|known| *known != added);

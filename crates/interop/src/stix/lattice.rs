@@ -1,11 +1,11 @@
-//! Markings of things that depend on several objects.
+//! Operations that combine the markings of several objects.
 
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
 
-/// As strict as both, also after a default was agreed for the source: that must not lift a stated TLP:AMBER.
+/// The strictest combination of two markings. A source's default label, applied later, cannot relax an explicit TLP:AMBER.
 pub(super) fn strictest(one: &Marking, other: &Marking) -> Marking {
     let both = one.merge(other);
     let is_amber = |marking: &Marking| marking.tlp == Tlp::Amber && !marking.tlp_is_default;
@@ -15,7 +15,7 @@ pub(super) fn strictest(one: &Marking, other: &Marking) -> Marking {
     both
 }
 
-/// A marking with further limits; their PAP does not count.
+/// Adds `limits` to a marking, ignoring their PAP.
 pub(super) fn with(marking: &Marking, limits: Handling) -> Marking {
     Marking::stated(Handling { pap: Pap::Clear, ..limits }).map_or_else(|_| marking.clone(), |it| marking.merge(&it))
 }
@@ -25,19 +25,19 @@ pub(super) fn with_fixed_deadline(marking: &Marking) -> Marking {
     with(marking, Handling { destroy_by: Some(UnixSeconds(0)), ..Handling::new(Tlp::Clear) })
 }
 
-/// A marking that adds nothing to another.
+/// The neutral marking, which restricts nothing when merged.
 pub(super) fn unrestricted() -> Marking {
     Marking::stated(Handling { pap: Pap::Clear, ..Handling::new(Tlp::Clear) })
         .unwrap_or_else(|_| Marking::new(Tlp::Clear))
 }
 
-/// The TLP of a marking that keeps its object from the community. The default for unlabelled objects restricts nothing else.
+/// The marking's TLP if it is AMBER or stricter. The default for unlabelled objects does not count.
 pub(super) fn restriction(marking: &Marking) -> Option<Tlp> {
     let tlp = (!marking.tlp_is_default).then_some(marking.tlp);
     tlp.max(marking.groups.as_ref().map(|_| Tlp::AmberStrict)).filter(|tlp| *tlp >= Tlp::Amber)
 }
 
-/// The limits that both have: for what goes to whoever gets either.
+/// The restrictions common to both markings, for data that every recipient of either needs.
 pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
     if one == other {
         return one.clone();

@@ -1,4 +1,4 @@
-//! The references of an object to others, wherever they stand in it.
+//! Finds an object's references to other objects, at any depth.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,30 +10,28 @@ use super::selector::Selector;
 use super::validate::{is_observable, split_id};
 use crate::json::{Step, Value};
 
-/// What a reference says about its target.
+/// The role of a reference's target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Relation {
-    /// It is part of a report, grouping, case, observation or observable.
+    /// The target is part of a report, grouping, case, observation or observable.
     Member,
-    /// It wrote or changed the object.
+    /// The target created or modified the object.
     Creator,
-    /// A sighting is of it.
+    /// The target is the subject of a sighting.
     Sighted,
-    /// Anything else.
     Named,
 }
 
-/// One reference.
 pub(super) struct Link<'a> {
     pub(super) target: Cow<'a, str>,
     pub(super) relation: Relation,
-    /// Whether its object is as strict as the target.
+    /// Whether the referring object must be at least as strict as the target.
     pub(super) is_required: bool,
-    /// That of granular markings on it.
+    /// The restriction from granular markings on the reference.
     pub(super) restriction: Option<Tlp>,
 }
 
-/// The references of an object with these granular markings, but for those to definitions.
+/// An object's references, except those to definitions. `parts` are its granular markings.
 pub(super) fn of<'a>(object: &Value<'a>, type_name: &str, parts: &BTreeMap<Selector, Marking>) -> Vec<Link<'a>> {
     let mut links = Vec::new();
     for (key, value) in object.fields().filter(|(key, _)| *key != "id") {
@@ -87,7 +85,7 @@ impl<'a> Walk<'_, 'a> {
 /// The longest id, with every character escaped. Longer texts are not decoded.
 const ID_BYTES_MAX: usize = 2048;
 
-/// Whether an object still makes sense without what a property refers to. Any other reference makes it as strict as its target.
+/// Whether a reference can be omitted from its object. Any other makes the object as strict as its target.
 pub(super) fn is_optional_reference(type_name: &str, key: &str) -> bool {
     let is_custom = key.starts_with("x_") && (key.ends_with("_ref") || key.ends_with("_refs"));
     let is_about_its_targets = || {

@@ -22,14 +22,14 @@ const OPENCTI_EXTENSION: &str = "extension-definition--ea279b3e-5c71-4632-ac08-8
 const OPENCTI_LABEL: &str = "x_opencti_definition";
 const OPENCTI_PLACEHOLDER: &str = "custom";
 
-/// What the marking definitions of a set of objects state, by id.
+/// The parsed marking definitions of a set of objects, by id.
 #[derive(Default)]
 pub(super) struct Definitions {
     known: BTreeMap<String, Stated>,
-    /// What reviewers said about definitions that are missing or cannot be read.
+    /// The TLP that reviewers assigned to missing or unreadable definitions.
     answers: BTreeMap<String, Tlp>,
     ignores_missing: bool,
-    /// Those that are referred to, and that nobody has answered for.
+    /// Referenced definitions that are missing or unreadable, and not yet reviewed.
     unreadable: BTreeSet<String>,
 }
 
@@ -48,12 +48,12 @@ impl Definitions {
             Some(answer) => (stated.held, stated.tlp) = (None, stated.tlp.max(Some(*answer))),
             None => warnings.append(&mut own_warnings),
         }
-        // One id with two meanings has both.
+        // If an id is defined twice, both definitions apply.
         let known = self.known.entry(id.into_owned()).or_default();
         *known = known.and(&stated);
     }
 
-    /// What a reference to a definition states. One that is nowhere could say anything.
+    /// Resolves a marking reference. A missing definition could mean anything, so it holds the object for review.
     pub(super) fn resolve(&mut self, id: &str, warnings: &mut Vec<Warning>) -> Stated {
         let stated = self.known.get(id).cloned().unwrap_or_else(|| {
             let answered = || self.answers.get(id).map(|tlp| Stated { tlp: Some(*tlp), ..Stated::default() });
@@ -77,17 +77,17 @@ impl Definitions {
     }
 }
 
-/// No answer releases classified content.
+/// Whether a review can resolve the hold. Classified content can never be released.
 fn is_unreadable(stated: &Stated) -> bool {
     stated.held.is_some_and(|reason| reason != HeldReason::Classified) && stated.classifications.is_empty()
 }
 
-/// Everything that a definition says counts, and so does what its id stands for: nobody redefines RED as white.
+/// Combines a definition's content with the meaning of its well-known id, so that TLP:RED cannot be redefined as white.
 fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated {
     let place = format!("marking definition {}", printable(id));
     let mut reading = Reading::new(&place, warnings);
     let meaning = well_known::meaning(id);
-    // The definition has the exact words of its terms.
+    // Skip the built-in terms of use, because the definition has the exact wording.
     meaning.iter().for_each(|stated| reading.add(&Stated { tlp: stated.tlp, pap: stated.pap, ..Stated::default() }));
     let name = text(definition, "name").unwrap_or_default();
     let named = Label::of_text(&name);
@@ -115,7 +115,7 @@ fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated
     reading.finish()
 }
 
-/// `definition`, in the form of its type; says whether it was understood. OpenCTI's streams have the name in its place.
+/// Reads `definition` according to its type, and returns whether it was understood. OpenCTI's streams have only the name.
 fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut Reading<'_>) -> bool {
     let content = match definition.get("definition") {
         Some(content) => {
@@ -134,9 +134,9 @@ fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut Re
     true
 }
 
-/// A label, or terms of use whose signs of restriction count.
+/// Reads a statement as a label, or as terms of use that may contain signs of restriction.
 fn read_statement(text: &str, reading: &mut Reading<'_>) {
-    /// A label has fewer words, however it is mistyped.
+    /// Even a mistyped label has fewer words than this.
     const SENTENCE_WORDS_MIN: usize = 4;
     let signs = signs::in_text(text);
     let is_sentence = text.split_whitespace().nth(SENTENCE_WORDS_MIN - 1).is_some();
@@ -155,12 +155,12 @@ fn read_statement(text: &str, reading: &mut Reading<'_>) {
     signs.restrictions().into_iter().chain(held).for_each(|label| reading.label(label, text));
 }
 
-/// Whether an unclear sign may keep its objects from the community. A definition does not know their labels.
+/// Whether an unclear sign needs review. Assumes TLP:GREEN, because the marked objects' labels are not known here.
 fn asks(signs: Signs) -> bool {
     signs.holds(Some(Tlp::Green))
 }
 
-/// Says whether it was understood.
+/// Reads a marking extension, and returns whether it was understood.
 fn read_extension(key: &str, extension: &Value<'_>, reading: &mut Reading<'_>) -> bool {
     match key {
         TLP_2_EXTENSION => text(extension, "tlp_2_0").map(|it| reading.label(Label::of_colour(&it), &it)).is_some(),

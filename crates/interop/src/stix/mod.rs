@@ -1,7 +1,7 @@
 //! STIX 2.1 and 2.0: the format, the labels of objects and of their properties, and MISP events as bundles.
 //!
-//! An object has the markings that `object_marking_refs` names and the TLP tags among its `labels`; a granular marking adds
-//! to them for one property and everything inside it, and never takes away. A bundle is transport and has no marking.
+//! An object's markings come from `object_marking_refs` and the TLP tags in `labels`. A granular marking can only tighten them, for
+//! one property and its contents. A bundle is only a transport container and has no marking.
 
 mod acs;
 mod anonymous;
@@ -58,12 +58,11 @@ pub use crate::stix::well_known::{TlpVersion, is_well_known};
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
 ///
 /// # Errors
-/// Not strict JSON, or none of these.
+/// The input is not strict JSON, or not STIX.
 pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
     read_document(&json::parse(native)?)
 }
 
-/// Whether a document looks like STIX.
 pub(crate) fn is_stix(document: &Value<'_>) -> bool {
     let first = document.as_slice().and_then(<[_]>::first).unwrap_or(document);
     let text = |key: &str| first.get(key).and_then(Value::text).unwrap_or_default();
@@ -105,13 +104,13 @@ fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseE
     let objects: &[Value<'a>] = match &document.kind {
         Kind::Array(members) => members,
         Kind::Object(_) => match document.get("type").and_then(Value::text).as_deref() {
-            // A bundle may lack objects, and then holds none.
+            // `objects` is optional in a bundle.
             Some("bundle") => return Ok(envelope(document).unwrap_or_default()),
             Some(_) => std::slice::from_ref(document),
             None => envelope(document).ok_or(not_stix("an object without `type`"))?,
         },
-        // `parse` keeps every array.
-        Kind::Scalar | Kind::Long(_) => return Err(not_stix("a scalar stands alone")),
+        // `parse` never produces `Kind::Long`.
+        Kind::Scalar | Kind::Long(_) => return Err(not_stix("it is a single value")),
     };
     match objects.iter().all(|object| object.get("type").is_some()) {
         true => Ok(objects),

@@ -1,4 +1,4 @@
-//! What one object itself states about handling: as a whole, for single properties, and in nested or custom ones.
+//! Reads an object's explicit markings: object-level, granular, and those in nested or custom properties.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,14 +62,14 @@ impl ObjectMarkings {
         Self { whole: reading.finish().and(&whole), parts }
     }
 
-    /// Effective marking of what stands at a path: the object's and those of all granular markings on the way.
+    /// The effective marking at `path`: the object's, plus all granular markings along the path.
     pub(super) fn at(&self, path: &[Step]) -> Result<Marking, MarkingError> {
         let on_the_way = (0..=path.len()).filter_map(|depth| self.parts.get(path.get(..depth)?));
         on_the_way.fold(self.whole.clone(), |stated, part| stated.and(part)).marking()
     }
 }
 
-/// What `object_marking_refs` names; `None` if it is no list of ids.
+/// Resolves `object_marking_refs`; `None` if it is not a list of ids.
 fn named_markings(
     object: &Value<'_>,
     definitions: &mut Definitions,
@@ -80,7 +80,7 @@ fn named_markings(
     Some(ids.iter().map(|id| definitions.resolve(id, warnings)).collect())
 }
 
-/// What `granular_markings` states of each selector; `None` if it is not shaped as such, or beyond its limit.
+/// Resolves `granular_markings` per selector; `None` if it is malformed or has too many selectors.
 fn granular_markings(
     object: &Value<'_>,
     definitions: &mut Definitions,
@@ -104,10 +104,9 @@ fn granular_markings(
     Some(selected)
 }
 
-/// Selectors of one object. Each is looked up among all its properties, so that their number must not grow with them.
+/// Maximum number of selectors per object. Each lookup scans the properties, so the cost could otherwise be quadratic.
 pub(super) const SELECTORS_MAX: usize = 1024;
 
-/// The members of a list of texts.
 fn texts(list: &Value<'_>) -> Option<Vec<String>> {
     list.is_array().then(|| list.members().map(|member| Some(member.text()?.into_owned())).collect())?
 }
@@ -115,12 +114,12 @@ fn texts(list: &Value<'_>) -> Option<Vec<String>> {
 /// Properties in which OpenCTI limits an object to some organisations or users, with or without the prefix `x_opencti_`.
 const ACCESS_LISTS: [&str; 3] = ["granted_refs", "authorized_members", "restricted_members"];
 
-/// Reads markings where STIX has none: in the observables of STIX 2.0, in extensions and in custom properties. They only restrict.
+/// Reads markings in non-standard places: STIX 2.0 observables, extensions and custom properties. They can only restrict.
 struct Nested<'n> {
     definitions: &'n mut Definitions,
     warnings: &'n mut Vec<Warning>,
     name: &'n str,
-    /// By what they restrict: the object, or one of its attached files.
+    /// Keyed by scope: the whole object, or one of its attached files.
     found: BTreeMap<Selector, Stated>,
 }
 
@@ -156,7 +155,7 @@ impl Nested<'_> {
         }
     }
 
-    /// Every id of a marking definition in a value.
+    /// Applies every marking definition whose id occurs in `value`.
     fn markings(&mut self, value: &Value<'_>, scope: &[Step]) {
         if let Some(id) = value.text().filter(|text| text.starts_with("marking-definition--")) {
             let stated = self.definitions.resolve(&id, self.warnings);
@@ -176,7 +175,7 @@ fn is_filled(list: &Value<'_>) -> bool {
     if list.is_array() { list.members().next().is_some() } else { !matches!(list.raw, "null" | "\"\"") }
 }
 
-/// The limits of a marking, without what would label an object that has no label.
+/// Keeps only the restricting effect of labels, so that an unlabelled object stays unlabelled.
 pub(super) fn restricting(stated: &Stated) -> Stated {
     let pap = stated.pap.filter(|pap| *pap >= Pap::Amber);
     Stated { tlp: None, floor: stated.floor.max(stated.tlp), pap, ..stated.clone() }

@@ -2,36 +2,34 @@
 
 use thiserror::Error;
 
-/// Parentheses within each other.
 const DEPTH_MAX: usize = 32;
-/// Length of a pattern: about 12,000 comparisons of SHA-256 hashes.
+/// Maximum length of a pattern: about 12,000 comparisons of SHA-256 hashes.
 const BYTES_MAX: usize = 1 << 20;
-/// Values that one pattern compares with. Each becomes a unit, which takes a hundred times the room of a short value.
+/// Maximum number of values in a pattern. Each becomes a unit, which is a hundred times the size of a short value.
 const VALUES_MAX: usize = 1 << 14;
 
 /// A limit on the size of one pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum PatternLimit {
-    /// Its length.
+    /// The length in bytes.
     #[error("more than {BYTES_MAX} bytes")]
     Bytes,
-    /// Parentheses within each other.
+    /// The nesting depth of parentheses.
     #[error("more than {DEPTH_MAX} levels of parentheses")]
     Depth,
-    /// The values that it compares with.
+    /// The number of values.
     #[error("more than {VALUES_MAX} values")]
     Values,
 }
 
-/// Why a pattern is not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// The position of the first character that cannot stand there, from 1.
+    /// The 1-based position of the first unexpected character.
     Syntax(usize),
     TooLarge(PatternLimit),
 }
 
-/// A comparison that holds for one value.
+/// An equality comparison of one property with one value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Comparison {
     /// The type of the observable.
@@ -42,16 +40,15 @@ pub(super) struct Comparison {
     pub(super) value: String,
 }
 
-/// What a pattern looks for.
+/// The comparisons and logical structure of a parsed pattern.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Pattern {
-    /// Comparisons by `=`, `IN` and `ISSUBSET`, but for those that only name the type of a referenced object.
+    /// Comparisons by `=`, `IN` and `ISSUBSET`, except those that only test the type of a referenced object.
     pub(super) comparisons: Vec<Comparison>,
     /// It has other comparisons, or qualifiers.
     pub(super) has_other_terms: bool,
-    /// Several of its terms have to hold together.
+    /// Several terms must match together.
     pub(super) is_conjunction: bool,
-    /// It has alternatives.
     pub(super) is_disjunction: bool,
 }
 
@@ -146,7 +143,7 @@ impl<'t> Parser<'t> {
             return Some(false);
         } else {
             self.pattern.is_disjunction |= values.len() > 1;
-            // A long path stands once in the text, and here once for each value.
+            // Truncate the path, which occurs once in the text but is copied for each value.
             let short = |text: &str| text.chars().take(PATH_CHARS_MAX).collect::<String>();
             let comparison = |value| Comparison { type_name: short(type_name), property: short(&property), value };
             self.pattern.comparisons.extend(values.into_iter().map(comparison));
@@ -217,7 +214,7 @@ impl<'t> Parser<'t> {
         Some(text)
     }
 
-    /// The characters of one class that stand here, if any.
+    /// Consumes a non-empty run of characters that match `is_member`.
     fn run(&mut self, is_member: impl Fn(char) -> bool) -> Option<&'t str> {
         let (run, rest) = self.rest.split_at(self.rest.find(|c| !is_member(c)).unwrap_or(self.rest.len()));
         self.rest = rest;

@@ -1,6 +1,6 @@
-//! Whatever names an object of its document is as strict as that object, so that no view holds a hidden id.
+//! Makes every unit at least as strict as the objects that it refers to, so that no view reveals a hidden id.
 //!
-//! It works on units, and runs again after the detectors: they restrict objects, too.
+//! This runs again after the detectors, because they also restrict objects.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -18,10 +18,10 @@ use crate::fields::text;
 use crate::format::ParseError;
 use crate::json::{is_derived, keys};
 
-/// Times that a restriction is passed along a reference, on average. Real documents have a few distinct markings.
+/// Maximum average number of propagations per reference. Real documents have few distinct markings.
 const PASSES_MAX: usize = 64;
 
-/// The end of an id: the last letters of its type, and its UUID. In prose nothing shows where the type begins.
+/// The last three letters of an id's type, and its UUID. In free text, the start of the type cannot be determined.
 pub(super) type Id = ([u8; 3], ObjectUuid);
 
 /// Restricts each unit by the objects that it names, each part of an object by that object, and each translation by what it translates.
@@ -33,7 +33,7 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
     if distinct.len() <= 1 {
         return Ok(());
     }
-    // The nodes are the units, and behind them one for each id.
+    // The graph has one node per unit, followed by one node per id.
     let mut markings = Vec::with_capacity(units.len());
     let mut edges = Vec::new();
     let mut versions = HashMap::<Id, Vec<_>>::new();
@@ -54,7 +54,7 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
     }
     let mut ids = HashMap::new();
     for (id, versions) in versions {
-        // Which earlier versions restrict the newest is settled in its marking.
+        // The newest version's marking already includes any restrictions from earlier versions.
         let latest = versions.iter().filter_map(|(modified, _)| *modified).max();
         let newest = versions.iter().filter(|(modified, _)| modified.is_none() || *modified == latest);
         edges.extend(newest.map(|(_, number)| (*number, markings.len())));
@@ -81,7 +81,7 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
 struct Translations {
     /// The units of translations, by the object and the property that they translate.
     of: HashMap<(Id, String), Vec<usize>>,
-    /// Units that hold a property apart from its object.
+    /// Units that hold a single property separately from its object.
     parts: Vec<((Id, String), usize)>,
 }
 
@@ -110,7 +110,7 @@ impl Translations {
     }
 }
 
-/// Passes markings along sorted edges until nothing changes, and says whether anything did.
+/// Propagates markings along sorted edges to a fixed point. Returns whether anything changed.
 fn spread(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, ParseError> {
     let mut queue = VecDeque::from_iter(0..markings.len());
     let mut is_queued = vec![true; markings.len()];

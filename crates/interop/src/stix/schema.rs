@@ -1,7 +1,7 @@
 //! The roles of STIX's properties (`protocol-spec/06-policy.md`, section 11).
 //!
-//! Custom properties and extensions have none: those that [`custom`](super::custom) lets travel go with their object, unless an
-//! obligation changes it.
+//! Custom properties and extensions have no role. Those that [`custom`](super::custom) allows are shared with their object, unless
+//! an obligation changes it.
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
@@ -11,7 +11,6 @@ use super::validate::is_observable;
 use super::values::PATTERN;
 use crate::json::{is_derived, keys};
 
-/// The schema of STIX documents.
 pub(super) struct StixSchema;
 
 impl Schema for StixSchema {
@@ -50,7 +49,7 @@ impl Schema for StixSchema {
         match (unit.kind, unit.type_name.as_str()) {
             (UnitKind::Attribute, _) => UnitRole::Indicator,
             (UnitKind::Container | UnitKind::Tag, _) => UnitRole::Derived,
-            // A creator's name stands in the objects that it creates, whatever the marking of its identity.
+            // A creator's name appears in the objects that it creates, regardless of its identity's marking.
             (UnitKind::Other, REFERENCE | "marking-definition" | "extension-definition" | "identity") => {
                 UnitRole::Derived
             }
@@ -109,7 +108,7 @@ pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> Fie
         "name" | "aliases" if is_observable(type_name) => FieldRoles::PLAIN | FieldRoles::DESCRIPTION,
         "name" | "aliases" => match type_name {
             "report" | "grouping" | "incident" | "indicator" | "observed-data" => prose,
-            // Catalogues that everybody has.
+            // These names come from public catalogues.
             "attack-pattern" | "course-of-action" | "vulnerability" | "location" => FieldRoles::PLAIN,
             _ => FieldRoles::PLAIN | FieldRoles::NAME | FieldRoles::DESCRIPTION,
         },

@@ -2,13 +2,11 @@
 
 use crate::json::{self, Kind, Value};
 
-/// The way from an object to one of its properties. Empty is the object itself.
+/// The path from an object to one of its properties. An empty path selects the object itself.
 pub(super) type Selector = Vec<Step>;
 
-/// One step of the way.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Step {
-    /// A property by its name.
     Key(String),
     /// A member of a list, from 0.
     Index(usize),
@@ -42,7 +40,6 @@ pub(super) fn text(selector: &[Step]) -> String {
     selector.iter().map(step).collect::<Vec<_>>().join(".")
 }
 
-/// Whether something stands there.
 pub(super) fn points_into(object: &Value<'_>, selector: &[Step]) -> bool {
     selector.iter().try_fold(object, follow).is_some()
 }

@@ -1,4 +1,4 @@
-//! The objects of a view, each valid STIX by itself whatever was redacted.
+//! Rebuilds the objects of a view so that each is valid STIX, even after redaction.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -18,19 +18,18 @@ use crate::json::{self, DocumentBuilder, Value, is_derived, keys, quoted};
 use crate::labelling::narrowest_tlp;
 use crate::signs::FIELD;
 
-/// Stands in for a required text.
 const WITHHELD: &str = "(withheld)";
 
-/// Whether objects that state no TLP get the one that applies to them.
+/// Whether the default TLP is written into objects that state none.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Defaults {
     /// For the hub's own staff, who get the document as it was published.
     Implied,
-    /// For other systems, which know no defaults.
+    /// For other systems, which do not know the hub's default.
     Written,
 }
 
-/// Visits each valid object with the strictest marking of what it shows, and returns what had to be left out.
+/// Visits each valid object with the strictest marking of its disclosed parts. Returns losses for the invalid ones.
 pub(crate) fn each_object(
     view: &VerifiedView,
     defaults: Defaults,
@@ -45,7 +44,7 @@ pub(crate) fn each_object(
         let repaired = repaired.as_ref().map(|text| json::parse(text.as_bytes())).transpose();
         let object = repaired.map_err(RebuildError::Value)?.unwrap_or(object);
         match (validate(&object), text(&object, "type")) {
-            // Earlier releases took patterns of any size. They pass unparsed.
+            // Earlier releases accepted patterns of any size, so pass them through unparsed.
             (Ok(()) | Err(Invalid::PatternTooLarge(_)), _) => visit(&object, member.marking),
             (Err(_), Some(type_name)) => *invalid.entry(crate::labelling::printable(&type_name)).or_default() += 1,
             // A creator who must not be named leaves no trace.
@@ -57,7 +56,7 @@ pub(crate) fn each_object(
     Ok(invalid.into_iter().map(loss).collect())
 }
 
-/// The document of a view: a complete copy exactly as it was published.
+/// Rebuilds the document of a view. A complete copy is identical to what was published.
 pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     let mut objects = String::new();
     let mut count = 0;
@@ -108,8 +107,8 @@ fn header(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     header.finish().ok_or(RebuildError::Conflict)
 }
 
-/// The strictest marking of each object, but for its optional references: their targets have labels of their own. Nor does it
-/// count that an unknown property stays at this hub: whoever sees that gets the object as its producer marked it.
+/// The strictest marking of each object. Ignores optional references, whose targets have their own labels, and the restriction that
+/// keeps unknown properties at this hub, so that local readers see the producer's marking.
 fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
     let mut markings = HashMap::<PathStep, Marking>::new();
     for unit in view.units().iter().filter(|unit| unit.type_name != REFERENCE) {
@@ -124,7 +123,7 @@ fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
     markings
 }
 
-/// The text of an object that needs placeholders, other selectors or a stricter label; `None` if it needs nothing.
+/// Adds placeholders, fixes selectors and tightens the label as needed. `None` if the object is unchanged.
 fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: Defaults) -> Option<String> {
     let type_name = text(object, "type")?;
     let mut changes = Vec::new();
@@ -162,14 +161,13 @@ fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: Defaul
     Some(edited.finish())
 }
 
-/// The definitions that the granular markings of an object name.
 fn granular_definitions(object: &Value<'_>) -> Vec<String> {
     let entries = object.get("granular_markings").into_iter().flat_map(Value::members);
     entries.filter_map(|entry| text(&entry, "marking_ref").map(Into::into)).collect()
 }
 
-/// An entry of `granular_markings` with its definition, for what is left of its object. Lists may have lost members or their order, so
-/// it marks the whole list in place of a member.
+/// Adjusts a granular marking to a redacted object, returning its definition id and new JSON. List indices may have changed, so a
+/// selector for a list member is widened to the whole list.
 fn reselected(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, String)> {
     let selectors = strings(entry, "selectors").into_iter().filter_map(|text| selector::parse(&text));
     let kept = selectors.filter_map(|mut steps| {
@@ -182,7 +180,7 @@ fn reselected(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, 
     (!kept.is_empty()).then(|| (text(entry, "marking_ref").map(Into::into), edited.finish()))
 }
 
-/// `object_marking_refs` with the TLP that applies, if the object's own markings say less.
+/// New `object_marking_refs` with the effective TLP, if the object's own markings are less strict.
 fn relabelled(object: &Value<'_>, type_name: &str, marking: &Marking, granular: &[String]) -> Option<String> {
     let tlp = narrowest_tlp(marking, &super::SAYABLE);
     let mut ids = strings(object, "object_marking_refs");

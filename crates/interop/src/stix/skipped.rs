@@ -1,4 +1,4 @@
-//! Invalid objects beside valid ones. They move from the document into its header, where they are not published and still restrict others.
+//! Moves invalid objects from a document into its header, where they are not published but still restrict other objects.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ use crate::json::{self, Kind, Value, quoted};
 use crate::labelling::printable;
 use crate::signs::{self, Signs};
 
-/// The member of the header that lists them, each as its `cause` and the `object`.
+/// The header key that lists skipped objects, each with its `cause` and `object`.
 pub(super) const MEMBER: &str = "skipped";
-/// Invalid objects that are named one by one.
+/// Maximum number of invalid objects reported individually.
 const LISTED_MAX: usize = 20;
-/// Invalid objects in one document. A file with more is not a few mistakes away from valid STIX.
+/// Maximum number of invalid objects in a document. A file with more is rejected.
 const SKIPPED_MAX: usize = 10_000;
 
-/// Finds the lines of values that follow each other in a file.
+/// Computes line numbers for values visited in file order.
 pub(super) struct Lines<'f> {
     file: &'f [u8],
     offset: usize,
@@ -35,7 +35,6 @@ impl<'f> Lines<'f> {
         Self { file, offset: 0, line: 1 }
     }
 
-    /// The offset and the line of the next value.
     fn locate(&mut self, value: &Value<'_>) -> (usize, usize) {
         let offset = json::offset_in(self.file, value.raw);
         self.line += self.file.get(self.offset..offset).unwrap_or_default().iter().filter(|c| **c == b'\n').count();
@@ -44,7 +43,7 @@ impl<'f> Lines<'f> {
     }
 }
 
-/// The offset of an object that refuses its file, and why.
+/// The offset of an object that causes its file to be rejected, and the reason.
 type Refusal = (usize, String);
 
 /// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid. An object whose only fault is
@@ -65,7 +64,7 @@ pub(super) fn set_aside(
             edits.insert(at, repaired);
             Ok::<_, Invalid>(0)
         });
-        // Parsing would find it too, after far more work.
+        // Check the limit early, because parsing would detect it only after far more work.
         values += checked.as_ref().copied().unwrap_or_default();
         if values > VALUES_MAX {
             return Err((lines.locate(&object).0, TOO_MANY_VALUES.to_string()));
@@ -80,7 +79,7 @@ pub(super) fn set_aside(
         if faults.len() == SKIPPED_MAX {
             return Err((offset, format!("{cause}; more than {SKIPPED_MAX} objects are invalid")));
         }
-        // A list in the place of an object may hold objects whose markings nobody would read.
+        // Reject a nested list, because the markings of objects inside it would never be read.
         if !matches!(object.kind, Kind::Object(_) | Kind::Scalar) {
             return Err((offset, cause));
         }
@@ -118,8 +117,8 @@ fn with_utc_times(object: &Value<'_>) -> Option<String> {
         .filter(|text| json::parse_large(text.as_bytes()).is_ok_and(|object| validate(&object).is_ok()))
 }
 
-/// The first invalid object that is a marking definition, a victim, or stricter than some valid object. The detectors would not find
-/// its values in the others. The outer `None` is a document that cannot be read.
+/// The first skipped object that is a marking definition, a victim, or stricter than a valid object. Skipping it would stop the
+/// detectors from finding its values elsewhere. The outer `None` means that the document is unreadable.
 fn first_restricting(header: &Header, valid: &str) -> Option<Option<usize>> {
     let mut native = Vec::new();
     header.write(&mut native, valid);
@@ -139,23 +138,22 @@ fn first_restricting(header: &Header, valid: &str) -> Option<Option<usize>> {
     Some(survey.outside().iter().zip(&outside.objects).position(could_restrict))
 }
 
-/// The signs in all texts of a value. The pass that reads them in published objects does not see a skipped one.
+/// The signs of restriction in all strings of a value. The regular scan does not see skipped objects.
 fn signs_in(key: &str, value: &Value<'_>) -> Signs {
     let own = value.text().map(|text| signs::in_field(key, &text)).unwrap_or_default();
     let members = value.members().map(|member| signs_in(key, &member));
     value.fields().map(|(key, value)| signs_in(key, value)).chain(members).fold(own, Signs::and)
 }
 
-/// The invalid objects in the header of a document.
 pub(super) fn objects<'v, 'a>(document: &Document<'v, 'a>) -> impl Iterator<Item = Value<'a>> + use<'v, 'a> {
     document.header_member(MEMBER).into_iter().flat_map(Value::members).filter_map(|entry| entry.get("object").cloned())
 }
 
-/// Names them to the publisher.
+/// Warnings that tell the publisher which objects were skipped.
 pub(super) fn warnings(document: &Document<'_, '_>) -> Vec<Warning> {
     let mut entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
     let causes = entries.by_ref().take(LISTED_MAX).filter_map(|entry| text(&entry, "cause"));
-    // The header may have been submitted with the document.
+    // Sanitise the text, because the header may have been submitted with the document.
     let shown = causes.map(|cause| cause.chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect());
     let mut warnings: Vec<_> = shown.map(Warning::InvalidObject).collect();
     warnings.extend(Some(entries.count()).filter(|more| *more > 0).map(Warning::MoreInvalidObjects));
@@ -165,7 +163,6 @@ pub(super) fn warnings(document: &Document<'_, '_>) -> Vec<Warning> {
 const CAUSE_CHARS_MAX: usize = 400;
 
 impl<'a> Outside<'a> {
-    /// What the header of a document holds.
     pub(super) fn of_header(document: &Document<'_, 'a>) -> Self {
         let object = |value| OutsideObject {
             value,

@@ -1,4 +1,4 @@
-//! Objects that count for the markings of a document without being part of it.
+//! Objects that affect a document's markings without being part of it.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use super::document::Document;
 use crate::format::ParseError;
 use crate::json::{self, Value};
 
-/// What a hub has stored that bears on a document.
+/// The stored data that affects a document's markings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
-    /// They restrict the document's objects, and define their markings, as if they were among them.
+    /// Stored objects, which restrict and define markings as if they were in the document.
     pub objects: Vec<StoredObject>,
     /// The TLP that reviewers gave to marking definitions that are missing or cannot be read, by id.
     pub answers: BTreeMap<String, Tlp>,
@@ -20,17 +20,17 @@ pub struct Stored {
 /// One version of a stored STIX object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredObject {
-    /// Its text.
+    /// The object's JSON text.
     pub json: String,
-    /// What it has at least, whatever its text says. Of a default marking only the identifier role counts.
+    /// The minimum marking, regardless of the text. For a default marking, only the identifier role applies.
     pub floor: Option<Marking>,
     /// Whether its TLP is the publisher's label, which a restricted object that names it overrides.
     pub has_publisher_label: bool,
-    /// Whether it belongs to somebody else than the document. It then only restricts.
+    /// Whether its owner differs from the document's, in which case it can only restrict.
     pub is_foreign: bool,
 }
 
-/// The answers about marking definitions that corrections have written into normalised documents.
+/// The review decisions on marking definitions that are recorded in normalised documents.
 pub fn answers_in(native: &[u8]) -> BTreeMap<String, Tlp> {
     let values = json::parse_sequence(native).into_iter().flatten().flatten();
     values.filter_map(|value| Some(Document::of(&value).ok()?.answers())).flatten().collect()
@@ -40,7 +40,7 @@ pub fn answers_in(native: &[u8]) -> BTreeMap<String, Tlp> {
 pub(super) struct Outside<'a> {
     pub(super) objects: Vec<OutsideObject<'a>>,
     pub(super) answers: BTreeMap<String, Tlp>,
-    /// Whether a marking definition that is missing states nothing, for callers that cannot see the stored ones.
+    /// Whether to ignore missing marking definitions, for callers that cannot see the stored ones.
     pub(super) ignores_missing: bool,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct OutsideObject<'a> {
     pub(super) floor: Option<&'a Marking>,
     pub(super) has_publisher_label: bool,
     pub(super) is_foreign: bool,
-    /// It came in the document's bundle, whose marking it has.
+    /// Whether it was skipped from this document, and so has the bundle's marking.
     pub(super) is_skipped: bool,
 }
 

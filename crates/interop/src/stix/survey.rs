@@ -1,4 +1,4 @@
-//! The marking of each object of a document, as far as it follows from labels and from what other objects say about it.
+//! Computes the marking of each object in a document from its labels and from the objects that refer to it.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -27,57 +27,57 @@ use crate::json::Value;
 use crate::labelling::{Stated, printable, without_case_and_spaces};
 use crate::signs;
 
-/// Warnings of one document: every object can raise the same.
+/// Maximum number of warnings per document, since every object can raise the same one.
 const WARNINGS_MAX: usize = 20;
-/// Properties with a granular marking in one document. Each becomes a unit.
+/// Maximum number of properties with a granular marking per document. Each becomes a unit.
 const MARKED_PROPERTIES_MAX: usize = 1 << 18;
-/// Distinct markings, with those that objects have before they inherit.
+/// Maximum number of distinct markings, including intermediate ones before inheritance.
 const MARKINGS_MAX: usize = 2 * OBJECT_MARKINGS_MAX;
 
-/// What is known of one object.
+/// The labels, references and computed marking of one object.
 pub(super) struct Facts<'a> {
     pub(super) id: Cow<'a, str>,
     type_name: Cow<'a, str>,
     pub(super) uuid: ObjectUuid,
-    /// Of the object as a whole.
+    /// The marking of the object as a whole.
     pub(super) marking: Marking,
     /// What granular markings add for single properties.
     pub(super) parts: BTreeMap<Selector, Marking>,
     /// Whether it states a TLP, or a label that cannot be read.
     pub(super) is_labelled: bool,
-    /// Whether that is its producer's label, and not the publisher's. Only then can no other object change it.
+    /// Whether the label is the producer's rather than the publisher's. If so, other objects cannot change it.
     pub(super) has_own_label: bool,
-    /// The weakest label that it can be given, by its texts and by the objects that name it.
+    /// The least restrictive label allowed by its text and by the objects that refer to it.
     pub(super) floor: Option<Tlp>,
-    /// Whether it belongs to somebody else, and so only restricts.
+    /// Whether it has another owner, and so can only restrict.
     is_foreign: bool,
     modified: Option<Timestamp>,
     stated: Rc<Stated>,
-    /// What it has at least, for reasons that are not in its text.
+    /// A minimum marking imposed from outside the object.
     imposed: Option<Marking>,
     /// The restriction that it has, or will have through the objects that it depends on.
     restriction: Option<Tlp>,
     links: Vec<Link<'a>>,
     creator: Option<Cow<'a, str>>,
-    /// Whether it may be about a person, and no label says whose it is.
+    /// Whether it may describe a person, and no label states the identifier role.
     is_personal: bool,
-    /// Whether it names a victim when it is a target.
+    /// Whether it would identify a victim if it were targeted.
     is_identifying: bool,
     placeholder: Option<Placeholder>,
 }
 
-/// The objects of a document in order, and behind them those outside it that count for it.
+/// The analysed objects of a document in order, followed by the outside objects that affect it.
 pub(super) struct Survey<'a> {
     pub(super) objects: Vec<Facts<'a>>,
-    /// How many of them are the document's.
+    /// The number of objects that belong to the document.
     own: usize,
     /// The positions of the versions of each id, ascending.
     pub(super) by_id: HashMap<Cow<'a, str>, Vec<usize>>,
-    /// Ids in `created_by_ref` of the document's objects, each with the widest marking under which it stands there.
+    /// The `created_by_ref` ids in the document, each with the least restrictive marking of any such reference.
     pub(super) creators: BTreeMap<Cow<'a, str>, Marking>,
-    /// Of the bundle: it goes wherever any object goes.
+    /// The least restrictive marking. The bundle gets it, so that it accompanies every object.
     pub(super) widest: Marking,
-    /// Of what belongs to no object.
+    /// The strictest marking, used for data that belongs to no object.
     pub(super) strictest: Marking,
     /// The marking definitions that hold an object of the document for review.
     pub(super) unreadable: BTreeSet<String>,
@@ -89,27 +89,26 @@ impl Facts<'_> {
         &self.type_name
     }
 
-    /// Whether it only explains the objects that use it.
     pub(super) fn is_definition(&self) -> bool {
         matches!(self.type_name(), "marking-definition" | "extension-definition")
     }
 
-    /// The marking of everything at a path, and of all on the way to it.
+    /// The strictest marking of the value at `path`, its ancestors and its descendants.
     pub(super) fn covering(&self, path: &[Step]) -> Marking {
         let parts = self.parts.iter().filter(|(part, _)| part.starts_with(path) || path.starts_with(part));
         parts.fold(self.marking.clone(), |all, (_, marking)| strictest(&all, marking))
     }
 
-    /// Whether it is a definition without a label, which goes wherever its users go.
+    /// Whether it is an unlabelled definition, which is shared wherever the objects that use it are.
     fn follows_users(&self) -> bool {
         self.is_definition() && !self.is_labelled
     }
 }
 
-/// What objects say about others.
+/// Facts collected from the references between objects.
 #[derive(Default)]
 struct Mentions<'a> {
-    /// Definitions, each with the position of a user, and the limits of the properties that it marks there.
+    /// Each use of a definition: its id, the using object's position, and the limits of the properties that it marks.
     used: Vec<(Cow<'a, str>, usize, Option<Marking>)>,
     targets: HashSet<Cow<'a, str>>,
     senders: HashSet<Cow<'a, str>>,
@@ -117,7 +116,6 @@ struct Mentions<'a> {
     campaigns: HashSet<Cow<'a, str>>,
 }
 
-/// Reads objects one by one.
 struct Reader<'a> {
     definitions: Definitions,
     markings: Markings,
@@ -127,7 +125,7 @@ struct Reader<'a> {
     warnings: Vec<Warning>,
 }
 
-/// Most objects have one of a few markings, and share its memory.
+/// Interns markings, because most objects have one of only a few.
 #[derive(Default)]
 struct Markings(BTreeMap<Rc<Stated>, Marking>);
 
@@ -146,7 +144,7 @@ impl Markings {
 }
 
 impl<'a> Survey<'a> {
-    /// `imposed` has, for the first objects of the document, the markings that they got after it was parsed.
+    /// `imposed` holds the markings that the document's objects received after parsing, in document order.
     pub(super) fn of(
         document: &Document<'_, 'a>,
         outside: &Outside<'a>,
@@ -158,7 +156,7 @@ impl<'a> Survey<'a> {
             definitions.add(&object, &mut warnings);
             warnings.truncate(WARNINGS_MAX);
         }
-        // STIX gives a bundle no marking, and some producers do.
+        // STIX defines no markings for bundles, but some producers add them.
         let around =
             document.bundle().map(|bundle| ObjectMarkings::of(bundle, "bundle", &mut definitions, &mut warnings));
         let around = around.iter().flat_map(|it| it.parts.values().chain([&it.whole]));
@@ -201,7 +199,6 @@ impl<'a> Survey<'a> {
         Ok(survey)
     }
 
-    /// The objects of the document.
     pub(super) fn own(&self) -> &[Facts<'a>] {
         self.objects.get(..self.own).unwrap_or_default()
     }
@@ -210,7 +207,7 @@ impl<'a> Survey<'a> {
         self.objects.get(self.own..).unwrap_or_default()
     }
 
-    /// Whether somebody who gets an object might not get the one with this id. Within a document that is known only after the detectors.
+    /// Whether a recipient of `from` might not receive `id`. Always true within the document, as detectors have yet to run.
     pub(super) fn may_be_hidden(&self, id: &str, from: &Facts<'_>) -> bool {
         let Some(versions) = self.by_id.get(id) else { return false };
         let is_stricter = |target: &Facts<'_>| {
@@ -222,7 +219,7 @@ impl<'a> Survey<'a> {
             || targets.any(is_stricter)
     }
 
-    /// The members and creators in the document that have no label of their own. They inherit there, whatever their stored versions state.
+    /// The document's unlabelled members and creators. They inherit within it, whatever their stored versions state.
     fn heirs(&self) -> HashSet<&str> {
         let links = self.own().iter().flat_map(|facts| &facts.links);
         let links = links.filter(|link| matches!(link.relation, Relation::Member | Relation::Creator));
@@ -245,7 +242,7 @@ impl<'a> Survey<'a> {
         Versions::of(self.objects.len(), groups)
     }
 
-    /// Gives objects without a label of their own what follows from the objects that name them.
+    /// Applies inherited markings to objects without their own label.
     fn inherit(&mut self, versions: &Versions, markings: &mut Markings) -> Result<(), ParseError> {
         let node = |id: &str| self.by_id.get(id)?.first().map(|at| versions.of_id(*at));
         let mut graph = inheritance::Graph::new(self.objects.len());
@@ -284,7 +281,7 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// A default says nothing about an object, and a definition's marking is that of its users.
+    /// Applies imposed markings. Skips unlabelled definitions, and uses only the identifier role of a default marking.
     fn impose(&mut self) {
         for facts in self.objects.iter_mut().filter(|facts| !facts.follows_users()) {
             facts.marking = match &facts.imposed {
@@ -297,7 +294,7 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// An invalid object cannot take the publisher's label, so its lack of one must not hold those that name it.
+    /// A skipped object cannot get the publisher's label, so its missing label must not restrict objects that refer to it.
     fn release_skipped(&mut self, outside: &Outside<'_>) {
         for (facts, object) in self.objects.iter_mut().skip(self.own).zip(&outside.objects) {
             if object.is_skipped && facts.marking.tlp_is_default && restriction(&facts.marking).is_none() {
@@ -316,7 +313,7 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// A definition without a label goes wherever something that uses it goes.
+    /// Gives each unlabelled definition the least restrictive marking of the objects that use it.
     fn mark_definitions(&mut self, mentions: &Mentions<'_>) {
         let content = self.own().iter().filter(|facts| !facts.follows_users());
         let markings: BTreeSet<Marking> = content.map(|facts| facts.marking.clone()).collect();
@@ -355,7 +352,7 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// Stored versions of an id that are looked at for each reference to it.
+/// Maximum number of stored versions compared for each reference.
 const VERSIONS_COMPARED: usize = 8;
 
 impl<'a> Reader<'a> {
@@ -423,8 +420,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Whether an object can be shown without what a selector names. A placeholder stands in for a name or a content, and a list can lose
-/// members.
+/// Whether an object can be shared without the selected part. Names and content get placeholders, and lists can shrink.
 fn is_removable(type_name: &str, selector: &[Step]) -> bool {
     match selector {
         [Step::Key(key)] if key == "name" || key == "content" => true,
@@ -441,7 +437,7 @@ impl<'a> Mentions<'a> {
             self.targets.extend(text(object, "target_ref"));
         }
         let extensions = properties(object.get("extensions")).map(|(key, _)| Cow::Owned(key.to_owned()));
-        // What a definition itself uses follows it only if it has a label of its own.
+        // A definition's own marking references count as uses only if it has its own label.
         if !facts.follows_users() {
             self.used
                 .extend(strings(object, "object_marking_refs").into_iter().chain(extensions).map(|id| (id, at, None)));
@@ -459,10 +455,9 @@ impl<'a> Mentions<'a> {
     }
 }
 
-/// Relationships whose target is a victim.
 const VICTIM_RELATIONS: [&str; 2] = ["targets", "compromises"];
 
-/// The limits of all that an entry of `granular_markings` selects. The entry has them too, because it names what it marks.
+/// The combined limits of everything that a granular marking selects. They also apply to the entry, which names those parts.
 pub(super) fn selected_limits(parts: &BTreeMap<Selector, Marking>, entry: &Value<'_>) -> Marking {
     let mut all: Option<Marking> = None;
     for selector in strings(entry, "selectors").into_iter().filter_map(|text| super::selector::parse(&text)) {
@@ -477,14 +472,12 @@ pub(super) fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
     with(marking, Handling { identifier_role: Some(role), ..Handling::new(Tlp::Clear) })
 }
 
-/// The role that the labels of an object state.
 pub(super) fn stated_role(object: &Value<'_>) -> Option<IdentifierRole> {
     let labels = strings(object, "labels");
     labels.iter().filter_map(|label| IdentifierRole::of_tag(&without_case_and_spaces(label))).max()
 }
 
-/// The strictest TLP that the title or the text of an object clearly states. The publisher's label must not be written beside it; all
-/// other signs are read after parsing.
+/// The strictest TLP clearly stated in an object's text, which the publisher's label must not undercut. Other signs are read later.
 fn colour_in_texts(object: &Value<'_>) -> Option<Tlp> {
     let is_definition = text(object, "type").is_some_and(|name| name.ends_with("-definition"));
     let keys = ["name", "description", "abstract", "content"].into_iter().filter(|_| !is_definition);

@@ -120,7 +120,7 @@ fn signs_in_a_statement_count_and_a_disclaimer_is_terms_of_use() {
     }
 }
 
-/// OpenCTI's connectors write a statement without meaning, and the label beside it.
+/// OpenCTI's connectors write a placeholder statement, with the real label in a custom property.
 #[test]
 fn labels_of_opencti_are_read() {
     let custom = |label: &str| {
@@ -270,14 +270,14 @@ fn a_written_marking_is_read_back_with_the_definitions_that_travel_with_it() {
 #[test]
 fn other_documents_are_refused_with_the_reason() {
     for (text, reason) in
-        [("5", "a scalar stands alone"), ("[{}]", "an object without `type`"), ("{}", "an object without `type`")]
+        [("5", "it is a single value"), ("[{}]", "an object without `type`"), ("{}", "an object without `type`")]
     {
         let error = read_labels(text.as_bytes()).unwrap_err();
         assert_eq!(error, ParseError::NotThisFormat { format: "STIX", reason }, "{text}");
     }
 }
 
-/// Hundreds of statements on hundreds of properties: each of them counts, and none fills the memory.
+/// Hundreds of statements on hundreds of properties all apply, without exhausting memory.
 #[test]
 fn many_statements_are_kept_in_part_and_said_to_be() {
     let ids: Vec<_> = (0..300).map(|number| format!("marking-definition--{number}")).collect();

@@ -59,7 +59,7 @@ pub(super) fn cut(
     let root = Value { raw: "", kind: Kind::Object(members) };
     let units = json::cut(&root, container, |place, value| {
         let part = rule.part(place, value);
-        // The rule is asked twice about the first object.
+        // The rule is called twice for the first object.
         if let ([_, Step::Index(at)], Some(part)) = (place, &part)
             && counted.replace(*at) != Some(*at)
         {
@@ -73,7 +73,7 @@ pub(super) fn cut(
     Ok((units, outline.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
 }
 
-/// The units of the objects that a survey has beside those of its document, without a container and without values.
+/// The units of the outside objects in `survey`, without a container or derived values.
 pub(super) fn cut_outside(
     objects: Vec<Value<'_>>,
     survey: &Survey<'_>,
@@ -85,7 +85,7 @@ pub(super) fn cut_outside(
     Ok(json::cut(&root, container, |place, value| Ok(rule.part(place, value)))?.into_iter().skip(1))
 }
 
-/// What some objects say about the document as a whole.
+/// Document-level metadata derived from the objects.
 struct Outline {
     /// The position of the object whose name is the title.
     title: Option<usize>,
@@ -112,7 +112,7 @@ impl Outline {
             let is_creator = survey.creators.contains_key(&facts.id);
             if !is_creator && !facts.is_definition() && facts.marking.identifier_role.is_none() {
                 let rank = TITLED.iter().position(|types| types.contains(&facts.type_name())).unwrap_or(TITLED.len());
-                // The widest first: a hidden object must not decide whether there is a title.
+                // Prefer the least restricted name, so that a hidden object does not affect whether there is a title.
                 let candidate = (own.1.tlp, facts.type_name() == "identity", rank, at);
                 titles = Some(titles.map_or(candidate, |best| candidate.min(best)));
             }
@@ -141,7 +141,6 @@ impl Outline {
 struct Rule<'r, 'a> {
     uuid: ObjectUuid,
     survey: &'r Survey<'a>,
-    /// Those that are cut.
     objects: &'r [Facts<'a>],
     /// `None` for objects outside the document.
     outline: Option<&'r Outline>,
@@ -177,7 +176,6 @@ impl Rule<'_, '_> {
         part
     }
 
-    /// A unit for each value of an object.
     fn values(&self, facts: &Facts<'_>, object: &Value<'_>) -> Vec<Derived> {
         let values = values::of_object(object, facts.type_name());
         let copy = |&(from, to): &(&str, &'static str)| {
@@ -200,19 +198,19 @@ impl Rule<'_, '_> {
             let adds = |key: &str, text: &str| key != "comment" || !text.contains(&found.value);
             let shown = copies.iter().filter(|(key, text, own)| adds(key, text) && marking.at_least_as_strict_as(own));
             fields.extend(shown.map(|(key, text, _)| (*key, (*text).to_owned())));
-            // Whoever receives a message is rarely its author, and a mailbox that was merely seen may be anybody's.
+            // A message's recipient is rarely the attacker, and an observed mailbox could belong to anybody.
             let is_seen = facts.type_name() == "observed-data" && found.type_name == "email";
             if (found.type_name == "email-dst" || is_seen) && !is_answered {
                 marking = with_role(&marking, IdentifierRole::Unknown);
             }
-            // The same indicator in two bundles must not be one attribute in two MISP events.
+            // Include the document's UUID, so that two MISP events never share an attribute UUID.
             let uuid = Some(derived_uuid(&self.uuid, &format!("{} {number}", facts.id)));
             Derived { kind: UnitKind::Attribute, type_name: found.type_name.to_owned(), uuid, marking, fields }
         };
         values.into_iter().enumerate().map(derive).collect()
     }
 
-    /// Labels, granular markings, what they mark, and references that their object can do without.
+    /// Creates units for labels, granular markings, the properties that they select, and optional references.
     fn property(&self, at: usize, inside: &[Step<'_>], value: &Value<'_>) -> Option<Part> {
         let facts = self.objects.get(at)?;
         let granular = (!facts.parts.is_empty()).then(|| facts.parts.get(&selector_of(inside))).flatten();
@@ -243,7 +241,7 @@ impl Rule<'_, '_> {
     }
 }
 
-/// Properties that are repeated beside each value of their object, and under which key.
+/// Properties copied into each value unit of their object, as source and target keys.
 const OF_INDICATOR: [(&str, &str); 5] = [
     ("modified", "modified"),
     ("revoked", "revoked"),
@@ -257,7 +255,7 @@ const OF_OBSERVATION: [(&str, &str); 4] = [
     ("first_observed", "first_seen"),
     ("last_observed", "last_seen"),
 ];
-/// Longer ones are not.
+/// Longer properties are not copied.
 const COPIED_BYTES_MAX: usize = 256;
 
 fn key(name: &str) -> [selector::Step; 1] {

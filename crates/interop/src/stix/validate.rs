@@ -1,4 +1,4 @@
-//! What every STIX object needs: a type, an id of that type, sound timestamps, its required properties and a pattern that parses.
+//! Validates a STIX object: its type, id, timestamps, required properties and pattern syntax.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,6 @@ use crate::labelling::printable;
 
 /// Longest type name (STIX 2.1 section 11.2.1).
 const TYPE_BYTES_MAX: usize = 250;
-/// Length of the UUID that ends an id.
 pub(super) const UUID_CHARS: usize = 36;
 
 /// Domain and relationship objects, with what they require beside `created` and `modified`.
@@ -80,37 +79,37 @@ const SINCE_2_1: [(&str, &str); 2] = [("indicator", "pattern_type"), ("malware",
 /// The times of domain objects that are checked beside `created` and `modified`.
 pub(super) const TIMES: [&str; 5] = ["valid_from", "valid_until", "published", "first_observed", "last_observed"];
 
-/// Why something is not a STIX object.
+/// Why a value is not a valid STIX object.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Invalid {
-    /// Another kind of JSON value.
+    /// The value is not a JSON object.
     #[error("not a JSON object")]
     NotAnObject,
-    /// It lacks a property.
+    /// A required property is missing.
     #[error("required property `{0}` is missing")]
     Missing(&'static str),
-    /// It has none of several properties.
+    /// None of several alternative properties is present.
     #[error("one of `{}` is required", .0.join("`, `"))]
     MissingAll(&'static [&'static str]),
-    /// Its type is not a type name.
+    /// The type name is invalid.
     #[error(
         "invalid `type`: expected 3 to {TYPE_BYTES_MAX} lower-case letters, digits and hyphens, other than `bundle`"
     )]
     Type,
-    /// Its id is not one of its type.
+    /// The id is malformed or does not match the type.
     #[error("invalid `id`: expected `{0}--UUID`")]
     Id(String),
     /// A reference that is not an id.
     #[error("invalid `{0}`: expected `TYPE--UUID`")]
     Reference(&'static str),
-    /// Another version of STIX.
+    /// The STIX version is not supported.
     #[error("unsupported `spec_version`: expected 2.0 or 2.1")]
     Version,
-    /// A time that is not written as STIX demands.
+    /// A timestamp is not in STIX format.
     #[error("invalid `{0}`: expected a time in UTC, such as 2026-01-31T12:00:00.000Z")]
     Timestamp(&'static str),
-    /// It was changed before it was made.
+    /// `modified` is earlier than `created`.
     #[error("`modified` is earlier than `created`")]
     ModifiedBeforeCreated,
     /// A syntax error in its pattern.
@@ -124,7 +123,7 @@ pub enum Invalid {
 /// Checks one STIX 2.0 or 2.1 object. Custom types, properties and extensions pass.
 ///
 /// # Errors
-/// The first fault.
+/// The first problem found.
 pub fn validate(object: &Value<'_>) -> Result<(), Invalid> {
     count_values(object).map(drop)
 }
@@ -200,12 +199,10 @@ pub(super) fn is_essential(type_name: &str, key: &str) -> bool {
         || SINCE_2_1.contains(&(type_name, key))
 }
 
-/// Whether a type is a cyber-observable object of STIX 2.1.
 pub(crate) fn is_observable(type_name: &str) -> bool {
     look_up(&OBSERVABLE_TYPES, type_name).is_some()
 }
 
-/// Whether STIX defines a type as a domain or relationship object.
 pub(super) fn is_domain_object(type_name: &str) -> bool {
     look_up(&DOMAIN_TYPES, type_name).is_some()
 }
@@ -219,18 +216,15 @@ fn is_type_name(name: &str) -> bool {
     (3..=TYPE_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) && name != "bundle"
 }
 
-/// The type and the UUID of an id.
 pub(super) fn split_id(id: &str) -> Option<(&str, ObjectUuid)> {
     let (start, uuid) = id.split_at_checked(id.len().checked_sub(UUID_CHARS)?)?;
     Some((start.strip_suffix("--")?, ObjectUuid::parse_hyphenated(uuid).ok()?))
 }
 
-/// A property that is a string.
 pub(super) fn text<'a>(object: &Value<'a>, key: &str) -> Option<Cow<'a, str>> {
     object.get(key)?.text()
 }
 
-/// A property that is a timestamp.
 pub(super) fn time(object: &Value<'_>, key: &str) -> Option<Timestamp> {
     text(object, key).filter(|time| time.ends_with('Z') && time.get(10..11) == Some("T"))?.parse().ok()
 }

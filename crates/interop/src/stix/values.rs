@@ -10,27 +10,25 @@ use crate::indicator::RULE_TYPES;
 use crate::json::Value;
 use crate::observable::CveId;
 
-/// The type of a pattern that says more than its values do.
+/// The attribute type for a pattern that its extracted values do not fully represent.
 pub(super) const PATTERN: &str = "stix2-pattern";
 
-/// Values in the patterns and observables of one document. A larger bundle of single indicators has more fields than an object can hold.
+/// Maximum number of values in a document's patterns and observables. More single indicators would exceed the field limit.
 pub(super) const VALUES_MAX: usize = 1 << 18;
 
 pub(super) const TOO_MANY_VALUES: ParseError =
     ParseError::TooMany { what: "values in patterns and observables", max: VALUES_MAX };
 
-/// A value in an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Found {
     pub(super) type_name: &'static str,
     pub(super) value: String,
-    /// Whether seeing it is enough to raise an alarm.
+    /// Whether a match on this value alone should raise an alert.
     pub(super) to_detect: bool,
     /// The property of the object that holds it.
     pub(super) property: String,
 }
 
-/// The distinct values of an object.
 pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<Found> {
     let mut found = match type_name {
         "indicator" => of_indicator(object),
@@ -38,7 +36,7 @@ pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<Found> {
             let name = text(object, "name").filter(|name| CveId::read(name).is_some());
             Vec::from_iter(name.map(|name| observed("vulnerability", name.into_owned(), "name")))
         }
-        // STIX 2.0 has its observables inside.
+        // STIX 2.0 embeds observables in `observed-data`.
         "observed-data" => {
             let inside = properties(object.get("objects")).flat_map(|(_, observable)| of_observable(observable));
             inside.map(|found| Found { property: "objects".to_owned(), ..found }).collect()
@@ -71,7 +69,7 @@ fn of_indicator(indicator: &Value<'_>) -> Vec<Found> {
     }
     let mut values = Vec::new();
     let mut is_complete = !pattern.is_conjunction && !pattern.has_other_terms;
-    // Whatever else is said of one file, its hash identifies it.
+    // A hash identifies a file, regardless of other conditions on that file.
     let is_one_file = !pattern.has_other_terms && pattern.comparisons.iter().all(|it| it.type_name == "file");
     let is_one_file = is_one_file && source.matches("[file").count() <= 1;
     for Comparison { type_name, property, value } in pattern.comparisons {
@@ -108,7 +106,7 @@ fn of_observable(observable: &Value<'_>) -> Vec<Found> {
     let hashes = properties(observable.get("hashes")).map(|(key, value)| ("hashes", format!("hashes.{key}"), value));
     let found = |(property, path, value): (&str, String, &Value<'_>)| {
         let value = value.text_or_number()?;
-        // A listed value counts as the attacker's, and an account that was merely seen may be anybody's.
+        // Extracted values are attributed to the attacker, but an observed account could belong to anybody.
         let searched = || search_type(type_name, &path).filter(|_| type_name != "user-account");
         Some(observed(attribute_type(type_name, &path, &value).or_else(searched)?, value.into_owned(), property))
     };
@@ -119,7 +117,6 @@ fn observed(type_name: &'static str, value: String, property: &str) -> Found {
     Found { type_name, value, to_detect: false, property: property.to_owned() }
 }
 
-/// The members of a JSON object; of anything else none.
 pub(super) fn properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Iterator<Item = (&'v str, &'v Value<'a>)> {
     object.into_iter().flat_map(Value::fields)
 }
@@ -161,7 +158,7 @@ fn without_vendor(type_name: &str) -> &str {
 fn search_type(type_name: &str, property: &str) -> Option<&'static str> {
     let last = property.rsplit('.').next().unwrap_or(property);
     Some(match (type_name, last) {
-        // Many things share these names.
+        // These names are too common to be useful.
         ("software" | "autonomous-system" | "windows-registry-key", "name") => return None,
         ("process" | "file" | "email-message", "name") | ("file" | "directory", "path") => "filename",
         ("app", "id") => "mobile-application-id",

@@ -12,10 +12,10 @@ type Version = (usize, Option<Timestamp>, bool);
 
 /// Which objects of a list are versions of each other.
 pub(super) struct Versions {
-    /// For each object, the position that stands for the current versions of its id.
+    /// For each object, the position that represents the current versions of its id.
     of_id: Vec<usize>,
     is_replaced: Vec<bool>,
-    /// For each id with several versions: the current ones, then the replaced ones of each time, the latest first.
+    /// For each id with several versions: the current ones, then the replaced ones grouped by time, newest first.
     histories: Vec<Vec<Vec<usize>>>,
 }
 
@@ -41,17 +41,17 @@ impl Versions {
         versions
     }
 
-    /// The position that stands for the current versions of an object's id.
+    /// The position that represents the current versions of an object's id.
     pub(super) fn of_id(&self, at: usize) -> usize {
         self.of_id.get(at).copied().unwrap_or(at)
     }
 
-    /// The same, but a replaced version stands for itself.
+    /// Like `of_id`, but a replaced version represents itself.
     pub(super) fn node(&self, at: usize) -> usize {
         if self.is_replaced.get(at) == Some(&true) { at } else { self.of_id(at) }
     }
 
-    /// Gives each version the markings of all current ones, and of all that are not earlier.
+    /// Makes each version as strict as all current versions, and as all versions that are not older.
     pub(super) fn share<T>(&self, objects: &mut [T], marking: impl Fn(&mut T) -> &mut Marking) {
         for history in &self.histories {
             let mut all: Option<Marking> = None;

@@ -6,7 +6,7 @@ use crate::labelling::Stated;
 
 const PREFIX: &str = "marking-definition--";
 
-/// Which TLP a receiver of STIX knows.
+/// The TLP version that a STIX consumer supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlpVersion {
     /// The four colours that STIX 2.1 has built in.
@@ -59,12 +59,11 @@ const STATEMENTS: [(&str, &str); 6] = [
     ("BSD-3-Clause", "62fd3f9b-15f3-4ebc-802c-91fce9536bcf"),
 ];
 
-/// Whether the hub knows what a marking definition states by its id alone.
+/// Whether the hub knows a marking definition's meaning from its id alone.
 pub fn is_well_known(id: &str) -> bool {
     meaning(id).is_some()
 }
 
-/// What a well-known definition states.
 pub(super) fn meaning(id: &str) -> Option<Stated> {
     if let Some(tlp) = colour_of(id) {
         return Some(Stated { tlp: Some(tlp), ..Stated::default() });
@@ -75,7 +74,6 @@ pub(super) fn meaning(id: &str) -> Option<Stated> {
     look_up(&STATEMENTS, id).map(|terms| Stated { terms: [terms.to_owned()].into(), ..Stated::default() })
 }
 
-/// The colour of a definition of TLP.
 pub(crate) fn colour_of(id: &str) -> Option<Tlp> {
     if id == OPENCTI_AMBER_STRICT {
         return Some(Tlp::AmberStrict);

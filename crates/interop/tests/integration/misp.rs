@@ -247,7 +247,7 @@ fn documents_that_hold_no_single_event_are_refused_with_the_reason() {
     };
     check("{}", "no MISP document: neither an `Event` nor the fields of one");
     check("[]", "no MISP document: the list is empty");
-    check("5", "no MISP document: a scalar stands alone");
+    check("5", "no MISP document: it is a single value");
     check("[5]", "no MISP document: a member of the list is not an object");
     check(r#"{"Event":[]}"#, "no MISP document: `Event` is not an object");
     check(r#"{"response":5}"#, "no MISP document: `response` is neither a list nor an event");

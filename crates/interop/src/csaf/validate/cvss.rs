@@ -81,7 +81,7 @@ pub(super) fn check(key: &str, object: &Node<'_>, report: &mut Report) {
         ("cvss_v2", "2.0") => (scores_v2(&vector), &[][..], V2),
         ("cvss_v3", "3.0" | "3.1") => (scores_v3(&vector).filter(|_| has_prefix), V3_BASE, V3),
         ("cvss_v4", "4.0") => (vector.parse::<v4::Vector>().ok().map(|it| vec![it.score().value()]), V4_BASE, V4),
-        _ => return report.add("6.1.8", object, "lacks a `version` that fits its key"),
+        _ => return report.add("6.1.8", object, "lacks a `version` that matches its key"),
     };
     let Some(scores) = scores else { return report.add("6.1.8", object, "lacks a valid `vectorString`") };
     report.require(object.has("baseScore"), "6.1.8", object, "lacks `baseScore`");
@@ -130,7 +130,7 @@ fn check_property(
     let agrees = match (name, in_vector) {
         ("NOT_DEFINED", Some(found)) => matches!(found, "X" | "ND"),
         (_, Some(found)) => found == code,
-        // CSAF 2.0 is read as its reference validator reads it: a metric that the vector omits contradicts nothing.
+        // As in the CSAF 2.0 reference validator, a metric that the vector omits is not a contradiction.
         (_, None) => name == "NOT_DEFINED" || !report.is_2_1(),
     };
     report.require(agrees, "6.1.10", &stated, "contradicts the vector");

@@ -1,6 +1,6 @@
 //! Validation of CSAF 2.0 and 2.1: the structure that the JSON schemas demand, then the mandatory tests of section 6.1.
 //!
-//! Tests that need a registry which does not ship with the hub are partial or absent: see `protocol-spec/04-object.md`.
+//! Tests that need a registry not shipped with the hub are partial or absent: see `protocol-spec/04-object.md`.
 
 mod cvss;
 mod cwe;
@@ -22,18 +22,17 @@ use crate::json::Value;
 use node::Node;
 pub(super) use syntax::timestamp;
 
-/// Violations that are collected of one document.
 const VIOLATIONS_MAX: usize = 100_000;
 
-/// What [`Violation::test`] is for a departure from the JSON schema.
+/// The value of [`Violation::test`] for a JSON schema violation.
 pub const SCHEMA: &str = "schema";
 
-/// One way in which a document departs from the standard. It quotes nothing of the document but the keys in its pointer.
+/// A violation of the CSAF standard. It quotes no document content except the keys in its pointer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The number of the mandatory test, such as `6.1.27.9`, or [`SCHEMA`].
     pub test: &'static str,
-    /// The JSON pointer of the value at fault; for a missing member, that of its object.
+    /// The JSON pointer of the invalid value, or of the parent object if a member is missing.
     pub pointer: String,
     /// What is wrong.
     pub message: String,
@@ -47,7 +46,6 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Collects the violations of one document.
 struct Report {
     version: CsafVersion,
     violations: Vec<Violation>,
@@ -71,7 +69,7 @@ impl Report {
     }
 }
 
-/// The violations of a document from [`json::parse`](crate::json::parse), those of the schema first. None if it is valid.
+/// Validates a document from [`json::parse`](crate::json::parse). Returns its violations, schema violations first.
 pub fn validate(document: &Value<'_>) -> Vec<Violation> {
     let root = Node::root(document);
     let version = if root.is("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };

@@ -16,7 +16,6 @@ impl<'a> Node<'a> {
         Self { value, pointer: String::new() }
     }
 
-    /// The members of an object; of anything else none.
     pub(super) fn members(&self) -> impl Iterator<Item = (&'a str, Self)> {
         self.value.fields().map(|(key, value)| {
             let step = printable(key).replace('~', "~0").replace('/', "~1");
@@ -24,19 +23,18 @@ impl<'a> Node<'a> {
         })
     }
 
-    /// The items of an array; of anything else none.
     pub(super) fn items(&self) -> impl Iterator<Item = Self> {
         let items = self.value.as_slice().unwrap_or_default();
         items.iter().enumerate().map(|(index, value)| Self { value, pointer: format!("{}/{index}", self.pointer) })
     }
 
-    /// The value at keys joined by `/`.
+    /// The value at a `/`-separated path.
     pub(super) fn get(&self, path: &str) -> Option<Self> {
         let value = path.split('/').try_fold(self.value, Value::get)?;
         Some(Self { value, pointer: format!("{}/{path}", self.pointer) })
     }
 
-    /// The values at keys joined by `/`, where `*` stands for every item or member.
+    /// The values at a `/`-separated path, where `*` matches every item or member.
     pub(super) fn all(&self, path: &str) -> Vec<Self> {
         path.split('/').fold(vec![self.clone()], |nodes, step| match step {
             "*" => nodes.iter().flat_map(|node| node.items().chain(node.members().map(|(_, it)| it))).collect(),
@@ -48,7 +46,7 @@ impl<'a> Node<'a> {
         path.split('/').try_fold(self.value, Value::get).is_some()
     }
 
-    /// Its text; empty unless it is a string, which the schema reports.
+    /// The string value; empty for other types, which the schema check reports.
     pub(super) fn text(&self) -> Cow<'a, str> {
         self.value.text().unwrap_or_default()
     }

@@ -7,12 +7,11 @@ use std::collections::{HashMap, HashSet};
 use super::node::Node;
 use super::{Report, syntax};
 
-/// Product IDs that the groups of one document may expand to: many statements about a large group cost their product.
+/// Maximum number of product IDs that a document's groups may expand to. The cost is statements times group size.
 const EXPANSIONS_MAX: usize = 1 << 24;
-/// Nested branches that CSAF 2.1 allows.
 const BRANCH_DEPTH_MAX: usize = 30;
 
-/// Where statements name products and groups.
+/// Paths of the statements that refer to products and groups.
 const STATEMENTS: [&str; 8] = [
     "document/notes/*",
     "vulnerabilities/*/first_known_exploitation_dates/*",
@@ -40,7 +39,6 @@ const COMPONENTS: [&str; 4] = [
 
 pub(super) type Ids<'a> = HashSet<Cow<'a, str>>;
 
-/// The product groups of a document.
 pub(super) struct Tree<'a> {
     groups: HashMap<Cow<'a, str>, Vec<Cow<'a, str>>>,
     expansions: Cell<usize>,
@@ -107,7 +105,7 @@ fn components<'a>(composed: &Node<'a>) -> Vec<Node<'a>> {
     COMPONENTS.iter().flat_map(|path| composed.all(path)).collect()
 }
 
-/// `above` holds the categories of the branches that lead here.
+/// `above` holds the categories of the ancestor branches.
 fn check_branch<'a>(
     branch: &Node<'a>,
     above: &mut Vec<Cow<'a, str>>,
@@ -178,7 +176,12 @@ fn check_helper(helper: &Node<'_>, report: &mut Report) {
     for file in helper.all("hashes/*") {
         let mut seen = HashSet::new();
         for algorithm in file.all("file_hashes/*/algorithm") {
-            report.require(seen.insert(algorithm.text()), "6.1.25", &algorithm, "the file already has such a hash");
+            report.require(
+                seen.insert(algorithm.text()),
+                "6.1.25",
+                &algorithm,
+                "the file already has a hash with this algorithm",
+            );
         }
     }
     if report.is_2_1() {

@@ -1,4 +1,4 @@
-//! Test 6.1.27: what each profile demands.
+//! Test 6.1.27: the requirements of each profile.
 
 use super::Report;
 use super::node::Node;
@@ -51,7 +51,7 @@ fn forbid(node: &Node<'_>, path: &str, test: &'static str, report: &mut Report) 
 fn check_vex<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut Report) {
     const STATUSES: [&str; 4] = ["fixed", "known_affected", "known_not_affected", "under_investigation"];
     let has_status = vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|it| all.has(it)));
-    report.require(has_status, "6.1.27.7", vulnerability, "lacks a product status of VEX");
+    report.require(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
     let mut covers = |statements: Vec<Node<'a>>, products: &str, test, message| {
         let covered: Ids<'a> = statements.iter().flat_map(|statement| tree.products_of(statement)).collect();
         for product in vulnerability.all(products) {
@@ -75,7 +75,6 @@ fn check_vex<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut Report)
     }
 }
 
-/// A withdrawn or superseded advisory.
 fn check_ended(root: &Node<'_>, document: &Node<'_>, report: &mut Report) {
     forbid(root, "vulnerabilities", "6.1.27.3", report);
     forbid(root, "product_tree", "6.1.27.15", report);

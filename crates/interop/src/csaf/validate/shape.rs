@@ -2,33 +2,31 @@
 
 use crate::csaf::CsafVersion;
 
-/// What a value must look like.
 #[derive(Clone, Copy)]
 pub(super) enum Shape {
     /// A string that is not empty.
     Text,
-    /// A string that a function accepts, and what to call it.
+    /// A string that the function accepts, with a description for error messages.
     Matching(fn(&str) -> bool, &'static str),
     /// One of these words, separated by spaces.
     OneOf(&'static str),
     Boolean,
     /// Any object that is not empty.
     AnyObject,
-    /// An object with at least so many members. CSAF 2.1 allows no others than these.
+    /// An object with a minimum member count. CSAF 2.1 allows only the listed members.
     Object(usize, &'static [Field]),
     /// An array that is not empty.
     List(&'static Shape),
-    /// An array of at least so many distinct items.
+    /// An array of distinct items with a minimum length.
     Set(usize, &'static Shape),
     /// One shape in CSAF 2.0, another in 2.1.
     Changed(&'static Shape, &'static Shape),
-    /// A shape whose violations count under a mandatory test.
+    /// A shape whose violations are reported under the given mandatory test.
     Test(&'static str, &'static Shape),
-    /// A branch of the product tree, which contains itself.
+    /// A branch of the product tree, which is recursive.
     Branch,
 }
 
-/// A member of an object.
 #[derive(Clone, Copy)]
 pub(super) struct Field {
     pub(super) name: &'static str,

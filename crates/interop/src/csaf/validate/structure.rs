@@ -1,4 +1,4 @@
-//! The structure of a document, after section 3 of CSAF 2.0 and of the draft of CSAF 2.1.
+//! The document structure, following section 3 of CSAF 2.0 and of the CSAF 2.1 draft.
 
 use super::shape::Shape::{AnyObject, Boolean, Branch, Changed, List, Matching, Object, OneOf, Set, Test, Text};
 use super::shape::{Field, Shape, optional, required};
@@ -177,7 +177,6 @@ const SSVC: Shape = Object(0, &[
     required("schemaVersion", OneOf("2.0.0")), required("selections", List(&SSVC_SELECTION)),
     optional("target_ids", DISTINCT_TEXTS), required("timestamp", TIME),
 ]);
-/// What is inside CVSS objects is test 6.1.8.
 const CVSS_2: Field = optional("cvss_v2", AnyObject);
 const CVSS_3: Field = optional("cvss_v3", AnyObject);
 #[rustfmt::skip]

@@ -78,9 +78,8 @@ pub(super) fn is_language_tag(text: &str) -> bool {
     language_tags::LanguageTag::parse(text).is_ok()
 }
 
-/// Reads a `date-time` of RFC 3339.
 pub(in crate::csaf) fn timestamp(text: &str) -> Option<Timestamp> {
-    /// `2026-01-01T00:00:00.` and nine digits: more than nanoseconds cannot be read.
+    /// The length of `2026-01-01T00:00:00.` plus nine digits. Precision beyond nanoseconds is dropped.
     const PRECISE_BYTES: usize = 29;
     let offset = text.rfind(['Z', 'z', '+', '-']).filter(|_| is_rfc_3339(text))?;
     format!("{}{}", text.get(..offset.min(PRECISE_BYTES))?, text.get(offset..)?).parse().ok()
@@ -117,7 +116,6 @@ fn is_licence(word: &str) -> bool {
     is_licence_id(word) && (!is_reference || word.starts_with("LicenseRef-") && !word.ends_with('+'))
 }
 
-/// Whether a text is a licence expression of SPDX.
 pub(super) fn is_licence_expression(text: &str) -> bool {
     let spaced = text.replace('(', " ( ").replace(')', " ) ");
     let mut depth = 0_usize;

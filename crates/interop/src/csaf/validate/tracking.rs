@@ -8,7 +8,7 @@ use semver::{BuildMetadata, Prerelease, Version};
 use super::node::Node;
 use super::{Report, syntax};
 
-/// An integer counts as a major version. Build metadata never counts.
+/// Parses a version. An integer becomes the major version, and build metadata is ignored.
 fn version(node: &Node<'_>) -> Option<Version> {
     let text = node.text();
     let version = text.parse().map(|major| Version::new(major, 0, 0)).or_else(|_| Version::parse(&text)).ok()?;

@@ -7,7 +7,7 @@ use crate::misp::MispFormat;
 
 const ATTRIBUTE: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000001";
 
-/// An event with these tags and one attribute of which nobody knows whose address it is.
+/// An event with these tags and one address attribute whose role is unknown.
 fn event(tags: &str) -> String {
     format!(
         r#"{{"Event": {{"uuid":"5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e","info":"x","timestamp":"1790000000",{tags}
@@ -75,7 +75,7 @@ fn an_attribute_is_said_to_be_the_attackers() {
     assert_eq!(correct(native.as_bytes(), &nobody), Err(CorrectError::NoElement));
 }
 
-/// For texts of the event itself, such as its title.
+/// A role on the event covers its own texts, such as the title.
 #[test]
 fn the_event_takes_an_answer_too_and_one_new_version() {
     let native = event(r#""Tag":[{"name":"tlp:green"}],"#);

@@ -1,4 +1,4 @@
-//! What the operator or the hub adds to a normalised event: a label, a wider distribution, a version.
+//! Amends a normalised event with a label, a wider distribution or a version.
 
 use cresset_protocol::object::marking::Tlp;
 
@@ -28,10 +28,10 @@ impl EventSummary {
     }
 }
 
-/// The events of a normalised document, in order.
+/// Summarises the events of a normalised document, in order.
 ///
 /// # Errors
-/// Those of [`normalise`](super::normalise).
+/// See [`normalise`](super::normalise).
 pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
     let mut summaries = Vec::new();
     each_event(document, &mut |event| {
@@ -44,7 +44,7 @@ pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
 /// Amends the events of a normalised document, in the order of [`summarise`].
 ///
 /// # Errors
-/// Those of [`normalise`](super::normalise).
+/// See [`normalise`](super::normalise).
 pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
     let mut splice = Splice::new(&document);
     let mut amendments = amendments.iter();
@@ -84,7 +84,7 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut Splice<'_>
     }
 }
 
-/// Lets the members of a list that have this level inherit the event's. Older MISP copies the event's level to each of them.
+/// Sets members with distribution `repeated` to "inherit". Older MISP versions copy the event's level to each member.
 fn inherit(key: &str, list: &Value<'_>, repeated: u8, splice: &mut Splice<'_>) {
     if !ELEMENT_LISTS.contains(&key) {
         return;
@@ -103,7 +103,7 @@ fn level(element: &Value<'_>) -> Option<u8> {
     whole_number(element.get("distribution")?)?.parse().ok()
 }
 
-/// The strictest TLP that the free texts of an element name, with those of the elements in it.
+/// The strictest TLP level mentioned in the free text of an element or its children.
 fn colour_in_texts(element: &Value<'_>) -> Option<Tlp> {
     let is_prose = element.get("type").and_then(Value::text).is_some_and(|name| name == "comment" || name == "text");
     let keys = ["info", "comment", "name", "content"].into_iter().chain(is_prose.then_some("value"));

@@ -17,7 +17,7 @@ impl IntakeError {
             }
             (JsonFault::Unexpected, Some('}' | ']')) if before.ends_with(b",") => "remove the comma before it",
             (JsonFault::Unexpected, Some('/' | '#')) => "JSON has no comments; remove it",
-            (JsonFault::Unexpected, Some('\'' | '\u{201c}' | '\u{201d}')) => "JSON takes straight double quotes only",
+            (JsonFault::Unexpected, Some('\'' | '\u{201c}' | '\u{201d}')) => "JSON allows only straight double quotes",
             (JsonFault::Unexpected, _) if before.is_empty() => EXPORT_HINT,
             (JsonFault::Control, _) => "close the string, or write a line break in it as \\n and a tab as \\t",
             (JsonFault::Escape, _) => "write a backslash in a string as \\\\",

@@ -1,4 +1,4 @@
-//! Finds the events in a file, and names what is there instead.
+//! Finds the events in a file, and explains what the file contains if it has none.
 
 use super::IntakeError;
 use super::error::EXPORT_HINT;
@@ -37,13 +37,13 @@ fn walk<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>) -> Result<(), 
     }
 }
 
-/// An error comes with the token that it is about.
+/// Checks that a value is a complete event. An error includes the offending token.
 fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     let refuse = |cause: &str, hint, value: &Value<'a>| Err((IntakeError::new(cause, hint), value.raw));
     let event = document.get(WRAPPER).unwrap_or(document);
     if is_index_line(event) {
         let hint = "fetch the event itself, with /events/view/UUID or /events/restSearch without `metadata`";
-        return refuse("it is a line of an event index, without the event's content", hint, document);
+        return refuse("it is an event index entry, without the event's content", hint, document);
     }
     if let Err(error) = single(document) {
         return match &document.kind {
@@ -73,7 +73,7 @@ fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     }
 }
 
-/// An index line has the UUID and version of its event: published, it would take the place of the real one.
+/// Detects an event index entry. It has the event's UUID and version, so publishing it would replace the real event.
 fn is_index_line(event: &Value<'_>) -> bool {
     if ["Attribute", "Object", "EventReport"].iter().any(|list| event.get(list).is_some()) {
         return false;

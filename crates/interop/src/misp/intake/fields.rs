@@ -1,4 +1,4 @@
-//! Gives the fields of an event and its elements the JSON types that MISP writes, and completes what a server would.
+//! Converts an event's fields to the JSON types that MISP writes, and fills in what a MISP server would.
 
 use cresset_protocol::ids::ObjectUuid;
 
@@ -32,16 +32,15 @@ const OTHER_LISTS: [&str; 3] = ["ShadowAttribute", "Sighting", "Galaxy"];
 /// Attribute types whose value is a whole number, which data frames write as `443.0`.
 const WHOLE_NUMBER_TYPES: [&str; 6] = ["port", "AS", "counter", "integer", "size-in-bytes", "boolean"];
 
-/// What a document holds of its event.
+/// Whether a document is a complete event or a partial update.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// All of it: what is missing can be completed.
+    /// A complete event, whose missing fields can be filled in.
     Whole,
-    /// Some fields.
+    /// A partial update.
     Change,
 }
 
-/// Normalises one event.
 pub(super) struct Normaliser<'n, 'a> {
     splice: &'n mut Splice<'a>,
     scope: Scope,
@@ -70,7 +69,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
         self.element(element, made, type_name.map(|name| default_category(&name).unwrap_or("Other")));
     }
 
-    /// `made` and `category` are for an element that lacks them.
+    /// `made` and `category` are the UUID and category to fill in, if the element lacks them.
     fn element(&mut self, element: &Value<'_>, made: Option<ObjectUuid>, category: Option<&str>) {
         let Kind::Object(fields) = &element.kind else { return };
         if fields.is_empty() {
@@ -135,7 +134,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
         }
     }
 
-    /// The text needs no escapes.
+    /// Replaces `value` with a string. `text` must not need escaping.
     fn text(&mut self, value: &Value<'_>, text: &str) {
         self.splice.replace(value.raw, &format!("\"{text}\""));
     }

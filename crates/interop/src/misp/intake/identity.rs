@@ -1,4 +1,4 @@
-//! UUIDs for events and elements that have none: the same each time, and of version 4, which every MISP tool takes.
+//! Deterministic UUIDs for events and elements that have none. They use version 4, which every MISP tool accepts.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,12 @@ use sha2::{Digest, Sha256};
 
 use crate::json::Value;
 
-/// Fields that tell an element from its siblings and stay the same when it is commented on or labelled.
+/// Fields that distinguish an element from its siblings, and do not change when it gets a comment or label.
 const IDENTIFYING: [&str; 6] = ["type", "value", "object_relation", "name", "referenced_uuid", "relationship_type"];
 
-/// Makes the UUIDs of one event.
 pub(super) struct Identities<'s> {
     secret: &'s [u8; 32],
-    /// How often each identity was met: equal siblings get distinct UUIDs.
+    /// How often each UUID was derived, so that identical siblings get distinct UUIDs.
     seen: BTreeMap<ObjectUuid, u32>,
 }
 
@@ -22,7 +21,7 @@ impl<'s> Identities<'s> {
         Self { secret, seen: BTreeMap::new() }
     }
 
-    /// All of its content counts: two events with one title must not replace each other.
+    /// Hashes the whole content, so that two events with the same title do not replace each other.
     pub(super) fn of_event(&self, event: &Value<'_>) -> ObjectUuid {
         uuid_of(self.hasher("event").chain_update(content_digest(event)))
     }

@@ -1,4 +1,4 @@
-//! The one intake for MISP documents, whether they come from the command line, the HTTPS API or a connector.
+//! Input handling for all MISP documents, whether from the command line, the HTTPS API or a connector.
 //!
 //! [`decode`] turns a file as it was saved into UTF-8, [`normalise`] turns that into events as a MISP server would write them, and
 //! [`amend`] applies what the operator or the hub adds. Only the tokens that need it are rewritten, in place: an event that is clean
@@ -26,7 +26,7 @@ use splice::Splice;
 /// Counts the events of a decoded file without changing it.
 ///
 /// # Errors
-/// Those of [`normalise`].
+/// See [`normalise`].
 pub fn check(text: &[u8]) -> Result<usize, IntakeError> {
     let mut count = 0;
     each_event(text, &mut |_| {
@@ -38,8 +38,8 @@ pub fn check(text: &[u8]) -> Result<usize, IntakeError> {
 
 /// Normalises the events of a decoded file: one event, a list, a `response`, or JSON Lines of these.
 ///
-/// With a `secret`, events and elements without a UUID get one that is the same each time. The secret keeps whoever sees a UUID from
-/// confirming a guess about the content that it was derived from.
+/// With a `secret`, events and elements without a UUID get a deterministic one. The secret prevents anyone from using such a UUID
+/// to confirm a guess about the content.
 ///
 /// # Errors
 /// Invalid JSON, and JSON that holds anything but whole events.
@@ -65,7 +65,7 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
     Ok(Normalised { document: text, lacks_timestamp })
 }
 
-/// Normalises the values in a change to an event. What the change omits or sets to `null` stays so, since the event may have it.
+/// Normalises a partial update of an event. Omitted and `null` fields are not filled in, because the event may have them.
 ///
 /// # Errors
 /// Invalid JSON.

@@ -8,10 +8,9 @@ use jiff::tz::TimeZone;
 
 use crate::json::Value;
 
-/// As seconds this is the year 5138; as milliseconds, 1973.
+/// Larger timestamps are assumed to use a finer unit. In seconds this is the year 5138; in milliseconds, 1973.
 const SECONDS_MAX: u64 = 100_000_000_000;
 
-/// Whether a field is absent, `null` or an empty string.
 pub(super) fn is_blank(value: Option<&Value<'_>>) -> bool {
     value.is_none_or(|value| matches!(value.raw, "null" | "\"\""))
 }

@@ -2,10 +2,10 @@
 
 use crate::json::offset_in;
 
-/// Collects edits. Each must stand behind the one before.
+/// Collects edits, which must be added in document order.
 pub(super) struct Splice<'a> {
     text: &'a [u8],
-    /// End of what has been decided on.
+    /// The offset up to which the text has been processed.
     done: usize,
     edits: Edits,
 }
@@ -14,7 +14,7 @@ pub(super) struct Splice<'a> {
 #[derive(Default)]
 pub(super) struct Edits {
     list: Vec<Edit>,
-    /// All new text, back to back: an event can have a million edits.
+    /// All inserted text in one buffer, because an event can have a million edits.
     inserted: String,
 }
 
@@ -25,7 +25,7 @@ struct Edit {
 }
 
 impl<'a> Splice<'a> {
-    /// The text must be shorter than 4 GiB, as everything that the parser takes is.
+    /// The text must be shorter than 4 GiB, which the parser's size limit guarantees.
     pub(super) fn new(text: &'a [u8]) -> Self {
         Self { text, done: 0, edits: Edits::default() }
     }
@@ -36,12 +36,11 @@ impl<'a> Splice<'a> {
         }
     }
 
-    /// Inserts behind the bracket that opens an object or array.
     pub(super) fn prepend(&mut self, container: &str, text: &str) {
         self.push(offset_in(self.text, container) + 1, 0, text);
     }
 
-    /// Replaces what stands between the last thing kept and this token.
+    /// Replaces the text between the last processed position and `token`.
     pub(super) fn drop_until(&mut self, token: &str, with: &str) {
         self.push(self.done, offset_in(self.text, token) - self.done, with);
     }
@@ -69,12 +68,11 @@ impl<'a> Splice<'a> {
 }
 
 impl Edits {
-    /// Applies the edits to the text that they were collected for.
     pub(super) fn apply(self, text: &mut Vec<u8>) {
         if self.list.is_empty() {
             return;
         }
-        // The text first moves right by all that is inserted, so that writing never overtakes reading.
+        // First shift the text right by the total inserted length, so that writing never overtakes reading.
         let length = text.len();
         let shift = self.inserted.len();
         text.reserve_exact(shift + "[]".len());

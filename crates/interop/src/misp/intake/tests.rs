@@ -84,8 +84,8 @@ fn a_refusal_names_cause_line_column_and_remedy() {
         (b"PK\x03\x04", "ZIP archive", "unpack"),
         (b"\x1f\x8b\x08\x00", "invalid gzip", "again"),
         (b"\xff\xfe{\x00\x00\xd8", "invalid UTF-16", "save"),
-        (index.as_bytes(), "line of an event index", "/events/view"),
-        (minimal.as_bytes(), "line of an event index", "/events/view"),
+        (index.as_bytes(), "event index entry", "/events/view"),
+        (minimal.as_bytes(), "event index entry", "/events/view"),
         (manifest.as_bytes(), "manifest of a MISP feed", "folder"),
     ];
     for (file, cause, hint) in cases {

@@ -1,8 +1,8 @@
-//! Annotation events: how notes and proposals about somebody else's event travel.
+//! Annotation events, which carry notes and proposals about another owner's event.
 //!
-//! Only its owner changes an event. So an organisation's annotations of another's event form an event of their own, which extends
-//! that one (`extends_uuid`), has no attributes, and carries its labels. To hubs it is an ordinary event; clients are shown its
-//! annotations, never the event. Its UUID says what it is, and those about one event are adjacent in the store:
+//! Only the owner can change an event, so another organisation's annotations form a separate event that extends it
+//! (`extends_uuid`), has no attributes, and copies its labels. Hubs treat it as an ordinary event, and clients see only its
+//! annotations. Its UUID identifies it as an annotation event, and sorts next to the others about the same event:
 //!
 //! | bytes | content |
 //! |---|---|
@@ -27,7 +27,7 @@ pub fn is_annotation_event(uuid: &ObjectUuid) -> bool {
     matches!(uuid.0, [a, b, c, d, _, _, VERSION_BYTE, _, VARIANT_BYTE, ..] if [a, b, c, d] == PREFIX)
 }
 
-/// The UUIDs among which the annotation events about one event are, or those about any.
+/// The UUID range of the annotation events about one event, or of all annotation events.
 pub fn annotation_events(about: Option<&ObjectUuid>) -> RangeInclusive<ObjectUuid> {
     let bound = |fill: u8| compose(about.map_or([fill; 5], |event| digest(&[&event.0])), [fill; 5]);
     bound(0)..=bound(u8::MAX)

@@ -1,7 +1,7 @@
 //! Annotations: analyst data (notes, opinions, relationships) and proposals.
 //!
-//! Those of an event's owner are nested in the event, under the element that they are about, and inherit its marking. Those of
-//! anybody else travel in an [annotation event](super::annotation_event).
+//! The owner's annotations are nested under the element that they are about, and inherit its marking. All others are shared in an
+//! [annotation event](super::annotation_event).
 
 mod incoming;
 
@@ -22,22 +22,22 @@ use crate::moment::local_time;
 pub use incoming::{AnnotationError, Annotator, NewAnnotation};
 pub(super) use incoming::{creator, raise_distribution};
 
-/// An element that something can be said about.
+/// An element that can be annotated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// What it is.
+    /// The kind of element.
     pub kind: ElementKind,
-    /// Its identity.
+    /// The element's UUID.
     pub uuid: ObjectUuid,
     /// The event that it belongs to.
     pub event: ObjectUuid,
-    /// The event whose document has it: that one, or an annotation event.
+    /// The event whose document contains the element: `event` or an annotation event.
     pub holder: ObjectUuid,
     pub(super) labels: ElementLabels,
 }
 
 impl Target {
-    /// Gives an element this one's labels. `around` is what it will inherit its marking from: if that is as strict, it needs none.
+    /// Copies this target's labels to `fields`, unless their future parent `around` is already at least as strict.
     pub fn restrict(&self, fields: &mut Fields, around: Option<&Self>) {
         if around.is_some_and(|around| around.labels.covers(&self.labels)) {
             return;
@@ -53,14 +53,14 @@ impl Target {
     }
 }
 
-/// An annotation as a server shows it by itself.
+/// An annotation as served on its own, outside its event.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Annotation {
-    /// The annotation itself: others can reply to it.
+    /// The annotation as a target for replies.
     pub own: Target,
-    /// The UUID of what it is about.
+    /// The UUID of the annotated element.
     pub subject: ObjectUuid,
-    /// With all that a server needs to store it.
+    /// All fields that a MISP server needs to store the annotation.
     pub fields: Fields,
 }
 
@@ -70,7 +70,7 @@ impl Annotation {
         modified(self.own.kind, &self.fields)
     }
 
-    /// Its fields for a MISP server, which knows elements under the UUIDs that it accepts. Replies are annotations of their own.
+    /// The fields to send to a MISP server, with UUIDs that it accepts. Replies are omitted, since they are sent separately.
     pub fn into_portable(mut self) -> Fields {
         self.fields.retain(|key, _| ElementKind::ANALYST_DATA.iter().all(|kind| kind.key() != key));
         let own = (self.own.kind == ElementKind::Proposal).then_some("uuid");
@@ -114,7 +114,7 @@ fn complete(
         "note_type_name": kind.key(),
         "orgc_uuid": creator.get("uuid"),
         "Orgc": creator,
-        // A server accepts later versions only of what it knows to be somebody else's.
+        // MISP accepts updates only for locked records, which it treats as owned by another server.
         "locked": true,
     });
     let defaults = json!({
@@ -134,7 +134,7 @@ fn set(fields: &mut Fields, stated: Value, defaults: Value) {
 }
 
 impl ServedEvent {
-    /// One of its elements as something to annotate.
+    /// The annotation target for one of this event's elements.
     pub fn target(&self, element: &Element<'_>) -> Target {
         let (kind, uuid) = element.path.last().copied().unwrap_or((ElementKind::Event, self.uuid));
         let event = annotated_event(&self.uuid, &self.fields).unwrap_or(self.uuid);
@@ -186,12 +186,12 @@ impl ServedEvent {
         Annotation { own, subject, fields }
     }
 
-    /// Gives nested analyst data all that a server needs to store it.
+    /// Adds the fields that a MISP server needs to store nested analyst data.
     pub(super) fn complete_analyst_data(&mut self) {
         let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
         let timestamp = plain(self.fields.get("timestamp"));
         let complete_children = |kind: ElementKind, uuid: ObjectUuid, parent: &mut Fields| {
-            // MISP takes a note's list `Note` for the note itself. Such replies reach a server separately.
+            // MISP mistakes a note's `Note` list for the note itself, so such replies are sent separately.
             if kind.is_analyst_data() {
                 parent.remove(kind.key());
             }
@@ -219,7 +219,7 @@ impl ServedEvent {
         self.each_element_mut(&mut |_, uuid, fields| add(uuid, fields));
     }
 
-    /// Lowers the distribution of analyst data by one hop. A MISP server that pulls does so itself, except for what is nested in an event.
+    /// Lowers the distribution of nested analyst data by one hop, which a pulling MISP server does only for other data.
     pub fn lower_analyst_data(&mut self) {
         self.each_element_mut(&mut |kind, _, fields| {
             if kind.is_analyst_data() && plain(fields.get("distribution")) == Distribution::ConnectedCommunities.text()

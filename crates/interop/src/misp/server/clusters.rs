@@ -1,6 +1,6 @@
-//! Custom galaxy clusters. MISP servers push and pull them apart from events, which only carry their tags. Between hubs a cluster
-//! travels inside each event that uses it, on the element that has its tag, so that it is marked at least as strictly as that.
-//! The custom clusters that it relates to travel beside it, without a tag.
+//! Custom galaxy clusters. MISP servers synchronise them separately from events, which carry only their tags. Between hubs, a
+//! cluster is embedded in each tagged element, so that it is marked at least as strictly. Related custom clusters are embedded next
+//! to it, without a tag.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -28,10 +28,10 @@ const GALAXY: &str = ElementKind::Galaxy.key();
 const CLUSTER: &str = ElementKind::Cluster.key();
 const ELEMENTS: &str = "GalaxyElement";
 const RELATIONS: &str = "GalaxyClusterRelation";
-/// The field and value that tell a related cluster from one that the element is tagged with.
+/// The field and value that distinguish a related cluster from one that the element is tagged with.
 const RELATED: (&str, &str) = ("relationship_type", "related-cluster");
 
-/// Largest cluster. The largest ones of MISP's own galaxies take a fifth of this.
+/// Maximum size of a cluster, five times that of the largest in MISP's default galaxies.
 const CLUSTER_BYTES_MAX: usize = 512 << 10;
 /// Once copies take this much of an event, each further cluster is attached only once.
 const COPIES_BYTES_MAX: usize = 4 << 20;
@@ -57,16 +57,16 @@ const CLUSTER_FIELDS: [&str; 14] = [
 const RELATION_FIELDS: [&str; 5] =
     ["referenced_galaxy_cluster_uuid", "referenced_galaxy_cluster_type", "distribution", "SharingGroup", "Tag"];
 
-/// A cluster that somebody wrote, unlike those that every MISP ships.
+/// A user-defined galaxy cluster, as opposed to the defaults that ship with MISP.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CustomCluster {
-    /// Its identity everywhere.
+    /// The cluster's UUID.
     pub uuid: ObjectUuid,
     /// Rises with each change.
     pub version: u64,
-    /// The name of the tag that stands for it.
+    /// The name of the cluster's tag.
     pub tag: String,
-    /// About how many bytes it takes.
+    /// The approximate size in bytes.
     pub bytes: usize,
     galaxy: Fields,
     fields: Fields,
@@ -79,16 +79,16 @@ pub enum ClusterError {
     /// It lacks something that MISP requires.
     #[error("a cluster needs `uuid`, `type`, `value` and a `Galaxy` with its `uuid`")]
     Incomplete,
-    /// It is one of MISP's own.
+    /// The cluster is one of MISP's defaults.
     #[error("Only non-default clusters can be saved")]
     Default,
-    /// It is over the limit.
-    #[error("a cluster has at most {CLUSTER_BYTES_MAX} bytes")]
+    /// The cluster exceeds the size limit.
+    #[error("a cluster must not exceed {CLUSTER_BYTES_MAX} bytes")]
     TooLarge,
 }
 
 impl CustomCluster {
-    /// All that it says, as JSON.
+    /// Serialises the cluster with its tag and galaxy.
     pub fn to_json(&self) -> String {
         serde_json::json!([self.tag, self.galaxy, self.fields]).to_string()
     }
@@ -159,18 +159,18 @@ impl CustomCluster {
         Some(Self { uuid, version, tag, bytes, galaxy, fields })
     }
 
-    /// MISP's number for how far it may go.
+    /// The cluster's numeric distribution level.
     pub fn distribution(&self) -> String {
         plain(self.fields.get("distribution"))
     }
 
-    /// Whether it has a relation that takes this cluster along.
+    /// Whether this cluster has a relation that causes `other` to be shared with it.
     pub fn relates_to(&self, other: &ObjectUuid) -> bool {
         self.relations().any(|(target, _)| target == *other)
     }
 
-    /// The targets of those relations that leave the community, each with the distribution of the relation. That a target is in an
-    /// event tells of the relation, so a restricted cluster or relation takes nothing along.
+    /// The target and distribution of each relation that may leave the community. Embedding a target reveals the relation, so
+    /// restricted clusters and relations yield nothing.
     fn relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
         let own = wide_level(&self.fields).filter(|_| is_true(self.fields.get("published")));
         members(&self.fields, RELATIONS).filter_map(move |relation| {
@@ -179,7 +179,7 @@ impl CustomCluster {
         })
     }
 
-    /// The same as the target of a relation with this distribution.
+    /// A copy marked as the target of a relation with distribution `level`.
     fn as_related(&self, level: &str) -> Self {
         let mut related = self.clone();
         related.fields.insert(RELATED.0.into(), RELATED.1.into());
@@ -215,13 +215,13 @@ impl CustomCluster {
         fields
     }
 
-    /// Puts it into a list of galaxies, unless that has this version or a newer one.
+    /// Adds the cluster to `galaxies`, unless they contain this version or a newer one.
     fn put_into(&self, galaxies: &mut Vec<Fields>) {
         let is_it = |cluster: &Fields| uuid_of(cluster) == Some(self.uuid);
         let known = galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER)).find(|cluster| is_it(cluster));
         if let Some(known) = known {
             if version_of(known) < self.version {
-                // MISP pushes analyst data apart from its cluster.
+                // Keep the analyst data, which MISP pushes separately from its cluster.
                 known.retain(|key, _| ElementKind::ANALYST_DATA.iter().any(|kind| kind.key() == key));
                 known.extend(self.fields.clone());
             }
@@ -240,7 +240,7 @@ impl CustomCluster {
 }
 
 impl ServedEvent {
-    /// The custom clusters in it that `is_wanted` accepts, each with the labels of its place.
+    /// The event's custom clusters that `is_wanted` accepts, each with the labels that apply where it is embedded.
     pub fn custom_clusters(&self, is_wanted: &dyn Fn(&ObjectUuid) -> bool) -> Vec<CustomCluster> {
         let found = self.elements(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
         let custom = found.iter().filter_map(|element| {
@@ -258,8 +258,8 @@ impl ServedEvent {
 pub type PushedClusters<'p> = &'p dyn Fn(&str) -> Option<Arc<CustomCluster>>;
 
 impl Revision {
-    /// Makes the clusters of a document follow its tags: each tag gets the newest cluster that was pushed or that the same element
-    /// had in the `earlier` version, and a cluster goes when its tag does. Related clusters come and go with it.
+    /// Synchronises a document's clusters with its tags. Each tag gets the newest cluster that was pushed or that the element had
+    /// in the `earlier` version. Removing a tag removes its cluster and the related clusters.
     ///
     /// # Errors
     /// A document that is not strict JSON.
@@ -352,7 +352,7 @@ fn each_taggable(
     Ok(())
 }
 
-/// `None` if something else stands in the place of the list.
+/// The element's galaxies; `None` if `Galaxy` is not a list of objects.
 fn galaxies_of(element: &Value<'_>) -> Option<Vec<Fields>> {
     match element.get(GALAXY).filter(|list| list.raw != "null") {
         Some(list) => serde_json::from_str(list.raw).ok(),

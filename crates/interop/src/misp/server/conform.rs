@@ -1,7 +1,7 @@
 //! Makes a served event conform to MISP's format, whatever its publisher wrote.
 //!
-//! Clients load a search result as a whole, so one element that they reject would cost them all the others. A value that only has the
-//! wrong JSON type is converted. Any other invalid value is replaced, and kept under [`ORIGINAL`] in its element.
+//! Clients load a search result as a whole, so one invalid element would fail the entire result. A value with the wrong JSON type
+//! is converted. Any other invalid value is replaced, and kept under [`ORIGINAL`] in its element.
 
 mod schema;
 #[cfg(test)]
@@ -16,7 +16,6 @@ use schema::{Kind, Rule};
 /// Field of an element that holds its replaced values by key.
 pub(super) const ORIGINAL: &str = "x_original";
 
-/// Repairs an event and everything in it.
 pub(super) fn conform(event: &mut Fields) {
     let timestamp = event.get("timestamp").and_then(moment::timestamp).unwrap_or_default();
     repair(event, Kind::Event, timestamp);
@@ -32,7 +31,7 @@ pub(super) fn conform_tags(element: &mut Fields) {
         if tag.is_string() {
             *tag = json!({ "name": tag.take() });
         } else if let Some(inner) = tag.get_mut("Tag").filter(|inner| inner.is_object()).map(Value::take) {
-            // Whether a tag is local stands beside it in this form.
+            // In this form, the `local` flag is on the wrapper.
             let is_local = is_true(tag.get("local"));
             *tag = inner;
             tag.as_object_mut()
@@ -44,7 +43,7 @@ pub(super) fn conform_tags(element: &mut Fields) {
     repair_list(element, "Tag", Kind::Tag, 0);
 }
 
-/// Repairs an element; `false` if it lacks something that cannot be made up. `timestamp` is the event's.
+/// Repairs an element. Returns `false` if a required field has no default. `timestamp` is the event's.
 fn repair(element: &mut Fields, kind: Kind, timestamp: u64) -> bool {
     let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
     reserved.iter().for_each(|key| replace(element, key, None));
@@ -63,7 +62,7 @@ fn repair(element: &mut Fields, kind: Kind, timestamp: u64) -> bool {
     }
     match kind {
         Kind::Attribute => repair_type(element),
-        // A relation starts at its cluster's UUID.
+        // A relation needs its cluster's UUID as its source.
         Kind::Cluster if element.get("uuid").is_none_or(|uuid| uuid == "") => {
             replace(element, "GalaxyClusterRelation", None);
         }
@@ -84,14 +83,13 @@ fn repair_list(element: &mut Fields, key: &str, kind: Kind, timestamp: u64) {
     }
 }
 
-/// What becomes of a field.
 enum Outcome {
     Valid,
     /// The same meaning in MISP's spelling.
     Converted(Value),
-    /// Invalid: this takes its place, or nothing.
+    /// Invalid: replace it with this value, or remove it.
     Replaced(Option<Value>),
-    /// Invalid, and its element makes no sense without it.
+    /// Invalid and required, so the element is unusable.
     Unusable,
 }
 

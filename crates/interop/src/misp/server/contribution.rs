@@ -1,4 +1,4 @@
-//! An event that a client hands in, completed with what its server has to say: its identity, when it was saved, whose it is.
+//! An event submitted by a client, completed with the fields that a server sets: UUID, timestamp and creator.
 //!
 //! Everything else stays as the client wrote it, token by token. Elements without a UUID get one, too.
 
@@ -16,36 +16,36 @@ use crate::json::{Kind, Value, parse_large};
 use crate::misp::units::is_true;
 use crate::misp::{not_misp, single};
 
-/// An event on its way in.
+/// An event submitted by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contribution {
-    /// Its identity.
+    /// The event's UUID.
     pub uuid: ObjectUuid,
     /// Its version.
     pub version: ObjectVersion,
     /// Its title.
     pub title: String,
-    /// Whether whoever hands it in says that it is ready to be shared.
+    /// Whether the client marked the event as published.
     pub is_published: bool,
     /// `{"Event": {..}}`.
     pub document: Vec<u8>,
 }
 
-/// Who counts as the creator of an event that is handed in.
+/// How the creator of a submitted event is determined.
 #[derive(Clone, Copy, Debug)]
 pub enum Creator<'a> {
-    /// Whoever hands it in: a person speaks for their own organisation.
+    /// Always this organisation, because users submit on behalf of their own.
     Always(&'a Organisation),
-    /// This one where the event names nobody: a server passes on what others wrote.
+    /// This organisation only if the event names none, because servers forward events written by others.
     IfUnnamed(&'a Organisation),
 }
 
 impl Contribution {
-    /// Reads one event. Where it has no identity it gets one made of `spare`, which stays secret: the UUIDs of its elements are made of it,
-    /// too, and whoever sees the event must not find out those of hidden ones. Where it says not when it was saved, or a time to come, `now`.
+    /// Reads one event. Missing event and element UUIDs are derived from `spare`, which must stay secret so that readers cannot
+    /// compute the UUIDs of withheld elements. A missing or future timestamp is replaced with `now`.
     ///
     /// # Errors
-    /// Anything but one event in strict JSON.
+    /// The input is not exactly one event in strict JSON.
     pub fn read(
         native: impl Into<Vec<u8>>,
         creator: Creator<'_>,
@@ -72,7 +72,7 @@ impl Contribution {
         let mut newcomers = Newcomers::new(spare, saved);
         out.text("uuid", &uuid.hyphenated());
         out.text("timestamp", &saved.to_string());
-        // Whoever reads it gets it from a hub that has published it.
+        // Readers receive the event only after the hub has published it.
         out.field("published", "true");
         if let Some(creator) = &creator {
             out.field("Orgc", &creator.to_string());

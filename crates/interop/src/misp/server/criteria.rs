@@ -1,4 +1,4 @@
-//! What a search of MISP's `restSearch` and `index` asks for.
+//! The search criteria of MISP's `restSearch` and `index` endpoints.
 
 mod attributes;
 mod order;
@@ -20,7 +20,7 @@ pub use parameters::refuse_unknown;
 pub use selection::{Feature, Selection};
 pub use sightings::SightingCriteria;
 
-/// What is searched for: the fields `timestamp` and `uuid` speak of it.
+/// The kind of result that a search returns. The `timestamp` and `uuid` filters apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// Whole events.
@@ -38,7 +38,7 @@ pub struct Criteria {
     attribute: AttributeCriteria,
     /// Leave out attributes and objects.
     pub metadata: bool,
-    /// Which of the results.
+    /// The page of results to return.
     pub page: Page,
     /// `None` leaves the results in the order of their events' UUIDs.
     pub order: Option<Order>,
@@ -50,11 +50,11 @@ struct EventCriteria {
     uuid: Option<Terms>,
     extends: Option<Terms>,
     organisation: Option<Terms>,
-    /// Of the event itself.
+    /// Matches the event's own tags.
     tags: Option<Terms>,
-    /// Of the event and all its attributes together.
+    /// Matches the combined tags of the event and its attributes.
     all_tags: Option<Terms>,
-    /// Tags that rule out an event that has them, and take an attribute that has them out of its event.
+    /// An event with one of these tags is excluded. An attribute with one is removed from its event.
     excluded_tags: Option<Terms>,
     title: Option<Terms>,
     threat_level: Option<Terms>,
@@ -66,40 +66,40 @@ struct EventCriteria {
     date: Span,
 }
 
-/// Part of a list of results.
+/// A page of search results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Results on a page; `None` is all on one.
+    /// Results per page; `None` means no limit.
     pub limit: Option<usize>,
-    /// Pages before it.
+    /// The number of preceding pages.
     pub before: usize,
 }
 
 impl Page {
-    /// Whether the result with this number, from 0, is on it.
+    /// Whether the result with this zero-based index is on the page.
     pub fn holds(&self, number: usize) -> bool {
         number.checked_sub(self.skipped()).is_some_and(|place| place < self.taken())
     }
 
-    /// Results to pass over.
+    /// The number of results to skip.
     pub fn skipped(&self) -> usize {
         self.limit.map_or(0, |limit| limit.saturating_mul(self.before))
     }
 
-    /// Results to give.
+    /// The maximum number of results to return.
     pub fn taken(&self) -> usize {
         self.limit.unwrap_or(usize::MAX)
     }
 }
 
-/// Parameters of the index beside its filters. A MISP server sends the last two with its pull rules, and applies them itself.
+/// Index parameters that are not filters. A MISP server sends the last two with its pull rules, and applies them itself.
 const INDEX_OPTIONS: [&str; 6] = ["minimal", "sort", "direction", "desc", "type_attribute", "type_object"];
 
 impl Criteria {
-    /// Reads the filters of `restSearch`; `now` is what spans such as `7d` go back from. See [`refuse_unknown`] for other parameters.
+    /// Reads the filters of `restSearch`. Spans such as `7d` are relative to `now`. See [`refuse_unknown`] for other parameters.
     ///
     /// # Errors
-    /// A field that cannot be read, or that this server cannot look at.
+    /// A filter is invalid or unsupported.
     pub fn read(asked: &Fields, scope: Scope, now: u64) -> Result<Self, CriteriaError> {
         let mut criteria = Self::read_with(asked, scope, Match::Observable, now)?;
         if let Some((demanding, excluding)) = criteria.event.all_tags.take().map(Terms::split) {
@@ -108,11 +108,11 @@ impl Criteria {
         Ok(criteria)
     }
 
-    /// Reads the parameters of `events/index`. There a value is also found by a part of it, and an excluded tag on any attribute rules
-    /// out its event.
+    /// Reads the parameters of `events/index`, where values also match by substring, and an excluded tag on any attribute excludes
+    /// its event.
     ///
     /// # Errors
-    /// A parameter that cannot be read, or that this server does not know.
+    /// A parameter is invalid or unknown.
     pub fn read_index(asked: &Fields, now: u64) -> Result<Self, CriteriaError> {
         let asked = parameters::of_index(asked);
         let criteria = Self::read_with(&asked, Scope::Events, Match::ObservableOrPart, now)?;
@@ -149,8 +149,7 @@ impl Criteria {
         Ok(Self { event, attribute, metadata, page, order: Order::read(asked, scope)? })
     }
 
-    /// The same search for a block list or for rules: unless it says otherwise, only attributes that are marked for detection, of
-    /// published events.
+    /// Applies the defaults for block lists and rule sets: only `to_ids` attributes of published events.
     #[must_use]
     pub fn for_detection(mut self) -> Self {
         self.attribute.to_ids.get_or_insert(Flag::On);
@@ -173,7 +172,7 @@ impl Criteria {
         self.event.published.is_some_and(|flag| !flag.accepts(false))
     }
 
-    /// Whether an event may be among the results, by its line in the index. Content decides the rest.
+    /// Whether an event may match, judging only by its index entry.
     pub fn may_hold(&self, entry: &IndexEntry) -> bool {
         let fields = entry.fields();
         let event = &self.event;
@@ -204,12 +203,12 @@ impl Criteria {
             && event.date.holds_field(fields, "date")
     }
 
-    /// Whether an event's content has to be looked at.
+    /// Whether evaluating the search requires the event's content.
     pub fn asks_for_content(&self) -> bool {
         self.attribute.needs_attribute() || self.attribute.uuid.is_some() || self.attribute.anywhere.is_some()
     }
 
-    /// Whether an event is a result: it is itself what is asked for, or something in it is.
+    /// Whether the event itself or any of its attributes matches.
     pub fn accept_event(&self, event: &ServedEvent) -> bool {
         let fields = event.fields();
         let texts = || tag_names(fields).chain([text(fields, "info")]);
@@ -219,28 +218,28 @@ impl Criteria {
         is_itself || event.attributes().any(|(object, attribute)| self.accept_attribute(event, object, attribute))
     }
 
-    /// Whether an attribute is a result, or the reason that its event is one.
+    /// Whether an attribute matches.
     pub fn accept_attribute(&self, event: &ServedEvent, object: Option<&Fields>, attribute: &Fields) -> bool {
         self.attribute.accept(event.fields(), object, attribute) && self.has_no_excluded_tag(attribute)
     }
 
-    /// Whether an element is shown, deleted as it may be.
+    /// Whether an element passes the `deleted` filter.
     pub fn accept_deleted(&self, element: &Fields) -> bool {
         self.attribute.deleted.accepts(is_true(element.get("deleted")))
     }
 
-    /// Whether an attribute is of a type and category that are asked for.
+    /// Whether an attribute passes the type and category filters.
     pub fn accept_type(&self, attribute: &Fields) -> bool {
         self.attribute.accept_type(attribute)
     }
 
-    /// Whether an attribute stays in an event or object that is found. As in MISP, `deleted`, `to_ids` and excluded tags take
-    /// attributes out; the other filters only select.
+    /// Whether an attribute is kept in a matching event or object. As in MISP, `deleted`, `to_ids` and excluded tags remove
+    /// attributes, while other filters only select results.
     pub fn keeps(&self, attribute: &Fields) -> bool {
         self.attribute.keeps(attribute) && self.has_no_excluded_tag(attribute)
     }
 
-    /// Takes out of an event what [does not stay](Self::keeps) in it.
+    /// Removes the elements that the search does not [keep](Self::keeps) from an event.
     pub fn narrow(&self, event: &mut ServedEvent) {
         let fields = event.fields_mut();
         retain(fields, "Attribute", &|attribute| self.keeps(attribute));
@@ -261,12 +260,12 @@ fn accept<const N: usize>(terms: &Option<Terms>, values: [&str; N]) -> bool {
     terms.as_ref().is_none_or(|terms| terms.accept(values.into_iter()))
 }
 
-/// Names of tags that somebody looks for.
+/// A search for tags by name.
 #[derive(Clone, Debug)]
 pub struct TagCriteria(Terms);
 
 impl TagCriteria {
-    /// Reads `tagname`, in which `%` stands for anything.
+    /// Reads `tagname`, in which `%` is a wildcard.
     ///
     /// # Errors
     /// No name, or too many.
@@ -274,7 +273,7 @@ impl TagCriteria {
         terms(asked, &["tagname", "tag", "name"], Match::Whole)?.map(Self).ok_or(CriteriaError::NoName)
     }
 
-    /// Whether a tag has such a name.
+    /// Whether a tag name matches.
     pub fn accept(&self, name: &str) -> bool {
         self.0.accept([name].into_iter())
     }

@@ -1,6 +1,6 @@
-//! Deleted elements without what they said. Whoever deletes something takes it back: others learn that it is gone, and not what it was.
+//! Erases the content of deleted elements, so that recipients learn of the deletion but not what was deleted.
 //!
-//! What remains of an element is its identity and who may know of it, so that servers that have it delete it, too.
+//! An element keeps only its identity and labels, so that servers with a copy delete it too.
 
 use std::collections::BTreeSet;
 
@@ -20,32 +20,31 @@ use crate::misp::units::is_true;
 /// Lists whose members MISP marks as deleted.
 pub const DELETABLE: [&str; 3] = ["Attribute", "Object", "EventReport"];
 
-/// Stands where a deleted element said something.
+/// Placeholder for the content of a deleted element.
 pub const DELETED: &str = "deleted";
 
 /// Lists whose members have a copy of another element in them.
 const REFERRING: [&str; 2] = ["ObjectReference", "Relationship"];
-/// Fields that say which element it is.
 const IDENTITY: [&str; 3] = ["uuid", "timestamp", "object_relation"];
-/// Fields that say, beside tags, who may know of something.
+/// Fields other than tags that control who may see an element.
 const REACH: [&str; 4] = ["distribution", "sharing_group_id", "sharing_group_uuid", "SharingGroup"];
-/// Fields of objects that say nothing but which template they follow.
+/// Object fields that only describe the template.
 pub(super) const TEMPLATE: [&str; 5] = ["name", "meta-category", "description", "template_uuid", "template_version"];
-/// Fields of an event that say whose it is and what MISP needs of every event.
+/// The event fields that identify it and its creator, or that MISP requires.
 const EVENT: [&str; 6] = ["uuid", "Orgc", "date", "analysis", "threat_level_id", "published"];
 
-/// What becomes of the elements in something.
+/// How to treat the children of an event or object.
 #[derive(Clone, Copy)]
 enum Content<'a> {
-    /// Each stays, unless it says that it is deleted. References lose their copies of these.
+    /// Keep those not marked as deleted, but remove embedded copies of the elements with these UUIDs.
     Stays(&'a BTreeSet<ObjectUuid>),
-    /// They went with it.
+    /// They were deleted with their parent.
     Gone,
-    /// They go now. A server takes no notice of an element that is not newer than its own.
+    /// Delete them now, with a new timestamp, because MISP ignores an element that is not newer than its copy.
     GoesAt(UnixSeconds),
 }
 
-/// What a deleted member of one of the [`DELETABLE`] lists says, in MISP's own words for it.
+/// The placeholder fields for a deleted member of one of the [`DELETABLE`] lists.
 pub fn nothing_said(list: &str) -> Fields {
     let said = match list {
         "Attribute" => {
@@ -70,10 +69,10 @@ pub fn empty_file(attribute: &mut Fields) {
     attribute.extend(stated.map(|(key, value)| (key.to_owned(), value.into())));
 }
 
-/// An event without what its deleted elements say.
+/// Erases the content of an event's deleted elements.
 ///
 /// # Errors
-/// Anything but one event in strict JSON.
+/// The input is not exactly one event in strict JSON.
 pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
     let parsed = parse_large(&document)?;
     let event = event_of(single(&parsed)?);
@@ -87,10 +86,10 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
     Ok(out.end_event().finish_in(document))
 }
 
-/// The last version of an event: all that it held is deleted, and nothing of it is said.
+/// Builds the final version of an event, with all elements deleted and their content erased.
 ///
 /// # Errors
-/// Anything but one event in strict JSON.
+/// The input is not exactly one event in strict JSON.
 pub fn forget_all(document: &[u8], now: UnixSeconds) -> Result<Vec<u8>, ParseError> {
     let parsed = parse_large(document)?;
     let event = event_of(single(&parsed)?);
@@ -120,7 +119,6 @@ fn add_gone(element: &Value<'_>, gone: &mut BTreeSet<ObjectUuid>) {
     }
 }
 
-/// Writes a field of an event or object.
 fn write_field(key: &str, value: &Value<'_>, content: Content<'_>, out: &mut Tokens) {
     out.key(key);
     match value.kind {
@@ -201,7 +199,7 @@ mod tests {
             ["secret2", "secret6", "secret title", "kept", r#""x":1.0"#].iter().all(|word| text.contains(word)),
             "{text}"
         );
-        // Of two attributes that remain.
+        // The two occurrences are in the attributes that were not deleted.
         assert_eq!((text.matches("secret words").count(), uuids(&text)), (2, uuids(&native)));
         let read: serde_json::Value = serde_json::from_str(&text).unwrap();
         let gone = &read["Event"]["Object"][1]["Attribute"][0];

@@ -5,8 +5,7 @@ use serde_json::Value;
 use super::Fields;
 use super::tree::plain;
 
-/// Lowers the distribution of an element and of everything in it, as a server does that pulls. For a push and for a feed, the sender
-/// has to do that.
+/// Recursively lowers an element's distribution by one hop, as a pulling server does. For pushes and feeds, the sender must.
 pub fn lower_distribution(element: &mut Fields) {
     let lowered = match plain(element.get("distribution")).as_str() {
         "2" => Some("1"),

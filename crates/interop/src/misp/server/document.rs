@@ -1,4 +1,4 @@
-//! Writes an event as the answer of a server, while its portions are made.
+//! Streams an event into a response, portion by portion.
 
 use std::io::{self, Write};
 
@@ -8,11 +8,11 @@ use super::{Fields, ServedEvent};
 use crate::misp::WRAPPER;
 use crate::misp::portions::CONTENT;
 
-/// An answer under way. Elements are written as they come, the event's own fields behind them: only then all attributes are counted.
+/// Writes an event's elements as they arrive. Event-level fields come last, once all attributes have been counted.
 #[derive(Debug)]
 pub struct DocumentWriter<W> {
     out: W,
-    /// Lists that have begun, the open one last.
+    /// The lists started so far. The last one is still open.
     lists: Vec<&'static str>,
     /// Fields of the last portion that are not written yet.
     fields: Fields,
@@ -22,7 +22,7 @@ impl<W: Write> DocumentWriter<W> {
     /// Begins `{"Event": {..}}`.
     ///
     /// # Errors
-    /// Those of `out`, here and below.
+    /// Writing to `out` fails.
     pub fn new(mut out: W) -> io::Result<Self> {
         write!(out, "{{\"{WRAPPER}\":{{")?;
         Ok(Self { out, lists: Vec::new(), fields: Fields::new() })
@@ -31,7 +31,7 @@ impl<W: Write> DocumentWriter<W> {
     /// Writes the elements of a portion. Portions come in the order in which they are made.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Writing to `out` fails.
     pub fn add(&mut self, portion: ServedEvent) -> io::Result<()> {
         self.fields = portion.fields;
         for list in CONTENT {
@@ -56,10 +56,10 @@ impl<W: Write> DocumentWriter<W> {
         Ok(serde_json::to_writer(&mut self.out, member)?)
     }
 
-    /// Writes the event's own fields, and `beside` the event what else there is to say.
+    /// Writes the event-level fields, then the fields in `beside` next to the `Event` wrapper.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Writing to `out` fails.
     pub fn finish(mut self, beside: &Fields) -> io::Result<()> {
         let mut is_first = self.lists.is_empty();
         self.out.write_all(if is_first { b"" } else { b"]" })?;

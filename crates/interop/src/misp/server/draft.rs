@@ -1,4 +1,4 @@
-//! Events that are not out: shown to those who work on them, in the form of published ones.
+//! Serves unpublished events to their authors in the same form as published events.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use super::markings::Markings;
 use super::{Fields, IndexEntry, Numbering, ServedEvent, TITLE_MISSING, add_lists, number_of};
 use crate::moment::date_of;
 
-/// Member of an event that says how far it has come.
+/// The event field that holds its publication status.
 pub(super) const STANDING: &str = "Contribution";
 
 impl ServedEvent {
-    /// What the author of an event is told who may not read it under the labels that it has: that it is there.
+    /// A stub that only confirms the event's existence, for an author whom its labels do not allow to read it.
     pub fn undisclosed(uuid: ObjectUuid, version: ObjectVersion) -> Self {
         let stated = [
             ("id", number_of(&uuid).to_string()),
@@ -32,21 +32,20 @@ impl ServedEvent {
         Self { uuid, fields, markings, groups: Default::default(), numbering: Numbering::default() }
     }
 
-    /// An [undisclosed](Self::undisclosed) event under the id that it has on a server.
+    /// Sets the numeric ID of an [undisclosed](Self::undisclosed) event.
     #[must_use]
     pub fn with_id(mut self, id: u64) -> Self {
         self.fields.insert("id".into(), id.to_string().into());
         self
     }
 
-    /// The same event, not published; `standing` says why.
+    /// Marks the event as unpublished, with `standing` as its status.
     pub fn into_draft(mut self, standing: Value) -> Self {
         mark(&mut self.fields, standing);
         self
     }
 
-    /// This event, which somebody else published under the UUID of one that the reader's organisation works on. That one goes along
-    /// within `standing`, which says so: it cannot be shown in its own place.
+    /// Embeds the reader's draft `own` in the status `standing`, because another owner published this event under the same UUID.
     pub fn in_place_of(mut self, own: Self, mut standing: Value) -> Self {
         if let Some(standing) = standing.as_object_mut() {
             standing.insert("Event".to_owned(), Value::Object(own.fields));
@@ -57,14 +56,14 @@ impl ServedEvent {
 }
 
 impl IndexEntry {
-    /// The line of the same event, not published; `standing` says why.
+    /// A copy of this entry marked as unpublished, with `standing` as its status.
     pub fn to_draft(&self, standing: Value) -> Self {
         let mut draft = self.clone();
         mark(&mut draft.event, standing);
         draft
     }
 
-    /// The line of an event that stands in the place of one that the reader's organisation works on; `standing` says so.
+    /// A copy of this entry whose status `standing` reports that it hides the reader's draft with the same UUID.
     pub fn in_place_of_own(&self, standing: Value) -> Self {
         let mut line = self.clone();
         line.event.insert(STANDING.to_owned(), standing);
@@ -76,7 +75,7 @@ fn mark(event: &mut Fields, standing: Value) {
     let stated = [
         ("published", false.into()),
         ("publish_timestamp", "0".into()),
-        // Whoever sees it may change it.
+        // Anyone who can see a draft may edit it.
         ("locked", false.into()),
         (STANDING, standing),
     ];

@@ -1,4 +1,4 @@
-//! Changes of single elements, each written as the change of an event that [`super::merge()`] takes.
+//! Expresses edits of single elements as event updates for [`super::merge()`].
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
@@ -12,7 +12,7 @@ use crate::format::ParseError;
 use crate::json::{Kind, Value, parse};
 use crate::misp::{WRAPPER, not_misp};
 
-/// A list of an event that new elements come into.
+/// A list in an event to which elements can be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElementList {
     /// Single attributes.
@@ -22,7 +22,7 @@ pub enum ElementList {
 }
 
 impl ElementList {
-    /// Its field in an event, and the wrapper that clients put around one of it.
+    /// The list's key in an event, which clients also use to wrap a single element.
     pub const fn key(self) -> &'static str {
         self.kind().key()
     }
@@ -40,7 +40,7 @@ impl ElementList {
 pub struct Addition {
     /// Their UUIDs, in their order.
     pub uuids: Vec<ObjectUuid>,
-    /// The change of the event.
+    /// The event update that adds them.
     pub change: Vec<u8>,
 }
 
@@ -48,12 +48,12 @@ impl Addition {
     /// Reads one element or a list of them, wrapped or not.
     ///
     /// # Errors
-    /// Anything but strict JSON of that form; an element whose `uuid` is none.
+    /// The input is not strict JSON of that form, or an element has an invalid `uuid`.
     pub fn read(body: &[u8], list: ElementList, spare: ObjectUuid, now: UnixSeconds) -> Result<Self, ParseError> {
         Self::of_kind(body, list.kind(), spare, now)
     }
 
-    /// The same for attributes, objects or reports.
+    /// Like [`Addition::read`], but also supports reports.
     ///
     /// # Errors
     /// As [`Addition::read`].
@@ -63,7 +63,7 @@ impl Addition {
         let body = unwrapped.unwrap_or(&body);
         let elements = body.as_slice().unwrap_or(std::slice::from_ref(body));
         if elements.is_empty() || elements.iter().any(|element| !matches!(element.kind, Kind::Object(_))) {
-            return Err(not_misp("neither an element nor a list of some"));
+            return Err(not_misp("expected an element or a list of elements"));
         }
         let mut out = Tokens::event();
         let mut newcomers = Newcomers::new(spare, now.0);
@@ -79,26 +79,26 @@ impl Addition {
     }
 }
 
-/// An object has a list of attributes, which is no wrapper.
+/// Whether `body` has a single key, and so can be a wrapper.
 fn is_alone(body: &Value<'_>) -> bool {
     body.fields().count() == 1
 }
 
-/// What is done to an element.
+/// An edit to an element.
 #[derive(Clone, Copy, Debug)]
 pub enum Edit<'e> {
-    /// It gets the fields of this one.
+    /// Sets the fields given in this JSON object.
     Fields(&'e [u8]),
-    /// It is marked as deleted, so that whoever has it deletes it, too.
+    /// Marks the element as deleted, so that recipients delete it too.
     Delete,
-    /// It gets a tag; a local one stays with its organisation.
+    /// Adds a tag. A local tag stays within its organisation.
     Tag {
         /// Name of the tag.
         name: &'e str,
         /// Whether it is local.
         is_local: bool,
     },
-    /// It loses a tag.
+    /// Removes a tag.
     Untag(&'e str),
 }
 
@@ -111,12 +111,12 @@ impl ServedEvent {
 }
 
 impl Element<'_> {
-    /// What it is.
+    /// The kind of element.
     pub fn kind(&self) -> ElementKind {
         self.path.last().map_or(ElementKind::Event, |(kind, _)| *kind)
     }
 
-    /// The list that it stands in, if it is an attribute or an object.
+    /// The list that contains the element, if it is an attribute or an object.
     pub fn list(&self) -> Option<ElementList> {
         [ElementList::Attributes, ElementList::Objects].into_iter().find(|list| list.kind() == self.kind())
     }
@@ -126,7 +126,7 @@ impl Element<'_> {
         uuid_of_fields(self.fields)
     }
 
-    /// What tells it from others of its kind: its UUID, unless it is a proposal.
+    /// The element's unique key within its kind: its UUID, except for proposals.
     pub fn identity(&self) -> Option<ObjectUuid> {
         self.kind().identity(self.fields)
     }
@@ -136,10 +136,10 @@ impl Element<'_> {
         members(self.fields, "Tag").any(|tag| tag.get("name").and_then(serde_json::Value::as_str) == Some(name))
     }
 
-    /// The change of its event.
+    /// Builds the event update that applies `edit` to this element.
     ///
     /// # Errors
-    /// Fields that are no strict JSON object.
+    /// The new fields are not a strict JSON object.
     pub fn change(&self, edit: Edit<'_>) -> Result<Vec<u8>, ParseError> {
         let mut out = Tokens::event();
         for (list, uuid) in &self.path {
@@ -149,7 +149,7 @@ impl Element<'_> {
             out.text("uuid", &uuid.hyphenated());
             let is_around = self.path.last().is_some_and(|last| *last != (*list, *uuid));
             if is_around {
-                // What stands around it does not change.
+                // An old timestamp leaves the parent unchanged.
                 out.text("timestamp", "0");
             }
         }

@@ -1,4 +1,4 @@
-//! Attributes, objects and tags of a served event: numbers, defaults, and labels that say how they may be handled.
+//! Adds numeric IDs, defaults and handling labels to the attributes, objects and tags of a served event.
 
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -9,19 +9,18 @@ use super::markings::{ElementLabels, Markings};
 use super::number::{Numbering, derived_uuid, number_of_name};
 use super::{Fields, members_mut};
 
-/// What an element stands in.
+/// The context that an element inherits from its event and object.
 #[derive(Clone)]
 pub(super) struct Around<'m> {
     pub(super) event: ObjectUuid,
     pub(super) event_id: u64,
     pub(super) object: Option<ObjectUuid>,
-    /// The event's, for elements without one.
+    /// The event's timestamp, used for elements without one.
     pub(super) timestamp: Value,
     pub(super) labels: &'m ElementLabels,
     pub(super) numbering: &'m Numbering,
 }
 
-/// Completes an attribute in its place.
 pub(super) fn complete_attribute(attribute: &mut Fields, around: &Around<'_>, markings: &Markings) {
     complete(attribute, around, markings);
     let object = around.object.map_or(0, |object| around.numbering.number_of(&object));
@@ -30,7 +29,7 @@ pub(super) fn complete_attribute(attribute: &mut Fields, around: &Around<'_>, ma
     set_defaults(attribute, ["Galaxy", "ShadowAttribute"].map(|list| (list, Value::Array(Vec::new()))));
 }
 
-/// Completes an object; gives its UUID and labels for what stands in it.
+/// Completes an object. Returns its UUID and labels, for use by its children.
 pub(super) fn complete_object<'m>(
     object: &mut Fields,
     around: &Around<'_>,
@@ -78,7 +77,7 @@ fn complete<'m>(element: &mut Fields, around: &Around<'_>, markings: &'m Marking
     (uuid, labels)
 }
 
-/// Adds the labels that neither the element nor anything around it has as tags, and completes its tags.
+/// Adds a tag for each label that neither the element nor its parent has, and fills in tag defaults.
 pub(super) fn label(element: &mut Fields, labels: &ElementLabels, around: Option<&ElementLabels>) {
     conform_tags(element);
     let has_list = element.contains_key("Tag");
@@ -88,7 +87,7 @@ pub(super) fn label(element: &mut Fields, labels: &ElementLabels, around: Option
     for label in &labels.tags {
         let is_said = names.iter().any(|name| says(name, label))
             || around.is_some_and(|around| around.tags.contains(label))
-            // What a reader takes for granted.
+            // Readers assume the default.
             || label == DEFAULT_PAP;
         if !is_said {
             tags.push(json!({ "name": label }));
@@ -102,7 +101,7 @@ pub(super) fn label(element: &mut Fields, labels: &ElementLabels, around: Option
 
 const DEFAULT_PAP: &str = "PAP:AMBER";
 
-/// Whether a tag states a label; TLP 1 had another word for CLEAR.
+/// Whether a tag expresses a label. TLP 1.0 called CLEAR "white".
 fn says(name: &str, label: &str) -> bool {
     name == label || (name == "tlp:white" && label == "tlp:clear")
 }
@@ -133,7 +132,6 @@ fn colour(name: &str) -> &'static str {
     }
 }
 
-/// Fills in what is missing.
 pub(super) fn set_defaults<const N: usize>(fields: &mut Fields, defaults: [(&str, Value); N]) {
     for (key, value) in defaults {
         if !fields.contains_key(key) {

@@ -4,12 +4,12 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::{legacy_number_of, number_of};
 
-/// An event as a request names it.
+/// The identifier of an event or element in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventName {
     /// By UUID.
     Uuid(ObjectUuid),
-    /// By this server's number.
+    /// By numeric ID on this server.
     Number(u64),
 }
 
@@ -20,7 +20,7 @@ impl EventName {
         uuid.or_else(|| text.parse().ok().map(Self::Number))
     }
 
-    /// Whether an event has it.
+    /// Whether this identifies the event or element with the given UUID.
     pub fn is_of(self, uuid: &ObjectUuid) -> bool {
         match self {
             Self::Uuid(own) => own == *uuid,

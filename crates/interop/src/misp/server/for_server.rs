@@ -1,4 +1,4 @@
-//! What an event needs so that a MISP server stores all of it, whether it pulls, reads the feed or is given the event.
+//! Prepares an event so that a MISP server stores all of it, whether by pull, feed or push.
 
 use std::collections::BTreeMap;
 
@@ -52,8 +52,8 @@ impl ServedEvent {
         retain(&mut self.fields, "EventReport", &is_live);
     }
 
-    /// Gives content of a sharing group distribution 4 again, with the group as the author's server described it. Without such a
-    /// description it stays with the reader's organisation.
+    /// Restores distribution 4 and the author's group description on sharing group content. Without a description, the content
+    /// stays limited to the reader's organisation.
     pub fn restore_sharing_groups(&mut self) {
         if self.groups.is_empty() {
             return;
@@ -90,7 +90,6 @@ fn complete_template(object: &mut Fields) {
     );
 }
 
-/// Collects the descriptions of sharing groups in an event as its author wrote it.
 pub(super) fn collect_groups(element: &Fields, groups: &mut Groups) {
     if let Some(group) = element.get("SharingGroup").filter(|group| group.get("name").is_some())
         && let Some(uuid) = group.as_object().and_then(uuid_of)
@@ -106,7 +105,7 @@ struct Restore<'r> {
 }
 
 impl Restore<'_> {
-    /// The described group that something with these labels may go to.
+    /// The sharing group for these labels, if the event describes it.
     fn group_of(&self, labels: &ElementLabels) -> Option<GroupId> {
         let mapped = labels.group().map(|group| GroupId(portable_uuid(&ObjectUuid(group.0)).0));
         mapped.filter(|group| self.groups.contains_key(group))
@@ -117,7 +116,7 @@ impl Restore<'_> {
         element.extend(self.groups.get(&group).map(|description| ("SharingGroup".to_owned(), description.clone())));
     }
 
-    /// `around` is the group that `outer` goes to.
+    /// Restores the groups of the children of `outer`, whose own group is `around`.
     fn inside(&self, outer: &mut Fields, around: Option<GroupId>) {
         for (list, value) in outer {
             for element in value.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
@@ -135,7 +134,7 @@ impl Restore<'_> {
                         drop(element.insert("distribution".into(), Distribution::Inherit.text().into()))
                     }
                     Some(group) => self.set(element, group),
-                    // Stricter than the group around it.
+                    // The element is stricter than its parent's group, so it must not inherit.
                     None if around.is_some() && inherits => {
                         element.insert("distribution".into(), Distribution::Organisation.text().into());
                     }

@@ -4,10 +4,9 @@ use std::collections::HashSet;
 
 use crate::observable::{Host, Observable};
 
-/// Endings that make a name a file's, although they have two letters or are top-level domains.
+/// Suffixes treated as file extensions, although they have two letters or are top-level domains.
 const FILE_ENDINGS: [&str; 14] = ["zip", "mov", "js", "py", "sh", "so", "gz", "xz", "7z", "db", "md", "ps", "vb", "rs"];
-/// Top-level domains of more than two letters that are common in reports. A name with another ending is a file's, unless it is
-/// defanged.
+/// Common top-level domains longer than two letters. Any other such suffix means a file name, unless it is defanged.
 const GENERIC_DOMAINS: [&str; 40] = [
     "com", "net", "org", "info", "biz", "gov", "edu", "mil", "int", "name", "pro", "mobi", "asia", "top", "xyz",
     "site", "online", "club", "shop", "store", "live", "life", "link", "click", "cloud", "tech", "space", "website",
@@ -17,14 +16,14 @@ const GENERIC_DOMAINS: [&str; 40] = [
 const NETWORK: &str = "Network activity";
 const PAYLOAD: &str = "Payload delivery";
 
-/// Something in a text that can be an attribute.
+/// An indicator found in free text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Indicator {
     /// Its value, with defanging undone.
     pub value: String,
-    /// As the text has it.
+    /// The original spelling in the text.
     pub original: String,
-    /// The type that it gets.
+    /// The MISP attribute type.
     pub type_name: &'static str,
     /// Other types that it could have.
     pub alternatives: &'static [&'static str],
@@ -34,7 +33,7 @@ pub struct Indicator {
     pub to_ids: bool,
 }
 
-/// The indicators of a text in its order, each once.
+/// The distinct indicators in a text, in order of appearance.
 pub fn indicators(text: &str) -> impl Iterator<Item = Indicator> {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control() || ",;<>\"".contains(c));
     let words = words.map(|word| word.trim_matches(['\'', '.', '(', ')', ':', '!', '?']));
@@ -42,7 +41,7 @@ pub fn indicators(text: &str) -> impl Iterator<Item = Indicator> {
     words.filter_map(indicator).filter(move |found| seen.insert(found.value.clone()))
 }
 
-/// The indicator that a word is.
+/// Parses a single word as an indicator.
 pub(crate) fn indicator(word: &str) -> Option<Indicator> {
     let observable = Observable::read(word);
     let mut value = observable.to_string();

@@ -1,4 +1,4 @@
-//! Galaxies: vocabularies whose entries, the clusters, have texts of their own. An event brings along what it uses of them.
+//! Collects MISP galaxies, which are vocabularies of described entries (clusters), from the events that embed them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,6 @@ use super::element::label;
 use super::fields::uuid_of;
 use super::{EventName, Fields, IndexEntry, ServedEvent, is_true, members, number_of};
 
-/// What the names of clusters' tags begin with.
 pub(super) const TAG_PREFIX: &str = "misp-galaxy:";
 const CLUSTERS: &str = "GalaxyCluster";
 
@@ -24,7 +23,7 @@ impl IndexEntry {
 /// Galaxies that some events use.
 #[derive(Clone, Debug, Default)]
 pub struct Galaxies {
-    /// The only one that is wanted, with its clusters.
+    /// If set, only this galaxy is collected, together with its clusters.
     wanted: Option<EventName>,
     by_uuid: BTreeMap<ObjectUuid, Galaxy>,
     len: usize,
@@ -33,7 +32,6 @@ pub struct Galaxies {
 #[derive(Clone, Debug, Default)]
 struct Galaxy {
     fields: Fields,
-    /// By UUID.
     clusters: BTreeMap<ObjectUuid, Fields>,
 }
 
@@ -43,7 +41,7 @@ impl Galaxies {
         Self { wanted: Some(wanted), ..Self::default() }
     }
 
-    /// Adds what an event uses. What deleted attributes belong to is gone with them.
+    /// Adds the galaxies that an event uses, ignoring those on deleted attributes.
     pub fn add(&mut self, event: &ServedEvent) {
         let living = event.attributes().map(|(_, attribute)| attribute).filter(|of| !is_true(of.get("deleted")));
         for galaxy in std::iter::once(event.fields()).chain(living).flat_map(|element| members(element, "Galaxy")) {
@@ -67,12 +65,12 @@ impl Galaxies {
         }
     }
 
-    /// Octets that they take in an answer, about.
+    /// The approximate size of the galaxies in a response, in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether no event used any.
+    /// Whether no galaxy was collected.
     pub fn is_empty(&self) -> bool {
         self.by_uuid.is_empty()
     }
@@ -87,7 +85,7 @@ impl Galaxies {
     }
 }
 
-/// An element outside its event: under the number that it has on this server, and with the labels that it had from what stood around it.
+/// Copies an element for use outside its event, adding its numeric ID and its inherited labels.
 pub(super) fn apart(event: &ServedEvent, element: &Fields, uuid: &ObjectUuid, without: &[&str]) -> Fields {
     let kept = element.iter().filter(|(key, _)| !without.contains(&key.as_str()));
     let mut fields: Fields = kept.map(|(key, value)| (key.clone(), value.clone())).collect();

@@ -21,7 +21,7 @@ use super::tree::plain;
 use super::{DELETABLE, DocumentWriter, Fields, ServedEvent, is_true, members, members_mut};
 use crate::misp::portions::CONTENT;
 
-/// Distribution of a tombstone. Servers behind the reader may still be entitled to the element, and would delete it if they heard of this.
+/// The distribution of a tombstone. It must not propagate, because downstream servers may still be entitled to the element.
 const OWN_ORGANISATION: &str = "0";
 
 /// Names of tags, in lower case as MISP compares them.
@@ -36,11 +36,10 @@ pub struct History {
     event_tags: Tags,
     /// One allocation for each tag name.
     names: HashSet<Arc<str>>,
-    /// Versions read so far.
     versions: usize,
-    /// The last of them.
+    /// The most recently added version.
     version: u64,
-    /// The event's distribution in it.
+    /// The event's distribution in that version.
     level: Option<u8>,
     /// The last version that removed an element or changed a distribution.
     restricted_in: Option<u64>,
@@ -54,11 +53,10 @@ struct Element {
     timestamp: u64,
     /// Hash of the content; `None` while it is removed.
     content: Option<u64>,
-    /// Count of the last version that has it.
+    /// The sequence number of the last version that contains the element.
     seen_in: usize,
     /// The last version that changed or removed it; 0 for none.
     changed_in: u64,
-    /// Its distribution.
     level: Option<u8>,
     /// Whether it had a file in any version.
     has_file: bool,
@@ -66,7 +64,7 @@ struct Element {
     was_deleted: bool,
     /// Tags that the reader has fetched with it.
     tags: Tags,
-    /// What MISP requires of an object.
+    /// The template fields, which MISP requires on an object.
     template: Option<Box<Fields>>,
 }
 
@@ -93,7 +91,7 @@ impl History {
         self.note_removals(version);
     }
 
-    /// Adds the next version by its outline, because its content is withdrawn. MISP completes an object that it has from its own copy.
+    /// Adds a withdrawn version, of which only the outline remains. MISP fills in a known object from its own copy.
     pub fn add_outline(&mut self, version: ObjectVersion, outline: &Outline) {
         self.versions += 1;
         let mut object = None;
@@ -105,7 +103,7 @@ impl History {
                 list,
                 parent,
                 timestamp: before.map_or(timestamp, |before| timestamp.max(before.timestamp.saturating_add(1))),
-                // Whatever a later version says of it counts as a change.
+                // A dummy hash, so that any content in a later version counts as a change.
                 content: Some(0),
                 seen_in: self.versions,
                 changed_in: version.0,
@@ -142,8 +140,8 @@ impl History {
         self.restricted_in > Some(version.0)
     }
 
-    /// Raises the timestamps of the elements that changed in version `from` or later, or of all if that is 0. A server keeps its own
-    /// copy of an element that somebody has tagged or edited there since.
+    /// Raises the timestamps of elements changed in version `from` or later (all if 0). Otherwise a server would keep its own copy
+    /// of an element that was tagged or edited there in the meantime.
     pub fn restamp(&mut self, from: ObjectVersion, timestamp: u64) {
         for element in self.elements.values_mut().filter(|element| element.changed_in >= from.0) {
             element.timestamp = element.timestamp.max(timestamp);
@@ -153,15 +151,15 @@ impl History {
     /// Writes the last version, with tombstones. The portions are the same as were [added](Self::add), if any version was.
     ///
     /// # Errors
-    /// Those of `portions` and `out`.
+    /// Any error from `portions` or `out`.
     pub fn write(&self, portions: impl Iterator<Item = io::Result<ServedEvent>>, out: impl Write) -> io::Result<()> {
         self.write_with(portions, &Fields::new(), out)
     }
 
-    /// The same, with further fields `beside` the event.
+    /// Like [`Self::write`], but adds the fields in `beside` next to the `Event` wrapper.
     ///
     /// # Errors
-    /// Those of `portions` and `out`.
+    /// Any error from `portions` or `out`.
     pub fn write_with(
         &self,
         portions: impl Iterator<Item = io::Result<ServedEvent>>,
@@ -223,7 +221,7 @@ impl History {
             remember_tags(fields, &mut element.tags, &mut self.names);
         }
         if list == "Object" {
-            // The description is free text.
+            // Omit the description, which is free text.
             let keys = TEMPLATE.into_iter().filter(|key| *key != "description");
             let template = keys.filter_map(|key| Some((key.to_owned(), fields.get(key)?.clone())));
             element.template = Some(Box::new(template.collect()));
@@ -233,7 +231,6 @@ impl History {
         }
     }
 
-    /// Completes an element of the last version.
     fn update(&self, fields: &mut Fields) {
         let Some((uuid, element)) = uuid_of(fields).and_then(|uuid| self.elements.get_key_value(&uuid)) else { return };
         if element.timestamp > timestamp_of(fields) {
@@ -254,7 +251,7 @@ impl History {
             members_mut(fields, list).for_each(|inner| self.update(inner));
             self.tombstones(list, Some(*uuid)).for_each(|tombstone| append(fields, list, tombstone));
         }
-        // Also when the object is back: its attributes bear the time at which the server deleted it.
+        // Also needed for a restored object, because the server stamped its attributes with the time of deletion.
         if element.was_deleted {
             unstamp_attributes(fields);
         }
@@ -281,7 +278,6 @@ impl History {
     }
 }
 
-/// The digit of an element's distribution.
 fn level_of(element: &Fields) -> Option<u8> {
     plain(element.get("distribution")).bytes().next()
 }
@@ -300,7 +296,7 @@ fn remember_tags(element: &Fields, tags: &mut Tags, names: &mut HashSet<Arc<str>
     tags.dedup();
 }
 
-/// Marks those of the `fetched` tags as deleted that the element no longer has.
+/// Adds a deletion marker for each `fetched` tag that the element no longer has.
 fn remove_tags(element: &mut Fields, fetched: &Tags) {
     if fetched.is_empty() {
         return;

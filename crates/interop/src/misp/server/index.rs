@@ -1,4 +1,4 @@
-//! One line of the list of events.
+//! Entries of the event index.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use super::{ElementKind, Fields, ServedEvent, members, moment, portable_uuid, te
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IndexEntry {
     pub(super) event: Fields,
-    /// Name and colour of each tag on an attribute, and on how many.
+    /// The number of attributes that have each tag, by tag name and colour.
     attribute_tags: BTreeMap<(String, String), usize>,
     /// Its elements other than attributes, so that a look-up opens only the event that has one.
     others: BTreeSet<(ElementKind, ObjectUuid)>,
@@ -82,15 +82,15 @@ impl From<&ServedEvent> for IndexEntry {
 }
 
 impl IndexEntry {
-    /// The line of an event that comes in portions.
+    /// Builds the entry from the portions of an event.
     ///
     /// # Errors
-    /// The first that a portion has.
+    /// The first error in `portions`.
     pub fn of<P: Borrow<ServedEvent>, E>(portions: impl IntoIterator<Item = Result<P, E>>) -> Result<Self, E> {
         let mut whole = Self::default();
         for portion in portions {
             let Self { event, attribute_tags, others } = Self::from(portion?.borrow());
-            // The last one has counted all attributes.
+            // The last portion has the final attribute count.
             whole.event = event;
             whole.others.extend(others);
             for (tag, uses) in attribute_tags {
@@ -100,7 +100,7 @@ impl IndexEntry {
         Ok(whole)
     }
 
-    /// The same in less memory.
+    /// Packs the entry to use less memory.
     pub fn pack(self) -> PackedEntry {
         PackedEntry {
             event: Value::Object(self.event).to_string().into_bytes().into(),
@@ -120,7 +120,7 @@ impl IndexEntry {
         Self { event: fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(), ..Self::default() }
     }
 
-    /// The fields that an [`super::Criteria`] looks at, named as in the event.
+    /// The event fields that [`super::Criteria`] filters on.
     pub fn fields(&self) -> &Fields {
         &self.event
     }
@@ -130,7 +130,7 @@ impl IndexEntry {
         self.others.iter().any(|(kind, uuid)| is_wanted(*kind, uuid))
     }
 
-    /// The whole line.
+    /// The complete entry, as `events/index` returns it.
     pub fn full(&self) -> Value {
         let mut line = self.event.clone();
         line.insert("sighting_timestamp".into(), "0".into());
@@ -147,7 +147,7 @@ impl IndexEntry {
         Value::Object(line)
     }
 
-    /// What a server that pulls compares.
+    /// The minimal entry, which a pulling server compares with its own copy.
     pub fn minimal(&self) -> Value {
         let creator = self.event.get("Orgc").and_then(|creator| creator.get("uuid")).cloned().unwrap_or_default();
         let uuid = text(&self.event, "uuid");
@@ -168,7 +168,7 @@ impl IndexEntry {
         tags(&self.event)
     }
 
-    /// Name and colour of each tag on its attributes, and on how many.
+    /// The number of attributes that have each tag, by tag name and colour.
     pub fn attribute_tags(&self) -> &BTreeMap<(String, String), usize> {
         &self.attribute_tags
     }

@@ -10,8 +10,7 @@ use super::{DELETED, Fields, ServedEvent, ServerContext, is_true, members, numbe
 use crate::moment::date_of;
 
 impl ServedEvent {
-    /// An empty stand-in for an event that the reader saw in an earlier version and may not see any more. It tells nothing of any version,
-    /// not even whose it is.
+    /// An empty placeholder for an event that the reader may no longer see. It reveals no content, not even the creator.
     pub fn retired(uuid: ObjectUuid, version: ObjectVersion, context: ServerContext<'_>) -> Self {
         let mut event = Self::undisclosed(uuid, version);
         let markings = event.markings.clone();
@@ -27,12 +26,12 @@ impl ServedEvent {
         self.is_all_deleted() == Some(false)
     }
 
-    /// Adds a comment, for an event that [is over](Self::is_over). MISP's servers refuse an event in which nothing lives, and would go on with
-    /// what they have of it.
+    /// Adds a comment attribute to a [fully deleted](Self::is_over) event. MISP rejects an event without live content, and would
+    /// keep its old copy.
     pub fn add_last_word(&mut self) {
         let uuid = portable_uuid(&derived_uuid(&[b"last word", &self.uuid.0]));
         let timestamp = text(&self.fields, "timestamp");
-        // Stays true if the event goes on: servers keep what a later version does not name.
+        // The text must stay true if the event gets new content, because servers keep attributes that a later version omits.
         let words =
             format!("All that was shared here until {} was deleted.", date_of(timestamp.parse().unwrap_or_default()));
         let word = json!({
@@ -59,13 +58,13 @@ impl ServedEvent {
         }
     }
 
-    /// Whether the portions of an event hold something, and all of it was deleted. Looks no further than the first in which something lives.
+    /// Whether the event has content and all of it is deleted. Stops at the first portion with live content.
     pub fn is_over(portions: impl IntoIterator<Item = impl Borrow<Self>>) -> bool {
         let mut portions = portions.into_iter().filter_map(|portion| portion.borrow().is_all_deleted()).peekable();
         portions.peek().is_some() && portions.all(|is_deleted| is_deleted)
     }
 
-    /// `None` where there is nothing.
+    /// `None` if the portion has no attributes or reports.
     fn is_all_deleted(&self) -> Option<bool> {
         let is_deleted = |element: &Fields| is_true(element.get("deleted"));
         let attributes =

@@ -1,5 +1,5 @@
-//! How far reports, notes and clusters of a served event may go from here. MISP shows them to whoever their own `distribution` says, and
-//! looks neither at their tags nor at how strict they were where they come from.
+//! Sets the distribution of a served event's reports, notes and clusters. MISP shares them according to their own `distribution`
+//! alone, and ignores their tags and original restrictions.
 
 use serde_json::Value;
 
@@ -8,12 +8,12 @@ use super::fields::uuid_of;
 use super::markings::Markings;
 use crate::misp::Distribution;
 
-/// Writes the level that its marking allows on everything that has one or is stricter than its event, other than attributes and objects.
+/// Sets the distribution from the marking, on elements that have one or are stricter than their event.
 pub(super) fn limit(fields: &mut Fields, markings: &Markings) {
     for (key, value) in fields.iter_mut() {
         match value {
             Value::Array(members) => {
-                // These have theirs; what stands in them may not.
+                // Attributes and objects already have their level, but their children may not.
                 let has_level = ["Attribute", "Object"].contains(&key.as_str());
                 for member in members.iter_mut().filter_map(Value::as_object_mut) {
                     if !has_level {
@@ -40,21 +40,20 @@ fn limit_one(element: &mut Fields, markings: &Markings) {
     };
     let inherit = Distribution::Inherit.text();
     let level = match labels {
-        // Not every kind of element knows "as around it".
+        // Not every kind of element supports "inherit", so keep it only where the author used it.
         Some(labels) if stated == inherit => labels.level_inside(markings.container()),
         Some(labels) => labels.level(),
-        // Nobody can say what it is marked.
+        // The marking is unknown, so use the strictest level.
         None => Distribution::Organisation.text(),
     };
     element.insert("distribution".into(), level.into());
     element.remove("SharingGroup");
     if let Some(group) = element.get_mut("sharing_group_id") {
-        // The number of some other group here.
+        // The source's ID would identify a different group here.
         *group = "0".into();
     }
 }
 
-/// MISP writes it as a number or as text.
 fn level_of(level: &Value) -> String {
     level.as_str().map_or_else(|| level.to_string(), str::to_owned)
 }
@@ -65,7 +64,7 @@ mod tests {
 
     use super::super::tests::serve;
 
-    /// A report in an event, as an author wrote it; gives the event's level and the report's.
+    /// Serves an event with one report. Returns the distribution levels of the event and of the report.
     fn levels(tag: &str, distribution: serde_json::Value) -> (String, String) {
         let event = serve(json!({ "Event": {
             "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "x", "Tag": [{ "name": "tlp:green" }],

@@ -1,4 +1,4 @@
-//! Tags that a server shows on an event and that are not the event's own: somebody here uses them to sort their work.
+//! Local tags, which users of this hub attach to an event to organise their work. They are not part of the event.
 
 use serde_json::{Value, json};
 
@@ -6,14 +6,14 @@ use super::element::complete_tag;
 use super::{Fields, IndexEntry, ServedEvent};
 
 impl ServedEvent {
-    /// Shows tags on the event that it does not have by itself, marked as local.
+    /// Adds tags marked as local, skipping any that the event already has.
     pub fn add_local_tags<'t>(&mut self, names: impl IntoIterator<Item = &'t str>) {
         add(&mut self.fields, names);
     }
 }
 
 impl IndexEntry {
-    /// The same line with local tags on it.
+    /// A copy of this entry with local tags added.
     #[must_use]
     pub fn with_local_tags<'t>(&self, names: impl IntoIterator<Item = &'t str>) -> Self {
         let mut entry = self.clone();

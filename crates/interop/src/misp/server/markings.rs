@@ -1,4 +1,4 @@
-//! What the markings of a view come to in MISP's words, element by element.
+//! Converts the markings of a view to MISP labels for each element.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,12 +13,11 @@ use super::{Fields, ServedEvent};
 use crate::labelling::condition_tags;
 use crate::misp::{Distribution, Receiver, write_labels};
 
-/// Labels of one element.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ElementLabels {
     pub(super) tags: Vec<String>,
     distribution: Distribution,
-    /// What they say in MISP's words; other formats have more, or fewer.
+    /// The marking that the labels express, for conversion to other formats.
     marking: Marking,
 }
 
@@ -28,7 +27,7 @@ impl ElementLabels {
         Self { tags: labels.tags, distribution: labels.distribution, marking: marking.clone() }
     }
 
-    /// MISP's number for how far it may go. Sharing groups of hubs are none of MISP's: their content stays with whoever gets it.
+    /// The MISP distribution level. Groups of hubs do not exist in MISP, so their content stays with the reader's organisation.
     pub(super) fn level(&self) -> String {
         match self.distribution {
             Distribution::SharingGroup(_) => Distribution::Organisation.text(),
@@ -36,7 +35,6 @@ impl ElementLabels {
         }
     }
 
-    /// The one sharing group that it may go to.
     pub(super) fn group(&self) -> Option<GroupId> {
         match self.distribution {
             Distribution::SharingGroup(group) => Some(group),
@@ -49,13 +47,13 @@ impl ElementLabels {
         [self.tags.clone(), condition_tags(&self.marking)].concat()
     }
 
-    /// Whether they restrict at least as much as others do.
+    /// Whether these labels are at least as strict as `other`.
     pub(super) fn covers(&self, other: &Self) -> bool {
         self.all_tags() == other.all_tags() && self.level() <= other.level()
             || self.marking.merge(&other.marking) == self.marking
     }
 
-    /// The number inside another element: "as around it" where that is true.
+    /// The distribution level inside the parent `around`: "inherit" if both levels are equal.
     pub(super) fn level_inside(&self, around: &Self) -> String {
         if self.level() == around.level() { Distribution::Inherit.text() } else { self.level() }
     }
@@ -65,16 +63,16 @@ impl ElementLabels {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Markings {
     container: ElementLabels,
-    /// Of elements that have no UUID to be found by: as strict as any of them.
+    /// The labels for elements without a UUID: the strictest among them.
     nameless: ElementLabels,
     written: Vec<ElementLabels>,
     by_uuid: HashMap<ObjectUuid, usize>,
-    /// Of reports, notes and whatever else has a UUID.
+    /// Indices into `written` for reports, notes and other elements with a UUID.
     others: HashMap<ObjectUuid, usize>,
 }
 
 impl Markings {
-    /// `strictest` stands in where the units have no container.
+    /// `strictest` is used as the event's marking if the units have no container.
     pub(super) fn of(units: &Units, strictest: &Marking) -> Self {
         let container = units.iter().find(|unit| unit.kind == UnitKind::Container);
         let container = container.as_ref().map_or(strictest, |unit| &unit.marking);
@@ -91,7 +89,7 @@ impl Markings {
                 (UnitKind::Other, Some(_)) => &mut others,
                 _ => continue,
             };
-            // Elements of one UUID share what is stricter.
+            // Elements with the same UUID get the stricter marking.
             merged.extend(unit.uuid.map(|uuid| (uuid, unit.marking.merge(merged.get(&uuid).unwrap_or(container)))));
         }
         let event = restrict_by_parts(units, container, &mut elements, &mut others, &mut nameless);
@@ -108,7 +106,7 @@ impl Markings {
         &self.container
     }
 
-    /// Of an element that is no attribute or object of the event, or repeats one.
+    /// The labels of a report, note or other element, falling back to the attribute or object with that UUID.
     pub(super) fn of_other(&self, uuid: &ObjectUuid) -> Option<&ElementLabels> {
         self.written.get(*self.others.get(uuid).or_else(|| self.by_uuid.get(uuid))?)
     }
@@ -119,17 +117,15 @@ impl Markings {
 }
 
 impl ServedEvent {
-    /// Effective marking of the event itself.
     pub(crate) fn marking(&self) -> &Marking {
         &self.markings.container.marking
     }
 
-    /// Effective marking of an attribute or object in it.
     pub(crate) fn marking_of(&self, element: &Fields) -> &Marking {
         &self.markings.element(uuid_of(element).as_ref()).marking
     }
 
-    /// As strict as anything in it.
+    /// The strictest combination of all markings in the event.
     pub(crate) fn strictest_marking(&self) -> Marking {
         let nameless = self.markings.nameless.marking.clone();
         self.markings.written.iter().fold(nameless, |strictest, labels| strictest.merge(&labels.marking))

@@ -1,9 +1,9 @@
-//! Changes of an event, as MISP's `events/edit` takes them: elements are found by UUID, the newer one counts, unknown ones are
-//! added. What a client does not mention stays. A server pushes the whole event: elements, tags and sharing groups that it omits are removed.
+//! Merges event updates as MISP's `events/edit` does: elements are matched by UUID, the newer one wins, and unknown ones are added.
+//! Anything that a client omits is kept. A server pushes the whole event, so the elements, tags and sharing groups that it omits
+//! are removed.
 //!
-//! Clients send back whole events that they were shown, with numbers, labels and defaults that only a server says, and without what
-//! they may not see. So a client changes only what comes back different from how it was shown; a server that has the event itself
-//! changes what it sends.
+//! Clients send back events as they were served: with server-added IDs, labels and defaults, and without hidden elements. A
+//! client's field therefore counts as a change only if it differs from what was served. Everything that a server sends counts.
 
 mod change;
 mod unseen;
@@ -28,41 +28,41 @@ use crate::misp::labels::TAG_KEYS;
 use crate::misp::units::is_true;
 use crate::misp::{WRAPPER, not_misp};
 
-/// Who sends a changed event, and what they are shown of it. Of an element that they are not shown the content is replaced as a whole,
-/// so that nothing of it comes to light, and the labels stay.
+/// The sender of an update, with the event as that sender sees it. Updating a hidden element replaces its whole content, so that
+/// none is revealed, and keeps its labels.
 #[derive(Clone, Copy, Debug)]
 pub enum Sender<'s> {
-    /// A server that has the event, too: elements count as it sends them, their tags included, unless they were changed here since.
+    /// A server with its own copy. Its elements and tags replace the stored ones, unless those are newer.
     Server(&'s ServedEvent),
-    /// A client that changes what it is shown: what comes back like that is no change.
+    /// A client that edits the served event. Values sent back unchanged are ignored.
     Client(&'s ServedEvent),
 }
 
-/// What only the server knows of a change.
+/// The values that this server supplies for an update.
 #[derive(Clone, Copy, Debug)]
 pub struct Stamp {
-    /// When it is made.
+    /// The current time.
     pub now: UnixSeconds,
-    /// The newest version that others may have: the next one is above it.
+    /// The newest version that others may have. The merged version will be higher.
     pub after: Option<ObjectVersion>,
-    /// A random UUID, for new elements without any.
+    /// A random seed for the UUIDs of new elements.
     pub spare: ObjectUuid,
 }
 
-/// A changed event.
+/// The result of merging an update into an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Merged {
     /// Its version.
     pub version: ObjectVersion,
     /// Its title.
     pub title: String,
-    /// Whether whoever changed it says that it is ready to be shared.
+    /// Whether the sender marked the event as published.
     pub is_published: bool,
     /// `{"Event": {..}}`.
     pub document: Vec<u8>,
 }
 
-/// Puts a change into an event: two documents of one event each, wrapped or not.
+/// Merges `change` into `document`. Each is a single event, with or without its wrapper.
 ///
 /// # Errors
 /// [`MergeError::Unreadable`] for anything but strict JSON of that form, [`MergeError::NotNewer`] for a change that is older than the event.
@@ -71,7 +71,7 @@ pub fn merge(document: &[u8], change: &[u8], sender: Sender<'_>, stamp: Stamp) -
     Ok(Merged { document: out.finish(), ..merged })
 }
 
-/// [`merge`] for events of any size, from a server if `is_push` and else from a client. The result takes the memory of the change.
+/// [`merge`] for events of any size. `is_push` is set if the sender is a server. The result reuses the buffer of `change`.
 ///
 /// # Errors
 /// As [`merge`].
@@ -87,7 +87,7 @@ pub fn merge_packed(
     Ok(Merged { document: out.finish_in(change), ..merged })
 }
 
-/// Gives the document apart from the rest.
+/// Returns the unfinished document separately, leaving `Merged::document` empty.
 fn merge_into_tokens(
     document: &[u8],
     change: &[u8],
@@ -106,7 +106,7 @@ fn merge_into_tokens(
     let (Sender::Server(event) | Sender::Client(event)) = sender;
     let shown = Shown { fields: event.fields(), is_to_server: matches!(sender, Sender::Server(_)) };
     let now = match sender {
-        // Its next push is compared with this.
+        // Use the server's timestamp, because its next push is compared with this version.
         Sender::Server(_) => sent.map_or(stamp.now.0, |sent| sent.min(stamp.now.0)),
         Sender::Client(_) => stamp.now.0,
     };
@@ -133,19 +133,19 @@ fn with_short_lists<'a>(event: &Value<'a>) -> Value<'a> {
     event
 }
 
-/// Why a change is not made.
+/// Why an update is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum MergeError {
-    /// No event.
+    /// The input is not a valid event.
     #[error("the change cannot be read")]
     Unreadable(#[from] ParseError),
-    /// In the words that servers know as "nothing to do".
+    /// The update is not newer. MISP servers recognise this exact message as "nothing to do".
     #[error("Event could not be saved: Event in the request not newer than the local copy.")]
     NotNewer,
 }
 
-/// An element as it is, and as it comes.
+/// The stored, incoming and served versions of an element.
 #[derive(Clone, Copy)]
 struct Pair<'p, 'a> {
     old: &'p Value<'a>,
@@ -167,7 +167,7 @@ struct Merge {
 }
 
 impl Merge {
-    /// The fields of an element. With a time they change; without one only what stands in its lists does.
+    /// Merges an element's fields. If `time` is `None`, only its child elements are updated.
     fn fields(&mut self, pair: Pair<'_, '_>, time: Option<u64>, packed: Option<Packed<'_>>) {
         let Pair { old, new, shown } = pair;
         if let Some(time) = time {
@@ -200,7 +200,7 @@ impl Merge {
         }
     }
 
-    /// A list of elements: those that are there in their order, then new ones.
+    /// Merges a list of elements: existing ones in their order, then new ones.
     fn elements(
         &mut self,
         key: &str,
@@ -213,7 +213,7 @@ impl Merge {
         let (Some(new), true) = (new, old.is_none_or(|old| old.as_slice().is_some())) else {
             return self.unchanged(key, old, packed);
         };
-        // As texts: parsed, all of a long list would take many times the room.
+        // Keep the raw text, because a long list needs many times more memory when parsed.
         let sent: Vec<(Option<ObjectUuid>, &str)> = new.members().map(|one| (uuid_of(&one), one.raw)).collect();
         let mut by_uuid: HashMap<ObjectUuid, &str> = HashMap::with_capacity(sent.len());
         let mut newcomers = Vec::new();
@@ -233,7 +233,7 @@ impl Merge {
             later.or_else(|| seen.get(uuid.hyphenated().as_str()).copied().map(Cow::Borrowed))
         };
         if old.is_none() && newcomers.is_empty() && by_uuid.keys().all(is_shown) {
-            // A list that the server made for an event without any is none of the event.
+            // The list was added when the event was served, so do not store it.
             return;
         }
         self.out.key(key);
@@ -250,7 +250,7 @@ impl Merge {
                 Some(fields) => {
                     self.element(Pair { old: element, new: &change, shown: Shown { fields: &fields, ..shown } })
                 }
-                // Its author has changed it there, perhaps to lift a label. Nothing of the old element is kept.
+                // The author changed the hidden element on their server, perhaps to relax a label, so replace it entirely.
                 None if shown.is_to_server && time_of(&change) > time_of(element) => {
                     self.newcomers.write(&change, &mut self.out);
                 }
@@ -261,8 +261,7 @@ impl Merge {
         if let Some(packed) = packed {
             packed.stored.each_member(key, &mut |text| merge_one(&reparse(text)));
         }
-        // One that was shown and is not among ours has no UUID of its own: it cannot be found again, and stays as it is.
-        // Twice the same UUID in one list is one element.
+        // A served element that matches no stored one had a derived UUID, so it cannot be updated. Duplicate UUIDs are added once.
         let mut added = BTreeSet::new();
         let mut is_new = |uuid: ObjectUuid| by_uuid.contains_key(&uuid) && !is_shown(&uuid) && added.insert(uuid);
         newcomers.extend(sent.into_iter().filter(|(uuid, _)| uuid.is_some_and(&mut is_new)).map(|(_, text)| text));
@@ -270,7 +269,6 @@ impl Merge {
         self.out.close(']');
     }
 
-    /// A list of elements that the change does not touch.
     fn unchanged(&mut self, key: &str, old: Option<&Value<'_>>, packed: Option<Packed<'_>>) {
         let Some(old) = old else { return };
         self.out.key(key);
@@ -282,7 +280,6 @@ impl Merge {
         self.out.close(']');
     }
 
-    /// An element that is there and comes again.
     fn element(&mut self, pair: Pair<'_, '_>) {
         let Pair { old, new, shown } = pair;
         let shown_time = shown.fields.get("timestamp").and_then(Json::as_str).and_then(|time| time.parse().ok());
@@ -291,7 +288,7 @@ impl Merge {
             // Timestamps count seconds, and MISP does not advance them for every change.
             Some(sent) if sent == known && shown.is_to_server => Some(sent),
             Some(sent) if sent <= known => None,
-            // Servers take a changed element only with a newer time.
+            // MISP servers accept a changed element only if its timestamp is newer.
             sent => Some(sent.unwrap_or(self.now).min(self.now).max(known.saturating_add(1))),
         };
         if time.is_none() && !new.fields().any(|(key, _)| holds_elements(key)) {
@@ -302,7 +299,7 @@ impl Merge {
         self.out.close('}');
     }
 
-    /// A list of tags. Clients add tags, and take one away by saying so; a server's list counts as it is.
+    /// Merges a tag list. Clients add tags and remove them explicitly, while a server's list replaces the stored one.
     fn tags(&mut self, key: &str, old: Option<&Value<'_>>, new: Option<&Value<'_>>, shown: Shown<'_>) {
         let whole = match (old, new, shown.is_to_server) {
             (_, Some(new), true) => Some(new),
@@ -314,7 +311,7 @@ impl Merge {
         }
         let [old_tags, sent] = [old, new].map(|tags| tags.and_then(Value::as_slice).unwrap_or_default());
         let tags = changed_tags(key, old_tags, sent, shown.fields);
-        // A list that the server made for an event without any is none of the event.
+        // An empty list was added when the event was served, so do not store it.
         if old.is_some() || !tags.is_empty() {
             self.out.key(key);
             self.out.open('[');

@@ -1,8 +1,8 @@
-//! Events as a MISP server answers them: the rebuilt document, and around it what MISP's own clients expect of a server. And as it
-//! takes them in: [`Contribution`].
+//! Serves events as a MISP server does, by adding the fields that MISP clients expect to the rebuilt document. Submitted events are
+//! read by [`Contribution`].
 //!
-//! Whatever the native document says stays, except for what only a server can know: local numbers, whose server it is, how far
-//! the event may go from here. That comes from the markings, never from the document.
+//! The native document is preserved, except for server-specific fields: numeric IDs, the host organisation and the distribution.
+//! The distribution comes from the markings, never from the document.
 
 mod annotation_event;
 mod annotations;
@@ -102,20 +102,20 @@ pub type Fields = Map<String, Value>;
 /// An organisation as MISP shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Organisation {
-    /// Its identity everywhere.
+    /// The organisation's UUID.
     pub uuid: ObjectUuid,
     /// Its name.
     pub name: String,
 }
 
-/// What a server says about an event that the event itself does not.
+/// The server-specific information added to a served event.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerContext<'a> {
-    /// Whose server it is.
+    /// The organisation that runs the server.
     pub host: &'a Organisation,
-    /// Who counts as the creator where the event names nobody.
+    /// The creator to use if the event names none.
     pub creator: &'a Organisation,
-    /// Since when the server has it.
+    /// When the event was stored on this server.
     pub published: UnixSeconds,
 }
 
@@ -123,7 +123,7 @@ pub struct ServerContext<'a> {
 #[deprecated = "use `ServerContext`"]
 pub type Shelf<'a> = ServerContext<'a>;
 
-/// One event or a portion of one, complete: identity, numbers and defaults on every element.
+/// An event, or a portion of one, ready to serve: every element has a UUID, a numeric ID and default values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServedEvent {
     uuid: ObjectUuid,
@@ -154,7 +154,7 @@ impl ServedEvent {
         Ok(event)
     }
 
-    /// Its identity everywhere.
+    /// The event's UUID.
     pub fn uuid(&self) -> &ObjectUuid {
         &self.uuid
     }
@@ -164,7 +164,7 @@ impl ServedEvent {
         &self.fields
     }
 
-    /// The same, to be changed.
+    /// Mutable access to the event's fields.
     pub fn fields_mut(&mut self) -> &mut Fields {
         &mut self.fields
     }
@@ -175,12 +175,12 @@ impl ServedEvent {
         Value::Object([("Event".to_owned(), Value::Object(self.fields))].into_iter().collect())
     }
 
-    /// Objects, without those that were dropped.
+    /// The event's objects.
     pub fn objects(&self) -> impl Iterator<Item = &Fields> {
         members(&self.fields, "Object")
     }
 
-    /// Every attribute, with the object that it stands in.
+    /// All attributes, each with its containing object, if any.
     pub fn attributes(&self) -> impl Iterator<Item = (Option<&Fields>, &Fields)> {
         let own = members(&self.fields, "Attribute").map(|attribute| (None, attribute));
         let inside = self
@@ -189,7 +189,7 @@ impl ServedEvent {
         own.chain(inside)
     }
 
-    /// Drops attributes and objects that `keep` does not name.
+    /// Keeps only the attributes and objects that `keep` accepts.
     pub fn retain(&mut self, keep: impl Fn(&Fields) -> bool) {
         retain(&mut self.fields, "Attribute", &keep);
         retain(&mut self.fields, "Object", &keep);
@@ -198,12 +198,12 @@ impl ServedEvent {
         }
     }
 
-    /// Leaves the event's own fields and labels.
+    /// Keeps only the event-level fields and labels.
     pub fn retain_metadata(&mut self) {
         self.fields.retain(|key, _| !CONTENT.contains(&key.as_str()));
     }
 
-    /// Leaves what MISP answers to a server that pushes: the same, and two lists of content, which are empty.
+    /// Keeps only what MISP returns to a pushing server: the metadata and two empty lists.
     pub fn retain_outline(&mut self) {
         self.retain_metadata();
         set_defaults(
@@ -236,7 +236,7 @@ impl ServedEvent {
             ("publish_timestamp", context.published.to_string().into()),
             ("distribution", markings.container().level().into()),
             ("sharing_group_id", "0".into()),
-            // Nobody but its creator changes it.
+            // Only the creator may edit the event.
             ("locked", is_foreign.into()),
         ];
         fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
@@ -276,7 +276,7 @@ impl ServedEvent {
     }
 }
 
-/// Adds the lists that an event always has, if only empty.
+/// Adds the lists that clients expect in every event, even if empty.
 fn add_lists(event: &mut Fields) {
     set_defaults(event, CONTENT.map(|list| (list, Value::Array(Vec::new()))));
     set_defaults(event, [("Galaxy", Value::Array(Vec::new()))]);
@@ -302,7 +302,7 @@ fn organisation(organisation: &Organisation) -> Fields {
     fields.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
 }
 
-/// An organisation that the event names, under a number of this server.
+/// Gives an organisation named in the event a valid UUID and a numeric ID.
 fn numbered(mut organisation: Fields) -> Fields {
     let uuid = fields::uuid_of(&organisation)
         .unwrap_or_else(|| number::derived_uuid(&[b"organisation", text(&organisation, "name").as_bytes()]));
@@ -321,7 +321,6 @@ fn members_mut<'f>(fields: &'f mut Fields, list: &str) -> impl Iterator<Item = &
     fields.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
-/// The text of a field; empty for anything else.
 fn text<'f>(element: &'f Fields, key: &str) -> &'f str {
     element.get(key).and_then(Value::as_str).unwrap_or_default()
 }

@@ -1,5 +1,4 @@
-//! New elements of an event get what only their server gives them: a UUID by which they can be changed later, and the time at which
-//! they were saved. Everything else stays as it was written.
+//! Adds a UUID and a timestamp to new elements that lack them. All other fields are preserved.
 
 use cresset_protocol::ids::ObjectUuid;
 
@@ -10,14 +9,12 @@ use crate::json::{Kind, Value};
 /// Lists whose members are found by their UUIDs.
 const ELEMENTS: [&str; 4] = ["Attribute", "Object", "EventReport", "ObjectReference"];
 
-/// Whether a field is a list of elements.
 pub(super) fn holds_elements(key: &str) -> bool {
     ELEMENTS.contains(&key)
 }
 
-/// Completes new elements of one event.
 pub(super) struct Newcomers {
-    /// A random UUID, out of which the others are made.
+    /// A random seed from which new UUIDs are derived.
     spare: ObjectUuid,
     made: u32,
     saved: u64,
@@ -41,10 +38,9 @@ impl Newcomers {
         }
     }
 
-    /// Writes one new element.
     pub(super) fn write(&mut self, element: &Value<'_>, out: &mut Tokens) {
         let Kind::Object(fields) = &element.kind else {
-            // Whoever reads the event holds it back.
+            // Not an element. It is held for review when the event is parsed.
             return out.value(element.raw);
         };
         let lacks = |key: &str| element.get(key).is_none_or(|value| matches!(value.raw, "null" | "\"\""));

@@ -1,8 +1,8 @@
 //! Numeric ids. MISP's clients expect one on everything, and keep it in a signed 32-bit column.
 //!
-//! An id is a hash of the UUID. Hashes of 31 bits collide among some ten thousand elements, so a server records who has which id
-//! and gives a later UUID its next candidate; [`Numbering`] holds these exceptions. Ids are not counted up, since gaps would show how
-//! much is hidden from a reader.
+//! An id is a 31-bit hash of the UUID, so collisions occur among tens of thousands of elements. The server records each assignment
+//! and gives a colliding UUID its next candidate; [`Numbering`] holds these exceptions. Ids are not sequential, because gaps would
+//! reveal how much is hidden from a reader.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -11,7 +11,6 @@ use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::ObjectUuid;
 use sha2::{Digest, Sha256};
 
-/// Largest id.
 const NUMBER_MAX: u32 = i32::MAX.unsigned_abs();
 /// Bytes of a UUID that make its legacy id.
 const LEGACY_BYTES: usize = 6;
@@ -21,7 +20,7 @@ pub fn number_of(uuid: &ObjectUuid) -> u64 {
     candidate_number(uuid, 0).into()
 }
 
-/// The ids that a UUID may get, in order of preference. None is 0, which means "no element" in MISP.
+/// The candidate id of a UUID for the given attempt. Never 0, which means "no element" in MISP.
 pub fn candidate_number(uuid: &ObjectUuid, attempt: u32) -> u32 {
     let [a, b, c, d, ..] = sha256(&[&uuid.0, &attempt.to_be_bytes()]);
     (u32::from_be_bytes([a, b, c, d]) & NUMBER_MAX).max(1)
@@ -43,7 +42,7 @@ pub fn number_of_name(name: &str) -> u64 {
     legacy_number_of(&derived_uuid(&[b"name", name.as_bytes()])) >> 17
 }
 
-/// The ids of one server: [`number_of`], except for UUIDs that lost their first candidate to another. Clones share their content.
+/// The ids of one server: [`number_of`], except for UUIDs whose first candidate collided. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Numbering(Arc<RwLock<HashMap<ObjectUuid, u32>>>);
 
@@ -54,7 +53,7 @@ impl Numbering {
         displaced.map_or_else(|| number_of(uuid), u64::from)
     }
 
-    /// Records UUIDs that have another id than their first candidate.
+    /// Records UUIDs whose id differs from their first candidate.
     pub fn extend(&self, displaced: impl IntoIterator<Item = (ObjectUuid, u32)>) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).extend(displaced);
     }
@@ -67,7 +66,7 @@ impl PartialEq for Numbering {
     }
 }
 
-/// A UUID (RFC 9562, version 8) for something that has none, the same each time.
+/// Derives a deterministic version 8 UUID (RFC 9562) from `parts`.
 pub(super) fn derived_uuid(parts: &[&[u8]]) -> ObjectUuid {
     let mut hash = Sha256::new();
     for part in parts {
@@ -78,7 +77,7 @@ pub(super) fn derived_uuid(parts: &[&[u8]]) -> ObjectUuid {
     ObjectUuid(uuid::Builder::from_custom_bytes(bytes).into_uuid().into_bytes())
 }
 
-/// The same as version 4, for what is stored and passed on: MISP drops elements with a UUID of version 8.
+/// Like `derived_uuid`, but version 4, for elements that are stored and shared. MISP drops version 8 UUIDs.
 pub(super) fn new_uuid(parts: &[&[u8]]) -> ObjectUuid {
     ObjectUuid(uuid::Builder::from_random_bytes(derived_uuid(parts).0).into_uuid().into_bytes())
 }

@@ -1,4 +1,4 @@
-//! What a MISP server has to be told in order to delete an event's elements, kept for when the event itself is destroyed.
+//! The minimum needed to make a MISP server delete an event's elements, kept after the event itself is destroyed.
 
 use cresset_protocol::ids::ObjectUuid;
 
@@ -7,11 +7,11 @@ use super::fields::{timestamp_of, uuid_of};
 use super::tree::plain;
 use super::{DELETABLE, Fields, ServedEvent, members};
 
-/// The lists that elements can be in, by the number that is stored.
+/// The element lists. The index into this array is stored.
 const LISTS: [&str; 4] = ["Attribute", "Object", "EventReport", "ObjectReference"];
-/// Added to that number for an element inside the object before it.
+/// Flag on the list index: the element belongs to the preceding object.
 const INNER: u8 = 0x80;
-/// Added to it for an attribute with a file.
+/// Flag on the list index: the attribute has a file.
 const FILE: u8 = 0x40;
 /// One element: the number of its list, its UUID and its timestamp.
 const ELEMENT_BYTES: usize = 1 + 16 + 8;
@@ -49,7 +49,7 @@ impl Outline {
         outline
     }
 
-    /// Reads what [`Self::as_bytes`] gave.
+    /// Reads the output of [`Self::as_bytes`].
     pub fn from_bytes(bytes: Vec<u8>) -> Self {
         Self(bytes)
     }

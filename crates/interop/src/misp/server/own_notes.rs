@@ -1,23 +1,23 @@
-//! What a server tells its own people and no other server: their tags, what it correlates, who works on an event.
+//! Data that a server shows only to its own users: local tags, correlations, and who works on an event.
 
 use serde_json::Value;
 
 use super::{Fields, ServedEvent, is_true};
 use crate::misp::schema::is_for_own_people;
 
-/// Lists whose members say themselves whether they are local.
+/// Lists whose members have their own `local` flag.
 const LABELS: [&str; 5] = ["Tag", "EventTag", "AttributeTag", "Galaxy", "GalaxyCluster"];
 
 impl ServedEvent {
-    /// Leaves out, at every depth, what is for this server's own organisation alone. MISP's servers do so before they hand an event to
-    /// another one: it would show such notes to everybody there who sees the event.
+    /// Recursively removes data meant only for this server's organisation, as MISP does before it synchronises an event. The other
+    /// server would show it to everyone who can see the event.
     pub fn leave_out_own_notes(&mut self) {
         leave_out(&mut self.fields);
     }
 }
 
 fn leave_out(fields: &mut Fields) {
-    // Clients expect some of these lists, if only empty.
+    // Keep the lists, because clients expect some of them even if empty.
     fields.retain(|key, value| !is_for_own_people(key) || value.is_array());
     for (key, value) in fields.iter_mut() {
         match value {
@@ -34,12 +34,12 @@ fn leave_out(fields: &mut Fields) {
     }
 }
 
-/// Whether a tag or cluster is local. Some answers of MISP have the tag within its place on the event.
+/// Whether a tag or cluster is local. Some MISP responses nest the tag in a link record.
 pub fn is_local(label: &Value) -> bool {
     is_true(label.get("local")) || label.get("Tag").is_some_and(|tag| is_true(tag.get("local")))
 }
 
-/// Whether MISP leaves a tag, galaxy or cluster out of what it gives to others.
+/// Whether MISP omits a tag, galaxy or cluster from exports.
 pub fn is_unexported(label: &Value) -> bool {
     let tag = label.get("Tag").filter(|tag| tag.is_object()).unwrap_or(label);
     let exportable = tag.get("exportable").filter(|flag| !flag.is_null());

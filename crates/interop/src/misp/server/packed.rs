@@ -1,5 +1,4 @@
-//! The stored version of an event while the next one is made. The change to a large event is in memory as text, so its attributes
-//! and objects wait compressed.
+//! Keeps a stored event's attributes and objects compressed during an update, because the update is also in memory.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -21,12 +20,11 @@ use crate::misp::{MispFormat, check_format};
 
 /// The lists of an event that are packed.
 pub(super) const LISTS: [&str; 2] = ["Attribute", "Object"];
-/// Text that is compressed together.
 const RUN_BYTES: usize = 64 << 10;
 /// A shorter document is not worth packing.
 const PACKED_BYTES_MIN: usize = 1 << 20;
 
-/// The document of an event. A small one stays as it is.
+/// An event document whose attributes and objects are compressed if it is large.
 #[derive(Clone, Debug)]
 pub struct PackedEvent {
     /// The document without the members that are in `lists`.
@@ -101,12 +99,12 @@ impl PackedEvent {
         &self.outline
     }
 
-    /// Whether members of a list are missing from the outline.
+    /// Whether a list has compressed members, which the outline omits.
     pub(super) fn has_members(&self, list: &str) -> bool {
         self.members(list).is_some_and(|runs| runs.len() > 0)
     }
 
-    /// Visits the texts of those members, in order.
+    /// Visits the JSON text of each compressed member of a list, in order.
     pub(super) fn each_member(&self, list: &str, visit: &mut dyn FnMut(&str)) {
         let Some(runs) = self.members(list) else { return };
         (0..runs.len()).for_each(|number| runs.with(number, &mut *visit));
@@ -144,12 +142,12 @@ impl PackedEvent {
     }
 }
 
-/// Takes the portions of an event, each with all of the event's own fields.
+/// Builds a `PackedEvent` from portions, each of which repeats the event-level fields.
 #[derive(Default)]
 struct Packer {
-    /// The outline up to the lists of content, from the first portion.
+    /// The event-level fields, taken from the first portion.
     own: Option<Tokens>,
-    /// Lists of content that occur, with the members that are not packed.
+    /// The content lists seen so far, with their uncompressed members.
     content: BTreeMap<&'static str, Vec<String>>,
     lists: [Runs; LISTS.len()],
 }
@@ -187,20 +185,20 @@ impl Packer {
     }
 }
 
-/// An event as one caller is shown it: the first portion as it is, attributes and objects of the others compressed.
+/// An event as served to one caller. Attributes and objects after the first portion are compressed.
 #[derive(Debug)]
 pub struct PackedShown {
     first: ServedEvent,
     members: Runs,
-    /// Numbers in `members`, by list and UUID.
+    /// Indices into `members`, by list and UUID.
     numbers: HashMap<(usize, ObjectUuid), usize>,
 }
 
 impl PackedShown {
-    /// Takes portions one by one; `None` where there is none.
+    /// Packs the portions of an event; `None` if there are none.
     ///
     /// # Errors
-    /// The first that a portion has.
+    /// The first error in `portions`.
     pub fn of<E>(portions: impl IntoIterator<Item = Result<ServedEvent, E>>) -> Result<Option<Self>, E> {
         let mut members = Runs::default();
         let mut numbers = HashMap::new();
@@ -231,7 +229,7 @@ impl PackedShown {
         self.number(list, uuid).is_some()
     }
 
-    /// A packed member. Quick in the order in which they are shown.
+    /// Unpacks a member. Access in served order is fastest.
     pub(super) fn member(&self, list: &str, uuid: &ObjectUuid) -> Option<Fields> {
         self.members.with(self.number(list, uuid)?, |text| serde_json::from_str(text).ok())
     }
@@ -241,13 +239,13 @@ impl PackedShown {
     }
 }
 
-/// Texts, compressed in runs.
+/// A list of strings, compressed in blocks (runs).
 #[derive(Debug, Default)]
 struct Runs {
     compressed: Vec<Box<[u8]>>,
     /// The run that is being filled.
     last: String,
-    /// The run of each text, and its place there.
+    /// The run and byte range of each string.
     places: Vec<(usize, Range<usize>)>,
     /// The run that was read last, with its number.
     unpacked: Mutex<Option<(usize, String)>>,
@@ -267,18 +265,18 @@ impl Runs {
         self.last.push_str(text);
     }
 
-    /// Reads a text. Runs never leave this process, so one that cannot be read is a panic and not a lost element.
+    /// Reads the string at `number`. Runs never leave this process, so a corrupt run panics instead of losing an element.
     fn with<T>(&self, number: usize, read: impl FnOnce(&str) -> T) -> T {
-        let (run, place) = self.places.get(number).cloned().expect("a text is asked for by its number");
+        let (run, place) = self.places.get(number).cloned().expect("the text index is in range");
         let mut unpacked = self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
         unpacked.take_if(|(known, _)| *known != run);
         let text = if let Some(compressed) = self.compressed.get(run) {
             let unpack = || decompress_size_prepended(compressed).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            &unpacked.get_or_insert_with(|| (run, unpack().expect("a run is as it was compressed"))).1
+            &unpacked.get_or_insert_with(|| (run, unpack().expect("a run compressed by this process is valid"))).1
         } else {
             &self.last
         };
-        read(text.get(place).expect("a text is where it was put"))
+        read(text.get(place).expect("the recorded range is within its run"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! UUIDs that MISP accepts. It silently drops whatever has another one, such as a hub id or a version 8 UUID in a stored event.
+//! Maps UUIDs to ones that MISP accepts. MISP silently drops elements with others, such as hub ids or version 8 UUIDs.
 
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
@@ -15,10 +15,10 @@ pub fn is_misp_uuid(uuid: &ObjectUuid) -> bool {
     version >> 4 <= 5 && matches!(variant >> 4, 0 | 8..=0xb)
 }
 
-/// The UUID under which MISP servers know something: its own if they accept that, else one of version 4.
+/// Returns `uuid` if MISP accepts it, otherwise a version 4 UUID derived from it.
 ///
-/// Every hub computes the same, and the mapping must never change. The bytes behind the prefix come from a hash, so that nobody can
-/// choose a UUID that maps onto somebody else's event.
+/// The mapping is the same at every hub and must never change. The bytes after the prefix are hashed, so that nobody can choose a
+/// UUID that maps onto another owner's event.
 pub fn portable_uuid(uuid: &ObjectUuid) -> ObjectUuid {
     if is_misp_uuid(uuid) {
         return *uuid;

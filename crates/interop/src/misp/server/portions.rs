@@ -1,4 +1,4 @@
-//! Events in portions: as JSON values all of a large one would fill the memory.
+//! Serves events in portions, because a large event would exhaust memory as JSON values.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::format::RebuildError;
 use crate::misp::portions::{CONTENT, Plan};
 use crate::misp::{WRAPPER, check_format};
 
-/// An event as a server answers it, made portion by portion.
+/// Builds a served event one portion at a time.
 ///
 /// Each portion has the event's own fields and labels, and a part of its elements, complete as in the whole event. A small event is one
 /// portion. Attributes come first, then objects, then all else.
@@ -29,11 +29,11 @@ pub struct Portions {
 }
 
 impl Portions {
-    /// Looks through a view of an event.
+    /// Plans the portions for a view of an event.
     ///
     /// # Errors
-    /// A view of another format, and one that makes no JSON that others read. Paths that contradict each other show only when their portion
-    /// is made.
+    /// The view has another format, or cannot be written as readable JSON. Conflicting paths are detected only when their portion
+    /// is built.
     pub fn new(view: VerifiedView, context: ServerContext<'_>) -> Result<Self, RebuildError> {
         check_format(&view)?;
         let plan = Plan::of(&view)?;
@@ -56,7 +56,7 @@ impl Portions {
         Self { numbering, ..self }
     }
 
-    /// The event's identity everywhere.
+    /// The event's UUID.
     pub fn uuid(&self) -> &ObjectUuid {
         &self.view.share().uuid
     }
@@ -66,8 +66,7 @@ impl Portions {
         self.plan.len() == 1
     }
 
-    /// Makes all portions, one when the one before is done with. `attribute_count` counts up to its portion: that of the last one is the
-    /// event's.
+    /// Builds the portions lazily. `attribute_count` is a running total, so the last portion has the event's count.
     ///
     /// # Errors
     /// As [`crate::Format::rebuild`].
@@ -86,7 +85,7 @@ impl Portions {
     /// # Errors
     /// As [`Self::iter`].
     pub fn metadata(&self) -> Result<ServedEvent, RebuildError> {
-        // No element stands behind the last portion.
+        // The portion past the end has only event-level fields.
         let mut event = self.portion(self.plan.len())?;
         match self.plain_attributes() {
             Some(count) => drop(event.fields.insert(COUNT.to_owned(), count.to_string().into())),
@@ -137,10 +136,10 @@ fn is_attribute_value(field: &Attribute) -> bool {
 }
 
 impl ServedEvent {
-    /// Puts portions together; `None` where there is none.
+    /// Joins portions into one event; `None` if there are none.
     ///
     /// # Errors
-    /// The first that a portion has.
+    /// The first error in `portions`.
     pub fn joined<E>(portions: impl IntoIterator<Item = Result<Self, E>>) -> Result<Option<Self>, E> {
         let mut portions = portions.into_iter();
         let Some(mut whole) = portions.next().transpose()? else { return Ok(None) };

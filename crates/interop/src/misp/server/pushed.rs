@@ -1,7 +1,8 @@
 //! Events that a MISP server pushes.
 //!
-//! Before it pushes, MISP lowers "connected communities" (2) to "this community only" (1), and leaves out whatever has level 0 or 1. Labels
-//! are read as the author set them, so that step is undone here: else it would count twice, and the event would reach no other hub.
+//! Before pushing, MISP lowers "connected communities" (2) to "this community only" (1), and omits levels 0 and 1. The hub expects
+//! labels as the author set them, so it undoes this step. Otherwise the level would be lowered twice, and the event would reach no
+//! other hub.
 
 use super::deleted::DELETABLE;
 use super::revision::mentions;
@@ -21,7 +22,7 @@ pub fn restore_pushed_distribution(document: &mut [u8]) {
     if let Ok(parsed) = parse_large(document) {
         find_lowered(event_of(&parsed), document, &mut offsets);
     }
-    // In place: an event can have 128 MiB.
+    // Edit in place, because an event can be 128 MiB.
     for offset in offsets {
         if let Some(digit) = document.get_mut(offset) {
             *digit = b'2';

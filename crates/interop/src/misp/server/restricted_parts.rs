@@ -47,7 +47,7 @@ fn is_part(unit: &Unit) -> bool {
         let name = unit.type_name.as_str();
         return unit.uuid.is_none() && TEXTS.contains(&name) && is_of_event(name) == owner(unit).is_none();
     }
-    // MISP keeps local and non-exportable tags to itself.
+    // MISP never forwards local and non-exportable tags.
     !unit.attributes.iter().any(|field| {
         let is_set = matches!(field.value.trim_matches('"'), "true" | "1");
         match field.path.last() {
@@ -58,7 +58,7 @@ fn is_part(unit: &Unit) -> bool {
     })
 }
 
-/// The step of the innermost element around a part that has a distribution; `None` for the event.
+/// The path step of the unit's nearest ancestor that has a distribution; `None` for the event.
 fn owner(unit: &Unit) -> Option<&PathStep> {
     const WITHOUT_DISTRIBUTION: [&str; 5] = ["Tag", "EventTag", "AttributeTag", "ObjectReference", "ShadowAttribute"];
     unit.attributes.first()?.path.windows(2).rev().find_map(|steps| match steps {
@@ -69,7 +69,7 @@ fn owner(unit: &Unit) -> Option<&PathStep> {
     })
 }
 
-/// Who may see something, without what may be done with it: a comment does not change the PAP of its indicator.
+/// Keeps a marking's audience limits but not its usage limits, so that a comment does not change its indicator's PAP.
 fn disclosure(marking: &Marking) -> Marking {
     // Written as a label, "no group" would be TLP:RED.
     let is_own = marking.groups.as_ref().is_some_and(|groups| groups.is_empty());

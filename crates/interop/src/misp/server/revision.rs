@@ -1,5 +1,5 @@
-//! Changes of a stored event that `events/edit` cannot express: adding notes, proposals and clusters, and removing elements for
-//! good. Everything that a revision does not name stays as it was written, token by token.
+//! Edits that `events/edit` cannot express: adding notes, proposals and clusters, and removing elements permanently. All other
+//! tokens of the stored event are preserved.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,7 +12,6 @@ use crate::format::ParseError;
 use crate::json::{Value, parse_large};
 use crate::misp::WRAPPER;
 
-/// An element, by kind and identity.
 type Key = (ElementKind, ObjectUuid);
 
 /// A document has one event, whatever its UUID.
@@ -65,7 +64,7 @@ impl Revision {
         self.copy_analyst_data(earlier, &|_| true)
     }
 
-    /// Adds the analyst data that a client has put into an event. What the client was shown has a number, and is not new.
+    /// Adds the analyst data that a client put into an event. Entries with an `id` were served earlier, and are skipped.
     ///
     /// # Errors
     /// A document that is not strict JSON.
@@ -165,7 +164,7 @@ pub(super) fn each_element(event: &Value<'_>, visit: &mut dyn FnMut(Key, Key, &V
     below(EVENT, event, visit);
 }
 
-/// Spares most documents a second parse.
+/// A cheap substring check that avoids parsing most documents a second time.
 pub(super) fn mentions(document: &[u8], text: &str) -> bool {
     std::str::from_utf8(document).is_ok_and(|document| document.contains(text))
 }

@@ -1,4 +1,4 @@
-//! Sightings as MISP's clients hand them in and get them.
+//! Reads and serves sightings in MISP's format.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -13,25 +13,24 @@ use super::fields::uuid_of;
 use super::{CriteriaError, EventName, Fields, Numbering, Organisation, ServedEvent, members_mut, moment, number_of};
 use crate::sightings::{Sighting, SightingKind};
 
-/// Longest source; MISP's own column has room for as much.
+/// Maximum length of a source, as in MISP's database.
 const SOURCE_CHARS_MAX: usize = 255;
-/// Values in one report.
 const VALUES_MAX: usize = 100;
 
-/// What somebody saw.
+/// A sighting submitted by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SightingReport {
-    /// Where it was seen.
+    /// The attribute or values that were seen.
     pub subject: Sighted,
-    /// When.
+    /// The time of the sighting.
     pub seen: UnixSeconds,
-    /// What it says.
+    /// The type of sighting.
     pub kind: SightingKind,
-    /// What saw it, in the reporter's words.
+    /// The reporter's name for the source, such as a sensor.
     pub source: String,
 }
 
-/// What a report is about.
+/// The subject of a sighting report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sighted {
     /// One attribute.
@@ -41,10 +40,10 @@ pub enum Sighted {
 }
 
 impl SightingReport {
-    /// Reads `sightings/add`. `attribute` stands in the path, and is empty where it does not.
+    /// Reads a `sightings/add` request. `attribute` is the identifier in the URL path, or empty.
     ///
     /// # Errors
-    /// No attribute and no value, an unknown type, or something that is no time.
+    /// The request has no attribute or value, an unknown type, or an invalid time.
     pub fn read(asked: &Fields, attribute: &str, now: u64) -> Result<Self, CriteriaError> {
         let asked = asked.get("Sighting").and_then(Value::as_object).unwrap_or(asked);
         let text = |key: &str| match asked.get(key) {
@@ -75,7 +74,7 @@ impl SightingReport {
     }
 }
 
-/// Nothing was seen in the future, but an expiry can be scheduled.
+/// Clamps the time to `now`, except for an expiry, which may be in the future.
 fn possible_time(kind: SightingKind, stated: u64, now: u64) -> UnixSeconds {
     UnixSeconds(stated.min(if kind == SightingKind::Expired { u32::MAX.into() } else { now }))
 }
@@ -88,12 +87,12 @@ fn source_of(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(SOURCE_CHARS_MAX).collect()
 }
 
-/// Reads sightings of an event as a MISP server pushes them, each with its source. Those whose fields make no sense are left out.
+/// Reads the sightings that a MISP server pushes for an event, each with its source. Invalid sightings are skipped.
 ///
 /// # Errors
 /// Anything but a list of sightings.
 pub fn pushed_sightings(event: ObjectUuid, body: &[u8], now: u64) -> serde_json::Result<Vec<(Sighting, String)>> {
-    // Typed, so that what is no sighting ends the reading before it takes room.
+    // Deserialise into structs, so that other input fails before it uses much memory.
     let pushed = match body.trim_ascii_start().first() {
         Some(b'{') => serde_json::from_slice::<Wrapped>(body)?.sightings,
         _ => serde_json::from_slice::<Vec<Pushed>>(body)?,
@@ -129,7 +128,7 @@ struct Pushed {
     source: Text,
 }
 
-/// A text, or a number that MISP wrote as one.
+/// A field that MISP writes as either a string or a number.
 #[derive(Default)]
 struct Text(String);
 
@@ -141,7 +140,7 @@ impl<'de> Deserialize<'de> for Text {
             type Value = Text;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a text or a number")
+                f.write_str("a string or a number")
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Text, E> {
@@ -161,24 +160,24 @@ impl<'de> Deserialize<'de> for Text {
     }
 }
 
-/// A sighting as one caller gets it.
+/// A sighting as served to one caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServedSighting {
     /// The sighting.
     pub sighting: Sighting,
-    /// What saw it; empty where that is nobody else's business.
+    /// The source of the sighting; empty if the caller may not see it.
     pub source: String,
-    /// Who counts as its reporter.
+    /// The organisation shown as the reporter.
     pub reporter: Organisation,
 }
 
 impl ServedSighting {
-    /// Its own fields.
+    /// The sighting's MISP fields.
     pub fn fields(&self) -> Fields {
         self.numbered(&Numbering::default())
     }
 
-    /// Its own fields, with the numeric ids of a server.
+    /// [`Self::fields`], with the numeric ids of a server.
     pub fn numbered(&self, numbering: &Numbering) -> Fields {
         let Sighting { uuid, event, attribute, seen, kind } = &self.sighting;
         let number = |uuid: &ObjectUuid| numbering.number_of(uuid).to_string();
@@ -195,7 +194,7 @@ impl ServedSighting {
         fields.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
     }
 
-    /// One of the list of `sightings/listSightings`.
+    /// An entry of the `sightings/listSightings` response.
     pub fn listed(&self) -> Value {
         self.listed_numbered(&Numbering::default())
     }
@@ -205,12 +204,12 @@ impl ServedSighting {
         json!({ "Sighting": self.numbered(numbering), "Organisation": { "name": self.reporter.name } })
     }
 
-    /// With its reporter inside, as everywhere else.
+    /// The fields with the reporter nested under `Organisation`, as all other endpoints return them.
     pub fn with_reporter(&self) -> Fields {
         self.with_reporter_numbered(&Numbering::default())
     }
 
-    /// As a server takes it apart from its attribute.
+    /// The form for sending to a MISP server on its own, which includes `attribute_uuid`.
     pub fn for_server(&self) -> Value {
         let mut fields = self.with_reporter();
         fields.insert("attribute_uuid".to_owned(), super::portable_uuid(&self.sighting.attribute).hyphenated().into());
@@ -225,7 +224,7 @@ impl ServedSighting {
     }
 }
 
-/// Sightings of one event on their way to its attributes.
+/// The sightings of one event, grouped by attribute UUID.
 #[derive(Clone, Debug, Default)]
 pub struct SightingsByAttribute(HashMap<ObjectUuid, Vec<ServedSighting>>);
 
@@ -240,11 +239,11 @@ impl FromIterator<ServedSighting> for SightingsByAttribute {
 }
 
 impl ServedEvent {
-    /// Puts sightings to those of their attributes that are here, and takes them out of `waiting`.
+    /// Moves sightings from `waiting` to the matching attributes of this portion.
     pub fn add_sightings(&mut self, waiting: &mut SightingsByAttribute) {
         let mut add = |attribute: &mut Fields| {
             for sighting in uuid_of(attribute).and_then(|uuid| waiting.0.remove(&uuid)).unwrap_or_default() {
-                // The own organisation also sees those that stand in the event itself.
+                // Append, because the owning organisation also sees the sightings embedded in the event.
                 append(attribute, "Sighting", sighting.with_reporter_numbered(&self.numbering).into());
             }
         };
@@ -284,7 +283,7 @@ mod tests {
         assert_eq!(read(json!({"id": 7}), "").unwrap().subject, Sighted::Attribute(EventName::Number(7)));
         assert_eq!(read(json!({"id": 7, "date": "2026-11-20", "time": "01:02:03"}), "").unwrap().seen.0, 1_795_136_523);
         assert_eq!(read(json!({"id": 7, "timestamp": "1795302000"}), "").unwrap().seen.0, 1_795_302_000);
-        // Nobody sees anything in the future.
+        // A future time is clamped to now.
         assert_eq!(read(json!({"id": 7, "timestamp": NOW + 9}), "").unwrap().seen.0, NOW);
     }
 

@@ -1,7 +1,7 @@
-//! Attributes as rules of Suricata, one attribute a result.
+//! Converts attributes to Suricata rules.
 //!
-//! No text of an attribute is copied into a rule as it is: addresses, ports and digests are read, names checked, and everything else
-//! is written octet by octet, so that no value can end its option and begin another.
+//! No attribute text is copied into a rule verbatim. Addresses, ports and digests are parsed, names are validated, and everything
+//! else is escaped byte by byte, so that a value cannot inject rule options.
 
 use std::fmt::Write;
 use std::net::IpAddr;
@@ -14,11 +14,11 @@ use super::number::derived_uuid;
 use super::{Fields, is_true};
 use crate::observable::plain_value;
 
-/// What stands above the rules.
+/// The comment at the top of a rule file.
 pub const RULES_HEADING: &str = "# Rules for Suricata 6 and later. $HOME_NET and $EXTERNAL_NET come from its configuration.\n\
      # `metadata` names event and attribute, so that an alert can become a sighting.\n";
 
-/// The rules for an attribute, each on a line of its own; `None` if it is not for detection, or nothing on a network shows it.
+/// The rules for an attribute, one per line; `None` if it is not for detection or not observable on a network.
 pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
     if !is_true(attribute.get("to_ids")) || is_true(attribute.get("deleted")) {
@@ -53,7 +53,6 @@ pub(crate) const RULE_VALUE_TYPES: [&str; 12] = [
     "email-attachment",
 ];
 
-/// Whether [`rules_for_value`] has any.
 pub(crate) fn has_rules(type_name: &str, value: &str) -> bool {
     signatures(type_name, value).is_some()
 }
@@ -79,13 +78,12 @@ fn write_rules(signatures: Vec<Signature>, source: &str, value: &str, details: &
     rules
 }
 
-/// One thing to look for.
 struct Signature {
     /// Protocol, addresses and ports.
     traffic: String,
-    /// For people.
+    /// The description in the rule's message.
     what: &'static str,
-    /// Each with its semicolon and a space.
+    /// Rule options, each followed by a semicolon and a space.
     options: String,
 }
 
@@ -94,7 +92,6 @@ impl Signature {
         Self { traffic: traffic.into(), what, options: options.into() }
     }
 
-    /// What our own side asks others for.
     fn outgoing(protocol: &str, what: &'static str, options: impl Into<String>) -> Self {
         Self::new(format!("{protocol} $HOME_NET any -> $EXTERNAL_NET any"), what, options)
     }
@@ -146,10 +143,9 @@ fn from_address(value: &str, port: &str) -> Option<Signature> {
     Some(Signature::new(traffic, "incoming from", ""))
 }
 
-/// Wider networks are nobody's alone: a rule for one would speak of half the internet.
+/// The shortest IPv4 and IPv6 prefixes that get rules. Wider networks would match too many unrelated hosts.
 pub(crate) const RULES_PREFIX_MIN: (u8, u8) = (8, 16);
 
-/// An address or a network, written anew.
 fn network(value: &str) -> Option<String> {
     let (address, prefix) = value.split_once('/').map_or((value, None), |(address, prefix)| (address, Some(prefix)));
     let address: IpAddr = address.parse().ok()?;
@@ -167,14 +163,14 @@ fn port(value: &str) -> Option<String> {
     value.parse::<u16>().ok().filter(|port| *port != 0).map(|port| port.to_string())
 }
 
-/// Whether the names below a name count as well.
+/// Whether subdomains also match.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Names {
     Alone,
     AndBelow,
 }
 
-/// A name that is asked for, called by HTTP, or named at the beginning of TLS.
+/// Signatures for a name in DNS queries, TLS SNI and the HTTP `Host` header.
 fn name(value: &str, names: Names) -> Option<Vec<Signature>> {
     let name = host_name(value)?;
     let look = |buffer: &str, case: Case| {
@@ -188,19 +184,18 @@ fn name(value: &str, names: Names) -> Option<Vec<Signature>> {
     Some(vec![
         Signature::new("dns any any -> any any", "question for", look("dns.query", Case::Any)?),
         Signature::outgoing("tls", "TLS to", look("tls.sni", Case::Any)?),
-        // Suricata writes this one in small letters itself, and refuses `nocase`.
+        // Suricata lower-cases `http.host` itself, and rejects `nocase` for it.
         Signature::outgoing("http", "HTTP to", look("http.host", Case::Exact)?),
     ])
 }
 
-/// A DNS name in small letters.
+/// Validates a DNS name and converts it to lower case.
 fn host_name(value: &str) -> Option<String> {
     let name = value.strip_suffix('.').unwrap_or(value).to_ascii_lowercase();
     let is_label = |label: &str| {
         !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
     };
     let is_name = name.len() <= 253 && name.contains('.') && name.split('.').all(is_label);
-    // An address is none.
     (is_name && name.parse::<IpAddr>().is_err()).then_some(name)
 }
 
@@ -218,7 +213,7 @@ fn url(value: &str) -> Option<Vec<Signature>> {
     match (host_name(host), bare_host.parse::<IpAddr>()) {
         (Some(host), _) if is_whole_host => name(&host, Names::Alone),
         (None, Ok(_)) if is_whole_host => Some(vec![to_address(bare_host, "any")?]),
-        // Others use the same host for something else, so that its name alone says nothing: within TLS the path cannot be seen.
+        // The host may be shared, so the path must match too. That rules out TLS, which hides the path.
         (Some(_), _) | (None, Ok(_)) => {
             let host = whole(&host.to_ascii_lowercase(), Case::Exact)?;
             let options = format!("http.host; {host}http.uri.raw; {}", content(path.as_bytes())?);
@@ -243,16 +238,16 @@ impl Case {
     }
 }
 
-/// The buffer is this and nothing else; of a long text the beginning has to do.
+/// Options that match the whole buffer, or only its start if `text` is too long.
 fn whole(text: &str, case: Case) -> Option<String> {
     let end = if text.len() <= CONTENT_BYTES_MAX { "endswith; " } else { "" };
     Some(format!("{}{}startswith; {end}", content(text.as_bytes())?, case.option()))
 }
 
-/// Longest pattern that Suricata takes.
+/// Maximum pattern length in Suricata.
 const CONTENT_BYTES_MAX: usize = 255;
 
-/// Octets to look for. What is no letter, digit or harmless sign is written as its number.
+/// Builds a `content` option. All bytes except letters, digits and safe punctuation are written in hex.
 fn content(octets: &[u8]) -> Option<String> {
     if octets.is_empty() {
         return None;
@@ -277,22 +272,20 @@ fn content(octets: &[u8]) -> Option<String> {
     Some(text)
 }
 
-/// Longest value in a message.
 const SHOWN_CHARS_MAX: usize = 120;
 
-/// A value for people, without any sign that means something in a rule.
+/// Sanitises a value for the rule's message, replacing characters that are special in a rule.
 fn shown(value: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || " ./-_@=&?%+,[]".contains(c);
     value.chars().take(SHOWN_CHARS_MAX).map(|c| if is_plain(c) { c } else { '_' }).collect()
 }
 
-/// Lowest number of a rule, above those of the known rule sets.
+/// The lowest `sid`, above the ranges of well-known rule sets.
 const SID_FIRST: u32 = 1_000_000_000;
-/// Numbers for the rules of one attribute.
+/// The number of `sid` values reserved per attribute.
 const SIDS: u32 = 10;
 
-/// Group and first number of an attribute's rules. Suricata tells rules apart by both, so that rules of many pages and hubs can be
-/// loaded together.
+/// The `gid` and first `sid` of an attribute's rules. Deriving both avoids collisions between result pages and hubs.
 fn identity(attribute: &ObjectUuid) -> (u32, u32) {
     let [a, b, c, d, .., e, f, g, h] = derived_uuid(&[b"suricata", attribute.as_bytes()]).0;
     let group = u32::from_be_bytes([a, b, c, d]);
@@ -316,7 +309,7 @@ mod tests {
         rules.lines().map(str::to_owned).collect()
     }
 
-    /// Addresses, ports and options of each rule, without what all of them end with.
+    /// Checks the addresses, ports and options of each rule, ignoring the common suffix.
     fn check(type_name: &str, value: &str, expected: &[&str]) {
         let found: Vec<String> = rules(type_name, value)
             .iter()
@@ -390,7 +383,7 @@ mod tests {
         }
     }
 
-    /// Whatever stands in a value, a rule stays one line with its own options.
+    /// No value can add a line or an option to its rule.
     #[test]
     fn no_value_breaks_out_of_its_rule() {
         let hostile = "a\"; sid:1;) \r\nalert ip any any -> any any (msg:\"|41|\\\"; \u{202e}é";

@@ -37,7 +37,7 @@ const CONTEXT: [&str; 8] = [
     "event_tag",
 ];
 
-/// Columns that are there on request only.
+/// Columns included only on request.
 const FURTHER: [&str; 11] = [
     "timestamp",
     "id",
@@ -56,7 +56,7 @@ const FURTHER: [&str; 11] = [
 const DECAY: [&str; 2] = ["decay_score_score", "decay_score_decayed"];
 
 impl Table {
-    /// The columns that are asked for, by name, or MISP's own; with or without those of the event. Unknown names are left out.
+    /// Selects the requested columns, or MISP's defaults, ignoring unknown names. `with_context` adds the event's columns.
     pub fn new(asked: Option<&Value>, with_context: bool) -> Self {
         let mut columns: Vec<&'static str> = requested(asked).into_iter().filter_map(column).collect();
         if columns.is_empty() {
@@ -67,7 +67,7 @@ impl Table {
         Self(columns)
     }
 
-    /// As [`Self::new`], for requests.
+    /// Like [`Self::new`], but validates the column names.
     ///
     /// # Errors
     /// A column that does not exist, or too many.
@@ -83,7 +83,7 @@ impl Table {
         Ok(Self::new(asked, with_context))
     }
 
-    /// The same with the columns of an attribute's `decay_score`.
+    /// Adds the `decay_score` columns.
     #[must_use]
     pub fn with_decay_score(mut self) -> Self {
         let missing: Vec<&'static str> = DECAY.into_iter().filter(|name| !self.0.contains(name)).collect();
@@ -91,12 +91,12 @@ impl Table {
         self
     }
 
-    /// The first line.
+    /// The CSV header row.
     pub fn heading(&self) -> String {
         format!("{}\n", self.0.join(","))
     }
 
-    /// The line of an attribute.
+    /// The CSV row for an attribute.
     pub fn row(&self, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> String {
         let cells: Vec<String> = self.0.iter().map(|column| quote(&cell(column, event, object, attribute))).collect();
         format!("{}\n", cells.join(","))

@@ -6,7 +6,6 @@ use thiserror::Error;
 
 use super::number_of_name;
 
-/// Tags of one taxonomy.
 const TAGS_MAX: usize = 20_000;
 
 /// A taxonomy.
@@ -43,7 +42,6 @@ struct Document {
     values: Vec<Values>,
 }
 
-/// A predicate, or a value of one.
 #[derive(Deserialize)]
 struct Word {
     value: String,
@@ -69,7 +67,7 @@ impl Taxonomy {
     /// Reads a `machinetag.json`.
     ///
     /// # Errors
-    /// Anything else, and more than 20,000 tags.
+    /// The file has another format, or more than 20,000 tags.
     pub fn read(document: &[u8]) -> Result<Self, TaxonomyError> {
         let Document { namespace, description, version, exclusive, predicates, values } =
             serde_json::from_slice(document)?;
@@ -89,23 +87,23 @@ impl Taxonomy {
         Ok(Self { namespace, description, version, exclusive, entries })
     }
 
-    /// What its tags begin with.
+    /// The prefix of the taxonomy's tags.
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// This server's number for it.
+    /// The taxonomy's numeric ID.
     pub fn number(&self) -> u64 {
         number_of_name(&self.namespace)
     }
 
-    /// Its line in `taxonomies/index`. `is_used` tells of a tag whether the caller sees it anywhere.
+    /// The entry for `taxonomies/index`. `is_used` reports whether the caller can see any use of a tag.
     pub fn line(&self, is_used: impl Fn(&str) -> bool) -> Value {
         let used = self.entries.iter().filter(|entry| is_used(&entry.tag)).count();
         json!({ "Taxonomy": self.head(), "total_count": self.entries.len(), "current_count": used })
     }
 
-    /// The whole of it, as `taxonomies/view` shows it.
+    /// The response for `taxonomies/view`.
     pub fn view(&self, is_used: impl Fn(&str) -> bool) -> Value {
         let entries = self.entries.iter().map(|entry| {
             let existing = match is_used(&entry.tag) {
@@ -158,7 +156,7 @@ fn entry(namespace: &str, predicate: &Word, value: Option<&Word>) -> Entry {
     }
 }
 
-/// Why a file is no taxonomy.
+/// Why a taxonomy file is invalid.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TaxonomyError {

@@ -7,12 +7,11 @@ use thiserror::Error;
 
 use crate::observable::{Observable, refanged};
 
-/// Terms of one field of a search.
 const TERMS_MAX: usize = 10_000;
-/// Terms with `%` among them: each is held against every value.
+/// Maximum number of wildcard terms, because each is tested against every value.
 const WILDCARDS_MAX: usize = 100;
 
-/// What a field must and must not hold.
+/// The terms that a field must and must not match.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Terms {
     any: Patterns,
@@ -25,14 +24,14 @@ pub(super) struct Terms {
 pub(super) enum Match {
     Whole,
     Part,
-    /// As a whole, in any spelling of an observable.
+    /// Matches the whole value, in any spelling of an observable.
     Observable,
-    /// As a part, or as a whole in any spelling.
+    /// Matches a substring, or the whole value in any spelling.
     ObservableOrPart,
 }
 
 impl Terms {
-    /// Reads the terms of a field; `None` if they ask for nothing.
+    /// Reads the terms of a field; `None` if there are none.
     pub(super) fn read(value: &Value, form: Match) -> Result<Option<Self>, CriteriaError> {
         let mut terms = Self::default();
         match value {
@@ -54,7 +53,7 @@ impl Terms {
                 for term in text.split("||").flat_map(|part| part.split("&&")) {
                     terms.add(term.trim(), form)?;
                 }
-                // A command line or a URL may contain them.
+                // Also match the unsplit text, because a command line or URL may contain the separators.
                 if !terms.any.is_empty() {
                     terms.any.add(text, form)?;
                 }
@@ -73,13 +72,13 @@ impl Terms {
         }
     }
 
-    /// Whether something with these values is asked for.
+    /// Whether these values satisfy the terms.
     pub(super) fn accept<'v>(&self, values: impl Iterator<Item = &'v str>) -> bool {
         let values: Vec<String> = values.map(str::to_lowercase).collect();
         self.accept_by(|patterns| values.iter().any(|value| patterns.matches(value)))
     }
 
-    /// Whether something with these tags is asked for. A term is a tag's name or its numeric id.
+    /// Whether these tags satisfy the terms, which can be tag names or numeric ids.
     pub(super) fn accept_tags<'v>(&self, names: impl Iterator<Item = &'v str>) -> bool {
         let names: Vec<(&str, String)> = names.map(|name| (name, name.to_lowercase())).collect();
         self.accept_by(|patterns| {
@@ -93,13 +92,13 @@ impl Terms {
         (self.any.is_empty() || has(&self.any)) && self.all.iter().all(&has) && !has(&self.none)
     }
 
-    /// Sets of lower-case terms: whatever is accepted equals a term out of each. Sets with a wildcard or a blank term are left out.
+    /// Sets of lower-case terms, where every match equals one term of each set. Omits sets with a wildcard or blank term.
     pub(super) fn required(&self) -> impl Iterator<Item = &HashSet<String>> {
         let is_exact = |set: &&Patterns| !set.is_empty() && set.wild.is_empty() && !set.exact.contains("");
         self.all.iter().chain([&self.any]).filter(is_exact).map(|set| &set.exact)
     }
 
-    /// Lists of lower-case texts: whatever is accepted contains a text out of each.
+    /// Lists of lower-case substrings, where every match contains one substring of each list.
     pub(super) fn required_parts(&self) -> impl Iterator<Item = Vec<&str>> {
         self.all.iter().chain([&self.any]).filter(|set| !set.is_empty()).map(|set| {
             let exact = set.exact.iter().map(|term| term.split('%').max_by_key(|piece| piece.len()));
@@ -108,7 +107,7 @@ impl Terms {
         })
     }
 
-    /// The terms that demand something, and those that exclude something.
+    /// Splits the terms into inclusions and exclusions.
     pub(super) fn split(self) -> (Self, Option<Self>) {
         let Self { any, all, none } = self;
         let excluding = (!none.is_empty()).then(|| Self { none, ..Self::default() });
@@ -116,7 +115,6 @@ impl Terms {
     }
 }
 
-/// Scalars of a list, or the one that stands alone.
 fn texts(value: &Value) -> Result<Vec<String>, CriteriaError> {
     let text = |value: &Value| match value {
         Value::Null => None,
@@ -181,15 +179,14 @@ fn has_wildcard(term: &str, may_be_url: bool) -> bool {
     term.starts_with('%') || term.split('%').skip(1).any(|rest| !may_be_url || !is_escape(rest))
 }
 
-/// What stands between the `%` of a pattern. In the middle each piece has a character, so that looking for a million of them ends
-/// with the value.
+/// Splits a pattern at `%`. Empty middle pieces are dropped, so that the value's length bounds the matching time.
 fn pieces(pattern: &str) -> Vec<String> {
     let last = pattern.matches('%').count();
     let is_needed = |(place, piece): &(usize, &str)| *place == 0 || *place == last || !piece.is_empty();
     pattern.split('%').enumerate().filter(is_needed).map(|(_, piece)| piece.to_owned()).collect()
 }
 
-/// Whether the pieces stand in the value in this order, the first at its beginning and the last at its end.
+/// Whether the pieces occur in `value` in order, with the first as its prefix and the last as its suffix.
 fn matches(pieces: &[String], value: &str) -> bool {
     let [first, middle @ .., last] = pieces else { return pieces.first().is_some_and(|piece| piece == value) };
     let Some(mut rest) = value.strip_prefix(first.as_str()) else { return false };
@@ -205,33 +202,33 @@ fn matches(pieces: &[String], value: &str) -> bool {
 #[non_exhaustive]
 pub enum CriteriaError {
     /// Too many terms.
-    #[error("too many search terms: search in parts")]
+    #[error("too many search terms: split the search")]
     TooMany,
-    /// Neither AND, OR nor NOT.
-    #[error("search terms are combined with AND, OR and NOT")]
+    /// An operator other than AND, OR or NOT.
+    #[error("invalid search terms: expected values combined with AND, OR and NOT")]
     Operator,
-    /// Not a time.
+    /// An invalid time.
     #[error("invalid time in `{0}`: expected POSIX seconds, a date such as 2026-12-24, or a span such as 7d")]
     Time(String),
-    /// Not a number.
+    /// An invalid number.
     #[error("invalid `{0}`: expected a number")]
     Number(&'static str),
-    /// No tag is looked for.
+    /// A tag search without a tag name.
     #[error("`tagname` is missing")]
     NoName,
-    /// A sighting of nothing.
-    #[error("a sighting names its attribute by `id` or `uuid`, or a `value`")]
+    /// A sighting that identifies no attribute or value.
+    #[error("a sighting needs the `id` or `uuid` of an attribute, or a `value`")]
     NoSubject,
-    /// This server cannot look at it.
+    /// A filter that this server does not support.
     #[error("this server cannot search by `{0}`: leave it out")]
     Unsupported(&'static str),
     /// A parameter that this server does not know.
     #[error("unknown or unsupported parameter `{0}`: correct it or leave it out")]
     Unknown(String),
-    /// A parameter and the values that it takes.
+    /// An invalid parameter, with its expected values.
     #[error("invalid `{0}`: expected {1}")]
     Invalid(&'static str, &'static str),
-    /// Two names of one filter.
+    /// Two aliases of one filter have different values.
     #[error("`{0}` and `{1}` are the same filter: give only one of them")]
     Conflict(String, String),
 }

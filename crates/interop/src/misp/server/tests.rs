@@ -11,7 +11,7 @@ use super::*;
 use crate::misp::MispFormat;
 use crate::{Format, Parsed};
 
-/// What a recipient gets of an event.
+/// A recipient's view of an event.
 pub(super) fn view_of(parsed: &Parsed, keep: &dyn Fn(&Unit) -> bool) -> VerifiedView {
     let object = &parsed.object;
     let tree = AttributeTree::build(object, AttributeSeed::new([1; 32])).unwrap();
@@ -74,13 +74,13 @@ fn an_event_is_completed_for_clients_that_know_servers_only() {
     }
 }
 
-/// A MISP that pulls stores one community less than it is told.
+/// A pulling MISP server lowers the distribution by one hop.
 #[test]
 fn nothing_may_go_further_than_its_marking() {
     let event = layered();
     let distributions: Vec<&str> =
         event.attributes().map(|(_, attribute)| attribute["distribution"].as_str().unwrap()).collect();
-    // TLP:GREEN as its event; what stands in an object is as strict as that.
+    // TLP:GREEN attributes inherit from the event, and an object's attributes inherit from the object.
     assert_eq!((event.fields()["distribution"].as_str().unwrap(), distributions), ("2", vec!["5", "0", "5", "5"]));
     assert_eq!(event.objects().next().unwrap()["distribution"], "0");
     let limited = |fields: Value| {
@@ -92,7 +92,7 @@ fn nothing_may_go_further_than_its_marking() {
         (served.fields()["distribution"].as_str().unwrap().to_owned(), tags.collect::<Vec<_>>())
     };
     let expected = |level: &str, tags: &[&str]| (level.to_owned(), tags.iter().map(|tag| (*tag).to_owned()).collect());
-    // Nobody stated a TLP: what counts is written down.
+    // Without a TLP label, the default is written explicitly.
     assert_eq!(limited(json!({})), expected("0", &["tlp:amber+strict"]));
     assert_eq!(limited(json!({ "Tag": [{ "name": "tlp:white" }] })), expected("3", &["tlp:white"]));
     let group = json!({ "uuid": "11111111-1111-1111-1111-111111111111", "name": "g" });
@@ -179,7 +179,7 @@ fn what_cannot_be_searched_is_refused() {
     assert_eq!((page.skipped(), page.taken()), (20, 10));
 }
 
-/// Fields that are the server's to say. Everything else of a document stays as it was written.
+/// Fields that the server sets. All other fields must be preserved.
 const SERVER_FIELDS: [&str; 18] = [
     "id",
     "referenced_id",

@@ -10,15 +10,15 @@ use super::{EventName, Fields, ServedEvent, is_true, members, members_mut, numbe
 /// An element of an event, or the event itself.
 #[derive(Clone, Debug)]
 pub struct Element<'e> {
-    /// As it is shown.
+    /// The element's fields as served.
     pub fields: &'e Fields,
-    /// What it is nested in.
+    /// The fields of its parent.
     pub(super) parent: Option<&'e Fields>,
-    /// Kinds and identities on the way to it, from the event on.
+    /// The kind and identity of each element on the path from the event to this one.
     pub(super) path: Vec<(ElementKind, ObjectUuid)>,
 }
 
-/// What an element of an event is.
+/// The kind of an element in a MISP event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum ElementKind {
@@ -114,7 +114,6 @@ pub(super) fn plain(value: Option<&Value>) -> String {
     }
 }
 
-/// Copies the named fields that have a value.
 pub(super) fn pick(fields: &Fields, keys: &[&str]) -> Fields {
     let picked = keys.iter().filter_map(|key| fields.get_key_value(*key)).filter(|(_, value)| !value.is_null());
     picked.map(|(key, value)| (key.clone(), value.clone())).collect()
@@ -150,7 +149,7 @@ impl ServedEvent {
         self.each_element_mut(&mut |kind, uuid, fields| {
             let stated = match kind {
                 ElementKind::Attribute => return,
-                // Its references come next.
+                // Remember the ID for the object's references, which are visited next.
                 ElementKind::Object => {
                     object = id(&uuid);
                     return;

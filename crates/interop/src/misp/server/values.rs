@@ -1,4 +1,4 @@
-//! What stands in a JSON element of an event.
+//! Accessors for the parsed JSON of an event and its elements.
 
 use cresset_protocol::ids::ObjectUuid;
 

@@ -1,4 +1,4 @@
-//! The entries of a list, in the form in which they are found fast.
+//! The entries of a warning list, indexed for fast lookup.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
@@ -11,9 +11,9 @@ use super::value::Value;
 use super::{ListKind, WarningListError};
 use crate::observable::{DomainName, Observable};
 
-/// Expressions of one list: each is held against every value.
+/// Maximum number of regular expressions per list, because each is tested against every value.
 const EXPRESSIONS_MAX: usize = 1_000;
-/// Memory that one expression may take; matching takes time in proportion to the value.
+/// Maximum memory per compiled expression. Matching time is linear in the value's length.
 const EXPRESSION_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(super) enum Entries {
 }
 
 impl Entries {
-    /// Sorts entries in, and counts those that cannot be used.
+    /// Indexes the entries. Also returns the number of unusable entries.
     pub(super) fn new(kind: ListKind, list: Vec<String>) -> Result<(Self, usize), WarningListError> {
         let len = list.len();
         Ok(match kind {
@@ -65,7 +65,6 @@ impl Entries {
         networks.into_iter().flatten().copied()
     }
 
-    /// The entry that fits a value.
     pub(super) fn find(&self, value: &Value) -> Option<String> {
         match self {
             Self::Whole(entries) => value.texts.iter().find(|text| entries.contains(*text)).cloned(),
@@ -91,7 +90,7 @@ fn small(entry: &str) -> String {
     entry.trim().to_lowercase()
 }
 
-/// Top-level domains may be on a list, and are no host names by themselves.
+/// Normalises a host entry. Lists may contain top-level domains, which do not parse as host names.
 fn host_entry(entry: &str) -> String {
     let name = entry.trim().trim_matches('.');
     DomainName::read(name).map_or_else(|| name.to_lowercase(), |name| name.to_string())
@@ -105,7 +104,7 @@ fn network(entry: &str) -> Option<IpNet> {
     }
 }
 
-/// `/^abuse\@.*$/i`: PHP writes an expression between two equal signs, with flags behind them.
+/// Compiles a PHP-style expression such as `/^abuse\@.*$/i`: a pattern between two delimiters, followed by flags.
 fn expression(entry: &str) -> Option<Regex> {
     let mut letters = entry.trim().chars();
     let sign = letters.next().filter(|sign| !sign.is_alphanumeric() && *sign != '\\')?;
@@ -116,11 +115,11 @@ fn expression(entry: &str) -> Option<Regex> {
     builder.dot_matches_new_line(flags.contains('s')).build().ok()
 }
 
-/// Networks by their length: an address is looked up once for each length that the list has.
+/// A set of networks. An address is looked up once for each prefix length in the set.
 #[derive(Debug)]
 pub(super) struct Networks {
     networks: HashSet<IpNet>,
-    /// With whether they are of IPv4, the longest first: the closest network says most.
+    /// Pairs of "is IPv4" and prefix length, longest first, so that the most specific network matches.
     lengths: BTreeSet<(bool, Reverse<u8>)>,
 }
 

@@ -1,8 +1,7 @@
 //! Warning lists: values that are false positives more often than not, in the format of
 //! [misp-warninglists](https://github.com/MISP/misp-warninglists).
 //!
-//! Matching follows MISP's own server, and goes further in one respect: values are compared in one form, so that
-//! `Google[.]com` is on a list that has `google.com`.
+//! Matching follows MISP, except that values are normalised first, so that `Google[.]com` matches `google.com`.
 
 mod entries;
 #[cfg(test)]
@@ -22,29 +21,28 @@ use value::Value;
 
 /// Largest list: the longest published ones have a million host names.
 pub const LIST_BYTES_MAX: usize = 64 << 20;
-/// Entries of one list.
 const ENTRIES_MAX: usize = 2_000_000;
 /// Applies to values of every type.
 const ALL: &str = "ALL";
 
-/// One list.
+/// A MISP warning list.
 #[derive(Debug)]
 pub struct WarningList {
-    /// Its name: lists have no other identity.
+    /// The name, which identifies the list.
     pub name: String,
-    /// What it is for.
+    /// The purpose of the list.
     pub description: String,
-    /// Ascending.
+    /// The version; higher is newer.
     pub version: u64,
-    /// What being on it says of a value, for example `false_positive`.
+    /// The meaning of a match, such as `false_positive`.
     pub category: String,
     /// How entries are compared.
     pub kind: ListKind,
-    /// Types of attributes that it is for; empty for all.
+    /// The attribute types that the list applies to; empty for all.
     pub types: BTreeSet<String>,
     /// Number of entries.
     pub len: usize,
-    /// How many of them cannot be used: no networks, or expressions that are too large or look around themselves.
+    /// The number of unusable entries: invalid networks, and expressions that are too large or use look-around.
     pub unusable: usize,
     entries: Entries,
     digest: [u8; 32],
@@ -56,9 +54,9 @@ pub struct WarningList {
 pub enum ListKind {
     /// The whole value.
     String,
-    /// A part of it.
+    /// A substring of the value.
     Substring,
-    /// Its host, or a domain that the host is in.
+    /// The value's host, or a parent domain.
     Hostname,
     /// The network that an address or a smaller network is in.
     Cidr,
@@ -67,7 +65,7 @@ pub enum ListKind {
 }
 
 impl ListKind {
-    /// The word in lists.
+    /// The value of `type` in a list file.
     pub fn name(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -79,7 +77,7 @@ impl ListKind {
     }
 }
 
-/// A file; fields that are not read may stand in it.
+/// The contents of a `list.json`. Unknown fields are ignored.
 #[derive(Deserialize)]
 struct File {
     name: String,
@@ -104,7 +102,7 @@ impl WarningList {
     /// Reads a `list.json`.
     ///
     /// # Errors
-    /// What is too long, no such list, or a list without a name.
+    /// The file is too large, is not a warning list, or has no name.
     pub fn parse(json: &[u8]) -> Result<Self, WarningListError> {
         if json.len() > LIST_BYTES_MAX {
             return Err(WarningListError::TooLong);
@@ -145,7 +143,6 @@ impl WarningList {
         self.entries.texts()
     }
 
-    /// The entries of a list of networks.
     pub(crate) fn networks(&self) -> impl Iterator<Item = IpNet> {
         self.entries.networks()
     }
@@ -156,7 +153,7 @@ impl WarningList {
         lists.iter().map(Arc::as_ref).find(|list| list.entries.find(&value).is_some())
     }
 
-    /// The entry that a value of a MISP attribute is on the list by.
+    /// The entry that matches the value of a MISP attribute.
     pub fn find(&self, type_name: &str, value: &str) -> Option<String> {
         if self.is_for(type_name) { self.entry_for(&Value::of(type_name, value)) } else { None }
     }
@@ -174,7 +171,7 @@ impl WarningList {
 #[derive(Clone, Debug, Default)]
 pub struct WarningLists(Vec<Arc<WarningList>>);
 
-/// A list that a value is on, and the entry.
+/// A match in a warning list.
 #[derive(Clone, Debug)]
 pub struct Listed<'a> {
     /// The list.
@@ -184,12 +181,12 @@ pub struct Listed<'a> {
 }
 
 impl WarningLists {
-    /// Puts lists together. Of two with one name the newer version stays.
+    /// Combines lists. If two have the same name, the newer version wins.
     pub fn new(lists: Vec<WarningList>) -> Self {
         Self::from_shared(lists.into_iter().map(Arc::new).collect())
     }
 
-    /// [`Self::new`] for lists that are also held elsewhere. Of two with one name and version the first stays.
+    /// Like [`Self::new`], for shared lists. If two have the same name and version, the first wins.
     pub fn from_shared(mut lists: Vec<Arc<WarningList>>) -> Self {
         lists.sort_by(|a, b| (&a.name, b.version).cmp(&(&b.name, a.version)));
         lists.dedup_by(|later, first| later.name == first.name);
@@ -201,12 +198,12 @@ impl WarningLists {
         self.0.iter().map(Arc::as_ref)
     }
 
-    /// Every list, to be held elsewhere.
+    /// Shared handles to all lists.
     pub fn shared(&self) -> &[Arc<WarningList>] {
         &self.0
     }
 
-    /// Whether there is none.
+    /// Whether there are no lists.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -221,27 +218,27 @@ impl WarningLists {
         lists.filter_map(|list| Some(Listed { list, entry: list.entry_for(&values)? })).collect()
     }
 
-    /// The lists that a value is on whose type nobody knows.
+    /// The lists that match a value of unknown type.
     pub fn find_untyped(&self, value: &str) -> Vec<Listed<'_>> {
         let value = Value::untyped(value);
         self.iter().filter_map(|list| Some(Listed { list, entry: list.entries.find(&value)? })).collect()
     }
 }
 
-/// Why a file is no list.
+/// Why a warning list file is invalid.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum WarningListError {
-    /// More than a list may have.
+    /// The list exceeds the size or entry limit.
     #[error("it has more than {ENTRIES_MAX} entries or {LIST_BYTES_MAX} bytes")]
     TooLong,
-    /// Another document.
+    /// The file has another format.
     #[error("it is not a warning list in MISP's format")]
     Format(#[from] serde_json::Error),
-    /// Nobody could say which list a value is on.
+    /// The list has no name.
     #[error("it has no name")]
     Nameless,
-    /// Its parts of values are more than one search can hold.
-    #[error("its entries cannot be searched for together")]
+    /// The substring entries exceed the matcher's capacity.
+    #[error("cannot build a search index for its entries")]
     Search(#[from] aho_corasick::BuildError),
 }

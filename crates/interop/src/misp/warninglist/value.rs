@@ -1,4 +1,4 @@
-//! A value in the forms in which entries are compared with it.
+//! The normalised forms of a value that list entries are compared with.
 
 use ipnet::IpNet;
 
@@ -10,13 +10,13 @@ const SEARCHED_BYTES_MAX: usize = 8 << 10;
 /// One of the values of an attribute.
 #[derive(Debug)]
 pub(super) struct Value {
-    /// In small letters, and as its one form.
+    /// The lower-case form and the canonical form.
     pub(super) texts: [String; 2],
-    /// As it was written: expressions tell large letters from small ones.
+    /// The original spelling, because regular expressions are case-sensitive.
     pub(super) written: String,
-    /// The host that it is or names.
+    /// The host name in the value, if any.
     pub(super) host: Option<DomainName>,
-    /// The network that it is.
+    /// The address or network in the value, if any.
     pub(super) network: Option<IpNet>,
 }
 
@@ -48,7 +48,7 @@ impl Value {
         Self { texts: [text.to_lowercase(), text], written: String::new(), host: None, network: None }
     }
 
-    /// Its texts, if they are short enough to be looked through.
+    /// The forms that are short enough for substring and regex matching.
     pub(super) fn searchable(&self) -> impl Iterator<Item = &str> {
         let texts = self.texts.iter().chain([&self.written]).map(String::as_str);
         texts.filter(|text| (1..=SEARCHED_BYTES_MAX).contains(&text.len()))

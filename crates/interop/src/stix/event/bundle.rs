@@ -15,10 +15,10 @@ use super::references::definitions;
 use crate::misp::server::{Fields, Organisation};
 use crate::stix::definition::under_all;
 
-/// What stands before the first object. Results follow, with commas between their objects, and then [`Shared::finish`].
+/// The start of a bundle. Append the comma-separated objects, then call [`Shared::finish`].
 pub const BUNDLE_BEGINNING: &str = "{\"type\":\"bundle\",\"objects\":[";
 
-/// What the results of one bundle refer to together: each object is in it once.
+/// The deduplicated objects that several results in a bundle refer to.
 #[derive(Clone, Debug, Default)]
 pub struct Shared {
     by_id: BTreeMap<String, Value>,
@@ -26,7 +26,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// Adds an object. One that two results know under different markings is under both.
+    /// Adds an object. If it was already added with another marking, both markings apply.
     pub fn add(&mut self, object: Value) {
         let Some(fields) = object.as_object() else { return };
         match self.by_id.entry(text(fields, "id")) {
@@ -44,17 +44,17 @@ impl Shared {
         }
     }
 
-    /// Octets that it takes in the bundle, about.
+    /// The approximate size of the objects in the bundle, in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is nothing.
+    /// Whether no object was added.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// Writes what is shared, and the end of the bundle. Whose server answers is always in it: STIX knows no empty lists.
+    /// Writes the shared objects and closes the bundle. The server's identity is always included, as STIX forbids empty lists.
     pub fn finish(self, server: &Organisation, bundle: &mut String) {
         let digest = Sha256::new_with_prefix(bundle.as_bytes());
         let end = self.end(server, bundle.len() > BUNDLE_BEGINNING.len(), digest);
@@ -63,17 +63,17 @@ impl Shared {
 
     /// `digest` is that of the bundle so far.
     fn end(mut self, server: &Organisation, has_results: bool, digest: Sha256) -> String {
-        // Whoever gets an answer knows whose it is: no event's marking limits that.
+        // The server's identity needs no marking, because the caller already knows it.
         let server = identity(&server.uuid, &server.name);
         self.by_id.insert(text(&server, "id"), server.into());
         let objects = self.by_id.values().map(Value::to_string).collect::<Vec<_>>().join(",");
-        // The same answer has the same id.
+        // Identical responses get the same id.
         let id = Uuid::new_v5(&BUNDLES, &digest.chain_update(&objects).finalize());
         format!("{}{objects}],\"id\":\"bundle--{id}\"}}", if has_results { "," } else { "" })
     }
 }
 
-/// Writes a bundle that need not fit into memory: [`BUNDLE_BEGINNING`] and the results go through it, then [`Self::finish`].
+/// Streams a bundle of any size. Write [`BUNDLE_BEGINNING`] and the results to it, then call [`Self::finish`].
 #[derive(Debug)]
 pub struct BundleWriter<W> {
     out: W,
@@ -82,15 +82,15 @@ pub struct BundleWriter<W> {
 }
 
 impl<W: Write> BundleWriter<W> {
-    /// Nothing is written yet.
+    /// Wraps `out` without writing anything.
     pub fn new(out: W) -> Self {
         Self { out, digest: Sha256::new(), len: 0 }
     }
 
-    /// Writes what [`Shared::finish`] does.
+    /// Closes the bundle, like [`Shared::finish`].
     ///
     /// # Errors
-    /// The writer's.
+    /// Writing fails.
     pub fn finish(mut self, shared: Shared, server: &Organisation) -> io::Result<()> {
         self.out.write_all(shared.end(server, self.len > BUNDLE_BEGINNING.len(), self.digest).as_bytes())
     }
@@ -112,7 +112,7 @@ impl<W: Write> Write for BundleWriter<W> {
 /// Namespace of the ids of bundles: UUIDv5 of `cresset/stix-bundle` in the namespace for URLs.
 const BUNDLES: Uuid = Uuid::from_u128(0xa149_5a2a_622f_5451_a16f_a4fb_04fc_c2b5);
 
-/// An organisation. Only its name could ever change, so that it has one date at every hub.
+/// The STIX identity of an organisation. Its dates are fixed, so that every hub produces the same object.
 pub(super) fn identity(uuid: &ObjectUuid, name: &str) -> Fields {
     const CREATED: &str = "2026-01-01T00:00:00.000Z";
     object([

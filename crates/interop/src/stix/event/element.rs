@@ -1,4 +1,4 @@
-//! Fields of MISP's elements as STIX wants them.
+//! Converts the fields of MISP elements to STIX values.
 
 use cresset_protocol::ids::ObjectUuid;
 use jiff::Timestamp;
@@ -13,7 +13,7 @@ pub(super) fn object<const N: usize>(members: [(&str, Value); N]) -> Fields {
     members.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-/// A field as text. Lists and objects may have markings of their own, and are none.
+/// A scalar field as text. Lists and objects give an empty string, because they may have their own markings.
 pub(super) fn text(fields: &Fields, key: &str) -> String {
     match fields.get(key) {
         Some(Value::String(text)) => text.clone(),
@@ -26,14 +26,14 @@ pub(super) fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
 }
 
-/// An id with the element's own UUID, or one made of it: STIX knows the versions 1 to 5 only.
+/// A STIX id from the element's UUID. Unless that has version 1 to 5, as STIX requires, a derived UUID is used.
 pub(super) fn id_of(type_name: &str, uuid: &ObjectUuid) -> String {
     let own = Uuid::from_bytes(uuid.0);
     let is_known = own.get_variant() == Variant::RFC4122 && (1..=5).contains(&own.get_version_num());
     format!("{type_name}--{}", if is_known { own } else { derived(uuid) })
 }
 
-/// A UUID of version 5 for something that an element becomes.
+/// Derives a version 5 UUID for a STIX object created from an element.
 pub(super) fn derived(uuid: &ObjectUuid) -> Uuid {
     Uuid::new_v5(&ELEMENTS, uuid.as_bytes())
 }
@@ -41,7 +41,7 @@ pub(super) fn derived(uuid: &ObjectUuid) -> Uuid {
 /// Namespace of such UUIDs: UUIDv5 of `cresset/stix-element` in the namespace for URLs.
 const ELEMENTS: Uuid = Uuid::from_u128(0x360d_d218_6dc8_568c_ab00_5d58_e906_2eaf);
 
-/// A moment in seconds or as text. There are none before 1970: MISP writes 0 for "never".
+/// Reads a time given in seconds or as text. Times before 1970 are rejected, and MISP writes 0 for "never".
 pub(super) fn moment(element: &Fields, key: &str) -> Option<Timestamp> {
     let text = text(element, key);
     let moment = match text.parse() {
@@ -51,13 +51,13 @@ pub(super) fn moment(element: &Fields, key: &str) -> Option<Timestamp> {
     moment.filter(|moment| *moment >= Timestamp::UNIX_EPOCH)
 }
 
-/// STIX wants milliseconds, no fewer.
+/// Formats a time with the millisecond precision that STIX requires.
 pub(super) fn time(moment: Timestamp) -> Value {
     const MILLISECONDS: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
     MILLISECONDS.timestamp_to_string(&moment).into()
 }
 
-/// Tags that say nothing about handling: markings say that. Local ones are for the people of this server.
+/// An element's tags, except handling labels, which become markings, and local tags.
 pub(super) fn ordinary_tags(element: &Fields) -> impl Iterator<Item = String> {
     let tags = element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter(|tag| !is_unexported(tag));
     let names = tags.filter_map(|tag| tag.get("name")?.as_str());

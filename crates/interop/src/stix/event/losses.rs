@@ -1,4 +1,4 @@
-//! What a bundle lacks of its event, for whoever reads the bundle.
+//! Reports which parts of an event were lost in the conversion to STIX.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use super::element::object;
 use super::{SPEC_VERSION, Writer};
 use crate::misp::server::Fields;
 
-/// What MISP's elements can have and none of the objects here has a place for, by key.
+/// The MISP keys that have no STIX equivalent here, with their descriptions.
 const WITHOUT_PLACE: [(&str, &str); 9] = [
     ("EventReport", "event reports"),
     ("Galaxy", "galaxy clusters, but for their tags"),
@@ -20,7 +20,6 @@ const WITHOUT_PLACE: [(&str, &str); 9] = [
 ];
 
 impl Writer<'_> {
-    /// Remembers what of an element stays behind.
     pub(super) fn look_for_losses(&mut self, element: &Fields) {
         let is_there = |key: &str| match element.get(key) {
             Some(Value::Array(members)) => !members.is_empty(),
@@ -31,7 +30,7 @@ impl Writer<'_> {
         self.losses.extend(lost.map(|(_, words)| words.to_owned()));
     }
 
-    /// A note on the report that names what it lacks. It may speak of anything in the event, and is marked like that.
+    /// Adds a note that lists the losses. It can mention any part of the event, so it gets the strictest marking.
     pub(super) fn write_losses(&mut self, report: &str) {
         if self.losses.is_empty() {
             return;

@@ -8,8 +8,8 @@
 //! | other attribute that names something observable | observed data with the observable |
 //! | any other | `x-misp-attribute` |
 //!
-//! Each object is marked as its unit. A reference to something stricter is marked like that, too: whoever passes a report on sees what
-//! has to stay.
+//! Each object gets its unit's marking. A reference to a stricter object gets that object's marking, so that anyone who forwards
+//! the report can see what to remove.
 
 mod bundle;
 mod element;
@@ -35,16 +35,16 @@ use references::References;
 
 pub use bundle::{BUNDLE_BEGINNING, BundleWriter, Shared};
 
-/// What results of a search in one event become.
+/// The STIX objects converted from the search results in one event.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Converted {
-    /// The objects of each result; never none.
+    /// The objects of each result, at least one per result.
     pub results: Vec<Vec<Value>>,
     /// Creator and marking definitions: results out of other events may refer to them, too.
     pub shared: Vec<Value>,
 }
 
-/// An event with everything in it, as one result. What STIX has no place for is named in a note.
+/// Converts a whole event into one result. A note lists whatever STIX cannot express.
 pub fn convert_event(event: &ServedEvent) -> Converted {
     let mut converter = EventConverter::default();
     let mut objects = converter.add(event);
@@ -62,7 +62,7 @@ pub struct EventConverter {
 }
 
 impl EventConverter {
-    /// The objects for the attributes and objects of the next portion.
+    /// Converts the attributes and objects of the next portion.
     pub fn add(&mut self, portion: &ServedEvent) -> Vec<Value> {
         let mut writer = Writer::new(portion);
         portion
@@ -78,17 +78,16 @@ impl EventConverter {
         writer.objects
     }
 
-    /// Names something that the event lacked already, for the note on what is missing.
+    /// Records a loss that occurred before this conversion.
     pub(crate) fn add_loss(&mut self, what: String) {
         self.losses.insert(what);
     }
 
-    /// What the portions so far have lost.
     pub(crate) fn losses(&self) -> impl Iterator<Item = &String> {
         self.losses.iter()
     }
 
-    /// The report as one result, and what all portions refer to. `event` is any portion.
+    /// Returns the report as one result, with the shared objects. `event` can be any portion.
     pub fn finish(mut self, event: &ServedEvent) -> Converted {
         let mut writer = Writer::new(event);
         writer.losses.append(&mut self.losses);
@@ -103,24 +102,23 @@ impl EventConverter {
     }
 }
 
-/// Objects of an event, each with its attributes.
+/// Converts MISP objects with their attributes, one result per object.
 pub fn convert_objects<'f>(event: &ServedEvent, objects: impl Iterator<Item = &'f Fields>) -> Converted {
     Writer::new(event).convert(objects, Writer::object)
 }
 
-/// Attributes of an event, each by itself.
+/// Converts attributes, one result per attribute.
 pub fn convert_attributes<'f>(event: &ServedEvent, attributes: impl Iterator<Item = &'f Fields>) -> Converted {
     Writer::new(event).convert(attributes, Writer::attribute)
 }
 
-/// The objects of one result, as far as they are written.
 struct Writer<'e> {
     event: &'e ServedEvent,
-    /// Id of whose information it is.
+    /// The STIX id of the creator.
     creator: String,
     objects: Vec<Value>,
     shared: Vec<Value>,
-    /// References to the definitions of each marking so far: an event has few.
+    /// Caches the definition ids of each marking.
     definitions: BTreeMap<Marking, Vec<String>>,
     losses: BTreeSet<String>,
 }
@@ -138,7 +136,7 @@ impl<'e> Writer<'e> {
         let creator = event.fields().get("Orgc").and_then(Value::as_object);
         let name = creator.map(|creator| text(creator, "name")).unwrap_or_default();
         let mut identity = identity(&creator.and_then(uuid_of).unwrap_or(*event.uuid()), &name);
-        // A name is as confidential as the event that says it.
+        // The creator's name is as confidential as the event.
         identity.insert("object_marking_refs".into(), writer.definitions_of(event.marking()).into());
         writer.creator = text(&identity, "id");
         writer.shared.push(identity.into());
@@ -204,7 +202,7 @@ impl<'e> Writer<'e> {
     fn indicator(&mut self, attribute: &Fields, language: &str, pattern: String) {
         let mut indicator = self.described_attribute("indicator", attribute);
         let valid_from = moment(attribute, "first_seen").or_else(|| moment(attribute, "timestamp")).unwrap_or_default();
-        // The text of a rule is no name.
+        // A detection rule's text is not suitable as a name.
         let value = text(attribute, "value");
         let plain = || plain_value(&text(attribute, "type"), &value).unwrap_or_else(|| value.clone());
         let name = if language == "stix" { plain() } else { format!("{language} rule") };
@@ -219,7 +217,7 @@ impl<'e> Writer<'e> {
 
     fn observation(&mut self, attribute: &Fields, mut observable: Fields) {
         let mut observation = self.described_attribute("observed-data", attribute);
-        // Two attributes may say the same under different markings: each has an observable of its own.
+        // Each attribute gets its own observable, because two can have the same value under different markings.
         let own = derived(&uuid_of(attribute).unwrap_or(*self.event.uuid()));
         let id = format!("{}--{own}", text(&observable, "type"));
         observable.extend(object([
@@ -238,7 +236,7 @@ impl<'e> Writer<'e> {
         self.objects.extend([observation.into(), observable.into()]);
     }
 
-    /// MISP's converter writes and reads this type; others pass over it.
+    /// Writes an `x-misp-attribute`, which MISP's converter understands and other consumers ignore.
     fn other(&mut self, attribute: &Fields) {
         let mut other = self.described_attribute("x-misp-attribute", attribute);
         if let Some(comment) = other.remove("description") {
@@ -254,7 +252,7 @@ impl<'e> Writer<'e> {
         self.described(type_name, attribute, marking, &["type", "category", "object_relation"])
     }
 
-    /// What every object has that stands for an element. Some of the element's fields become labels.
+    /// The common properties of the STIX object for an element. The fields named in `labelled` become labels.
     fn described(&mut self, type_name: &str, element: &Fields, marking: &Marking, labelled: &[&str]) -> Fields {
         let changed = time(moment(element, "timestamp").unwrap_or_default());
         let mut described = object([

@@ -1,4 +1,4 @@
-//! What an attribute says of the observable world, as a pattern and as an object.
+//! Converts a MISP attribute's value to a STIX pattern or cyber-observable object.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ use super::element::object;
 use crate::misp::server::Fields;
 use crate::observable::{Digest, Observable, of_value};
 
-/// Something observable, by the properties that tell it from others.
+/// A cyber-observable, described by its identifying properties.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Observed {
     type_name: &'static str,
@@ -19,15 +19,15 @@ pub(super) struct Observed {
 /// A property of an observable object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Property {
-    /// Of its own.
+    /// A direct property.
     Own(&'static str),
-    /// In its `hashes`, by algorithm.
+    /// An entry in `hashes`, by algorithm.
     Hash(&'static str),
-    /// By a path to another object. As an object it would take more than an attribute says, the protocol for one.
+    /// A path for patterns only. An object would need data that the attribute lacks, such as the protocol.
     Path(&'static str),
 }
 
-/// Types of attributes whose value says by itself what it is.
+/// Attribute types whose observable can be recognised from the value alone.
 const PLAIN: [&str; 18] = [
     "ip-src",
     "ip-dst",
@@ -52,7 +52,7 @@ const PLAIN: [&str; 18] = [
 impl Observed {
     /// Reads a value by the type of its attribute; `None` if STIX has no observable for it.
     pub(super) fn read(type_name: &str, value: &str) -> Option<Self> {
-        // Readers of patterns stop at a line break in a text, and with it at the whole bundle.
+        // Pattern parsers fail on a line break in a string, and then reject the whole bundle.
         if value.contains(char::is_control) {
             return None;
         }
@@ -67,7 +67,7 @@ impl Observed {
             }),
             "filename" => one("file", "name", value),
             "mutex" => one("mutex", "name", value),
-            // With the hive in full, as STIX wants it.
+            // STIX requires the full hive name.
             "regkey" if value.starts_with("HKEY_") => one("windows-registry-key", "key", value),
             "domain|ip" => {
                 let (domain, address) = value.split_once('|')?;
@@ -118,7 +118,7 @@ impl Observed {
         Self { type_name, properties: properties.into() }
     }
 
-    /// The pattern that finds it (STIX 2.1 section 9).
+    /// The pattern that matches this observable (STIX 2.1 section 9).
     pub(super) fn pattern(&self) -> String {
         let comparison = |(property, value): &(Property, Value)| {
             let path = match property {
@@ -130,7 +130,7 @@ impl Observed {
         format!("[{}]", self.properties.iter().map(comparison).collect::<Vec<_>>().join(" AND "))
     }
 
-    /// The object, without id; `None` if it takes more than one.
+    /// The observable object, without an id; `None` if several objects would be needed.
     pub(super) fn into_object(self) -> Option<Fields> {
         let mut fields = object([("type", self.type_name.into())]);
         for (property, value) in self.properties {
@@ -144,7 +144,7 @@ impl Observed {
     }
 }
 
-/// STIX's name for the algorithm of a digest; other algorithms have none.
+/// The STIX name of a digest's algorithm, if it has one.
 fn algorithm(digest: &Digest) -> Option<&'static str> {
     Some(match digest.algorithm() {
         "MD5 digest" => "MD5",
@@ -155,7 +155,7 @@ fn algorithm(digest: &Digest) -> Option<&'static str> {
     })
 }
 
-/// A constant of the pattern language: nothing in a text ends it but its own quote.
+/// Formats a pattern constant, escaping quotes and backslashes.
 fn literal(value: &Value) -> String {
     match value {
         Value::String(text) => format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'")),

@@ -12,13 +12,12 @@ use crate::stix::definition::{under_all, write_labels};
 use crate::stix::object_markings::SELECTORS_MAX;
 use crate::stix::well_known::TlpVersion;
 
-/// The marking definitions that an object refers to.
 pub(super) fn definitions(object: &Fields) -> impl Iterator<Item = &str> {
     object.get("object_marking_refs").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
 impl Writer<'_> {
-    /// References to the definitions of a marking, which go into the bundle.
+    /// Returns the definition ids for a marking, and adds the definitions to the bundle.
     pub(super) fn definitions_of(&mut self, marking: &Marking) -> Vec<String> {
         if let Some(known) = self.definitions.get(marking) {
             return known.clone();
@@ -31,16 +30,16 @@ impl Writer<'_> {
     }
 }
 
-/// What a report or grouping refers to.
+/// The `object_refs` of a report or grouping.
 #[derive(Debug, Default)]
 pub(super) struct References {
     ids: Vec<Value>,
-    /// Places in `ids` of objects under a marking definition that their holder lacks.
+    /// For each marking definition that the container lacks, the indices in `ids` of the objects that have it.
     stricter: BTreeMap<String, Vec<usize>>,
 }
 
 impl References {
-    /// Adds objects; `own` are the marking definitions of their holder.
+    /// Adds references to `objects`. `own` lists the container's marking definitions.
     pub(super) fn add(&mut self, objects: &[Value], own: &[String]) {
         for object in objects.iter().filter_map(Value::as_object) {
             for definition in definitions(object).filter(|definition| !own.iter().any(|own| own == definition)) {
@@ -50,12 +49,12 @@ impl References {
         }
     }
 
-    /// Writes them into their holder, or the creator if there are none: STIX knows no empty lists.
+    /// Writes the references into `holder`. Without any, refers to the creator, because STIX forbids empty lists.
     pub(super) fn write(self, holder: &mut Fields, creator: &str) {
         let Self { ids, stricter } = self;
         holder.insert("object_refs".into(), if ids.is_empty() { json!([creator]) } else { ids.into() });
         if stricter.values().map(Vec::len).sum::<usize>() > SELECTORS_MAX {
-            // More than readers look at: then all of it is as strict as its strictest reference.
+            // Too many selectors for readers, so apply the strictest marking to the whole object.
             let all = under_all(definitions(holder).chain(stricter.keys().map(String::as_str)));
             holder.insert("object_marking_refs".into(), all.into());
         } else if !stricter.is_empty() {

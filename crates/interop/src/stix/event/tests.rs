@@ -28,7 +28,6 @@ fn event(more: Value) -> ServedEvent {
     serve(json!({ "Event": event }))
 }
 
-/// The object of a type, of which there is one.
 fn only<'c>(converted: &'c Converted, type_name: &str) -> &'c Value {
     let mut of_type = converted.results[0].iter().filter(|object| object["type"] == type_name);
     let first = of_type.next().unwrap_or_else(|| panic!("no {type_name} in {converted:?}"));
@@ -49,7 +48,7 @@ fn bundle(results: Vec<Converted>) -> String {
     text
 }
 
-/// What a reader of the bundle makes of an object's marking.
+/// The TLP that a reader of the bundle derives for an object.
 fn tlp_of(converted: &Converted, object: &Value) -> Tlp {
     let read = read_labels(bundle(vec![converted.clone()]).as_bytes()).unwrap();
     read.elements.iter().find(|element| object["id"] == element.name.as_str()).unwrap().marking.tlp
@@ -98,7 +97,7 @@ fn each_attribute_becomes_what_stix_has_for_it() {
     assert!(converted.results[0].iter().all(|object| object["type"] != "note"), "{converted:?}");
 }
 
-/// What STIX's own reader makes of a bundle is what the event's units were marked.
+/// Reading the bundle back gives the markings of the event's units.
 #[test]
 fn nothing_is_marked_wider_than_its_unit() {
     let group = json!({ "distribution": "4", "SharingGroup": { "uuid": "11111111-1111-1111-1111-111111111111" } });
@@ -118,7 +117,7 @@ fn nothing_is_marked_wider_than_its_unit() {
         (1, "observed-data", Tlp::Green),
         (2, "observed-data", Tlp::Amber),
         (3, "x-misp-attribute", Tlp::Red),
-        // A group that STIX cannot name: it stays with whoever gets it.
+        // STIX cannot express a sharing group, so the object is limited to its recipient.
         (4, "x-misp-attribute", Tlp::AmberStrict),
     ] {
         assert_eq!(tlp(&format!("{type_name}--{}", uuid(number))), Some(expected), "{number}");

@@ -1,4 +1,4 @@
-//! Documents that are made to take much time or memory.
+//! Documents crafted to consume excessive time or memory.
 
 use cresset_test_support::growth::assert_linear;
 use serde_json::{Value, json};
@@ -41,7 +41,7 @@ fn chains_cycles_and_versions_cost_in_proportion_to_their_length() {
             assert_eq!(is_red, is_all_red, "{what}");
         });
     };
-    // Each names the one before it, against the order in which they are visited.
+    // Each object refers to the previous one, the reverse of the traversal order.
     let previous = |type_name, number: usize, count| numbered(type_name, (number + count - 1) % count);
     let report_in = |last| {
         move |number, count| {

@@ -1,4 +1,4 @@
-//! Markings that objects take from each other, within a document and from stored objects.
+//! Markings that objects inherit, within a document and from stored objects.
 
 use cresset_protocol::object::marking::HeldReason;
 use serde_json::{Value, json};
@@ -224,7 +224,7 @@ fn one_answer_settles_a_definition_that_is_missing_or_unknown() {
 
     let stored = Stored { answers: answers_in(&answered), ..Stored::default() };
     assert_eq!(shared(&StixFormat.parse_with(&taken_in(&[under(4, 8)], None), &stored).unwrap()[0].object), [4]);
-    // Only a reviewer answers: a submitted header does not.
+    // Review decisions in a submitted header are ignored.
     assert_eq!(answers_in(&normalised(&answered).unwrap().document).len(), 0);
 }
 

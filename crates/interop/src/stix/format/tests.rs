@@ -63,7 +63,7 @@ pub(crate) fn parsed(document: &Value) -> CtiObject {
     StixFormat.parse(&normalised(document.to_string().as_bytes()).unwrap().document).unwrap()
 }
 
-/// What a recipient gets.
+/// A recipient's view of an object.
 pub(crate) fn view_of(object: &CtiObject, keep: impl Fn(&Unit) -> bool) -> VerifiedView {
     let tree = AttributeTree::build(object, AttributeSeed::new([1; 32])).unwrap();
     let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, &tree), object.strictest_marking());

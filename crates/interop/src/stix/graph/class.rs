@@ -2,14 +2,14 @@
 
 use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
 
-/// What the index knows of a marking. Ordered so that a mix of markings has the greatest of their classes.
+/// The coarse class of a marking in the index. A merged marking has the greatest class of its inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
     /// A stated TLP and nothing else.
     Plain(Tlp),
     /// A stated TLP with further limits, such as a sharing group, terms of use or a victim.
     Limited,
-    /// Unlabelled, held, or with an unknown identifier: another object or an answer may release it.
+    /// Unlabelled, held, or with an unknown identifier role. Another object or a review may release it.
     Open,
 }
 
@@ -30,7 +30,7 @@ impl Class {
         Tlp::ALL.into_iter().map(Self::Plain).chain([Self::Limited, Self::Open])
     }
 
-    /// Whether it may keep something from a hub.
+    /// Whether a marking of this class can withhold data from a hub.
     pub(super) fn is_restricted(self) -> bool {
         self > Self::Plain(Tlp::Green)
     }

@@ -1,4 +1,4 @@
-//! The stored objects around a document, and what they do to its markings.
+//! The stored objects related to a document, and their effect on its markings.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::mem::take;
@@ -20,15 +20,15 @@ use crate::stix::units::REFERENCE;
 use crate::stix::validate::split_id;
 use crate::stix::{StixFormat, Stored, StoredObject, references, skipped};
 
-/// How far a stored object counts for a document.
+/// How a stored object may affect a document's markings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Its owner may change the document. It counts like one of the document's objects.
+    /// Its owner may change the document, so it is treated like one of the document's objects.
     Trusted,
-    /// It belongs to somebody else. It can only restrict, and its values are not compared with the document's.
+    /// It has another owner. It can only restrict, and its values are not compared with the document's.
     Foreign,
-    /// It is in the stored version of the document, which is being marked again. What was restricted stays so: the object that
-    /// caused it may have been erased since.
+    /// It is from the stored version of the document being re-marked. Its restrictions are kept, as their cause may have been
+    /// erased.
     Previous,
 }
 
@@ -37,7 +37,7 @@ pub struct Context<'g> {
     own: &'g Graph,
     stored: Stored,
     scope: Scope<'g>,
-    /// The digests, markings and ignored references of what is in `stored`.
+    /// The digest, marking and ignored references of each object in `stored`, for deduplication.
     seen: HashSet<(u64, Option<Marking>, BTreeSet<ObjectUuid>)>,
     /// The units of restricted objects, whose values the document must not repeat.
     restricted: Vec<Unit>,
@@ -59,8 +59,8 @@ impl<'g> Context<'g> {
         self.stored.answers.insert(format!("marking-definition--{}", definition.hyphenated()), tlp);
     }
 
-    /// Lets other copies of the document's objects count only by what they state. Copies that one cause has restricted would
-    /// otherwise keep each other restricted.
+    /// Uses only the explicit markings of other copies of the document's objects. Otherwise, copies restricted by the same cause
+    /// would keep each other restricted.
     pub fn reassess(&mut self) {
         self.scope.is_reassessing = true;
     }
@@ -70,14 +70,14 @@ impl<'g> Context<'g> {
         self.scope.compares(link)
     }
 
-    /// Notes how widely a trusted document has released an id. Call it for all of them before any object is added.
+    /// Records how widely a trusted document has released an id. Call this for all such documents before adding objects.
     pub fn observe(&mut self, graph: &Graph, link: Link) {
         if self.scope.compares(link) {
             self.scope.observe(graph, link);
         }
     }
 
-    /// Adds an object of another document, without what it says only about the copies there.
+    /// Adds an object from another document, ignoring markings and references that apply only within that document.
     pub fn add_from(&mut self, graph: &Graph, node: &Node, units: &Units, standing: Standing) {
         match self.scope.ignored(graph, node, units) {
             Some(ignored) => self.add_without(node, units, standing, ignored),
@@ -86,14 +86,14 @@ impl<'g> Context<'g> {
         }
     }
 
-    /// As [`Self::add_outline`], unless the marking belongs to the copy in that document.
+    /// Like [`Self::add_outline`], but skips a marking that applies only to the copy in `graph`.
     pub fn add_outline_from(&mut self, graph: &Graph, node: &Node, units: &Units) {
         if !self.scope.ignores_copy(graph, node, units) {
             self.add_outline(node);
         }
     }
 
-    /// Adds an object of a stored document, with the units of that document. All of its stored marking counts.
+    /// Adds a stored object with its full stored marking. `units` are those of its document.
     pub fn add(&mut self, node: &Node, units: &Units, standing: Standing) {
         self.add_without(node, units, standing, Ignored::default());
     }
@@ -120,13 +120,13 @@ impl<'g> Context<'g> {
             }
             Standing::Foreign => node.is_definition() || node.restricts_others() || node.victim.is_some(),
             Standing::Previous => {
-                // Of equal copies in one document, the last has the values.
+                // If a document has identical copies, only the last has value units.
                 self.corrected.remove(&node.digest);
                 self.corrected.extend((node.is_indicator() && !node.has_values).then_some(node.digest));
                 node.restricts_others() && class != Class::Open
             }
         };
-        // An open question passes to what depends on the object, and never back: two objects would keep each other waiting.
+        // A pending review propagates only to dependents. Otherwise two objects would hold each other forever.
         let is_upstream = match is_version {
             true => earlier().any(|version| version.modified < node.modified),
             false => own.namers.contains_key(&node.uuid),
@@ -151,7 +151,7 @@ impl<'g> Context<'g> {
         }
     }
 
-    /// Adds the id, version and marking of an object, without anything that it says about others.
+    /// Adds only the id, version and marking of an object, without its references.
     pub fn add_outline(&mut self, node: &Node) {
         if node.marking.tlp_is_default {
             return;
@@ -208,10 +208,10 @@ impl<'g> Context<'g> {
         Ok(parsed)
     }
 
-    /// Runs `examine` on the parsed document together with the restricted objects around it, so that it finds their values in it.
+    /// Runs `examine` on the document plus the related restricted objects, so that it detects repeats of their values.
     ///
     /// # Errors
-    /// Those of `examine`.
+    /// Any error from `examine`.
     pub fn examine<E>(&self, parsed: &mut Parsed, examine: impl FnOnce(&mut Parsed) -> Result<(), E>) -> Result<(), E> {
         if self.restricted.is_empty() {
             return examine(parsed);
@@ -244,7 +244,7 @@ impl<'g> Context<'g> {
         Ok(())
     }
 
-    /// Passes on what the detectors and other versions have restricted, as
+    /// Propagates restrictions from detectors and other versions, as
     /// [`Format::restrict_dependents`](crate::Format::restrict_dependents) does within one document.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! Splits a change of markings: what is restricted goes first, and what is released can wait.
+//! Splits a marking change, so that new restrictions apply at once while relaxations can wait.
 
 use std::collections::HashMap;
 
@@ -34,7 +34,7 @@ pub fn keep_markings(before: &Units, after: &mut CtiObject) {
     }
 }
 
-/// The digests of object and field. A derived unit is known by its first field, because its siblings have the same others.
+/// The object and field digests of a unit. A derived unit uses only its first field, as siblings share the others.
 fn fields(graph: &Graph, unit: &Unit) -> Vec<(u64, u64)> {
     let object = graph.node_of(unit).map_or(0, |node| node.digest);
     let count = if unit.attributes.first().is_some_and(is_derived) { 1 } else { usize::MAX };

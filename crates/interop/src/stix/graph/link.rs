@@ -1,7 +1,7 @@
 //! The keys of the index of STIX ids, and the ones to look up for a document.
 //!
-//! A key holds a coarse class of the marking. Most neighbours are marked alike and cannot change each other, so they are never opened.
-//! Markings of one restricted class can still differ, so the index also has each [`Variant`] of such a key.
+//! A key includes a coarse class of the marking. Most related objects are marked alike and cannot affect each other, so they are
+//! never loaded. Markings within a restricted class can still differ, so the index also stores each [`Variant`].
 
 use std::collections::BTreeSet;
 
@@ -13,23 +13,23 @@ use super::class::Class;
 use super::{Graph, Node};
 use crate::stix::lattice::{restriction, with, with_fixed_deadline};
 
-/// What a document has to do with an id.
+/// How a document relates to a STIX id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Relation {
-    /// It has a version of the object, in this class.
+    /// The document has a version of the object, in this class.
     Has(Class),
-    /// It names the object in a unit of this class.
+    /// The document refers to the object from a unit of this class.
     Names(Class),
-    /// It contains the object or calls it a victim, in an object of this class.
+    /// An object of this class contains the object or identifies it as a victim.
     Governs(Class),
-    /// It calls the object a victim. This has its own key, so that the reports that contain the object cannot hide it.
+    /// The document identifies the object as a victim. A separate key keeps this from being lost among containing reports.
     Targets,
-    /// It is another hub's document, and has a restricted version of the object.
+    /// The document is from another hub, and has a restricted version of the object.
     Received,
 }
 
 impl Relation {
-    /// Its number in the index. These are stored.
+    /// The relation's number in the index. These numbers are stored and must not change.
     pub fn number(self) -> u8 {
         match self {
             Self::Targets => 0,
@@ -41,16 +41,16 @@ impl Relation {
     }
 }
 
-/// A key of the index.
+/// A key in the index of STIX ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Link {
     /// The UUID in a STIX id.
     pub id: ObjectUuid,
-    /// What a document has to do with it.
+    /// How the document relates to the id.
     pub relation: Relation,
 }
 
-/// The markings under which an object has a link: that of the object, and that of the part with the id.
+/// The markings behind a link: the object's own, and that of the part containing the id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Variant([Marking; 2]);
 
@@ -62,7 +62,7 @@ impl Variant {
 }
 
 impl Link {
-    /// Whether the objects with this link can restrict in different ways, so that a sample of them does not stand for the others.
+    /// Whether objects with this link can have different restrictions, so that a sample is not representative.
     pub fn has_variants(self) -> bool {
         match self.relation {
             Relation::Has(class) | Relation::Names(class) | Relation::Governs(class) => class.is_restricted(),
@@ -71,19 +71,19 @@ impl Link {
         }
     }
 
-    /// Any version of an object.
+    /// The links to all versions of an object.
     pub fn to_versions(id: ObjectUuid) -> impl Iterator<Item = Self> {
         Class::all().map(move |class| Self { id, relation: Relation::Has(class) })
     }
 
-    /// Anything that names an object.
+    /// The links to all objects that refer to an object.
     pub fn to_namers(id: ObjectUuid) -> impl Iterator<Item = Self> {
         Class::all().map(move |class| Self { id, relation: Relation::Names(class) })
     }
 }
 
 impl Graph {
-    /// The links under which an own document is indexed.
+    /// The index links for a document published by this hub.
     pub fn links(&self) -> BTreeSet<Link> {
         let mut links = BTreeSet::new();
         for node in self.nodes() {
@@ -105,7 +105,7 @@ impl Graph {
         links
     }
 
-    /// The same for another hub's document. Its objects can only restrict own ones that name them.
+    /// The index links for another hub's document, whose objects can only restrict local ones that refer to them.
     pub fn received_links(&self) -> BTreeSet<Link> {
         let restricted = self.nodes().filter(|node| node.restricts_others() && !node.is_shared());
         restricted.map(|node| Link { id: node.uuid, relation: Relation::Received }).collect()
@@ -131,7 +131,7 @@ impl Graph {
         }
     }
 
-    /// The links to stored objects on which the markings of this document may depend, but for marking definitions.
+    /// The links to stored objects that may affect this document's markings, excluding marking definitions.
     pub fn dependencies(&self) -> BTreeSet<Link> {
         let mut links = BTreeSet::new();
         for node in self.nodes() {
@@ -152,12 +152,12 @@ impl Graph {
 }
 
 impl Node {
-    /// The variant in which it has a link.
+    /// This object's variant of `link`.
     pub fn variant(&self, link: Link) -> Variant {
         Variant([&self.marking, self.names.get(&link.id).unwrap_or(&self.strictest)].map(with_fixed_deadline))
     }
 
-    /// The links to stored objects whose markings may depend on this one. Its namers are left out if they know its marking already.
+    /// The links to stored objects whose markings may depend on this one. Omits referring objects if `is_marking_known`.
     pub fn dependents(&self, is_marking_known: bool) -> Vec<Link> {
         if self.is_definition() {
             return Link::to_namers(self.uuid).collect();
@@ -181,7 +181,7 @@ impl Node {
         links
     }
 
-    /// Whether it may restrict, by more than terms of use, the objects that it names and that have this link.
+    /// Whether this object may restrict referenced objects that have `link`, beyond adding terms of use.
     pub fn may_restrict(&self, link: Link) -> bool {
         restriction(&self.marking).is_some()
             || matches!(link.relation, Relation::Has(Class::Plain(tlp)) if tlp < self.marking.tlp)
@@ -205,7 +205,7 @@ impl Node {
         let is_new_victim =
             self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
         let follows = self.names.contains_key(&other.uuid) && other.follows_others();
-        // Only a container passes its terms of use on. Otherwise each relationship to ATT&CK would reach its other end's documents.
+        // Only containers propagate terms of use. Otherwise each relationship to ATT&CK would affect the other end's documents.
         let terms = || Handling { licences: self.marking.licences.clone(), ..Handling::new(Tlp::Clear) };
         let theirs =
             || if self.governs.contains(&other.uuid) { other.marking.clone() } else { with(&other.marking, terms()) };

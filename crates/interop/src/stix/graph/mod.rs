@@ -40,23 +40,23 @@ pub struct Graph {
     nodes: Vec<Node>,
     /// The position in `nodes` of each member of `objects`.
     members: HashMap<PathStep, usize>,
-    /// The nodes that have an id, and those that name it.
+    /// Node positions by id. `namers` has the nodes that refer to each id.
     versions: HashMap<ObjectUuid, Vec<usize>>,
     namers: HashMap<ObjectUuid, Vec<usize>>,
     has_bundle_marking: bool,
     roles: OnceLock<scope::Roles>,
 }
 
-/// How a document has changed that was marked again.
+/// How a document's markings changed when it was re-marked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
-    /// Not at all.
+    /// No change.
     None,
-    /// Something may go further, and nothing less far.
+    /// Some markings were relaxed, and none tightened.
     Wider,
-    /// Something is restricted, or an indicator has lost its values, and nothing may go further.
+    /// Some markings were tightened or an indicator lost its values, and none were relaxed.
     Stricter,
-    /// Something is restricted, and something else may go further.
+    /// Some markings were tightened and others relaxed.
     Mixed,
 }
 
@@ -87,7 +87,7 @@ impl Graph {
         graph
     }
 
-    /// Notes which objects got their TLP from the publisher: those whose last marking is this label, but for some positions.
+    /// Flags the objects labelled by the publisher: those whose last marking is `label`, except the `self_marked` positions.
     #[must_use]
     pub fn with_label(mut self, label: Option<Tlp>, self_marked: &BTreeSet<u32>) -> Self {
         for (position, node) in (0..).zip(&mut self.nodes) {
@@ -96,7 +96,7 @@ impl Graph {
         self
     }
 
-    /// The same for a document that is not stored yet, whose header says so.
+    /// Like [`Self::with_label`], but reads the labelled objects from the header of a document that is not yet stored.
     #[must_use]
     pub fn with_label_of(mut self, document: &[u8]) -> Self {
         let labelled = BTreeSet::from_iter(header_of(document).iter().flat_map(|header| strings(header, LABELLED)));
@@ -114,7 +114,7 @@ impl Graph {
         self.at(self.versions.get(id))
     }
 
-    /// The objects that a link stands for. For [`Relation::Has`] these are all versions, since the newest one decides.
+    /// The objects that match a link. For [`Relation::Has`] these are all versions, since the newest one decides.
     pub fn linked(&self, link: Link) -> impl Iterator<Item = &Node> {
         let by_id =
             if matches!(link.relation, Relation::Has(_) | Relation::Received) { &self.versions } else { &self.namers };
@@ -129,12 +129,12 @@ impl Graph {
         })
     }
 
-    /// Whether an object may be restricted only because one of these, which is held for review, names it.
+    /// Whether `node` may be restricted only because a held object in this document refers to it.
     pub fn holds_back(&self, node: &Node) -> bool {
         node.follows_others() && self.at(self.namers.get(&node.uuid)).any(Node::is_held)
     }
 
-    /// The ids that make up its content: not definitions and identities, which unrelated documents share.
+    /// The document's ids, excluding definitions and identities, which unrelated documents share.
     pub fn content_ids(&self) -> BTreeSet<ObjectUuid> {
         self.nodes().filter(|node| restate::is_content(&node.id)).map(|node| node.uuid).collect()
     }
@@ -167,7 +167,7 @@ pub fn compare(before: &Units, after: &Units) -> Change {
     let after = markings_by_field(after);
     let of_field = |(field, old): (&(u64, u64), &Marking)| match after.get(field) {
         Some(new) if new == old => Change::None,
-        // A stated label replaces a default or an open question, whatever its colour.
+        // An explicit label that replaces a default or a pending review counts as a relaxation.
         Some(new) if old.at_least_as_strict_as(new) || Class::of(old) == Class::Open && new.tlp <= old.tlp => {
             Change::Wider
         }
@@ -191,7 +191,7 @@ pub fn are_marked_alike(one: &Units, other: &Units) -> bool {
     one.len() == other.len() && one.iter().zip(other.iter()).all(|(one, other)| are_alike(&one, &other))
 }
 
-/// By the digests of object and field. The title and the container's creator follow from these, and are left out.
+/// Markings keyed by object and field digest. Omits the title and the container's creator, which are derived.
 fn markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
     let graph = Graph::of(units);
     let mut markings = HashMap::<_, Marking>::new();

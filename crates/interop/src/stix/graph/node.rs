@@ -1,4 +1,4 @@
-//! One version of a STIX object, as its units show it.
+//! One version of a STIX object, read from its units.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ const CATALOG_TYPES: [&str; 2] = ["attack-pattern", "vulnerability"];
 /// Further types that unrelated reports have in common.
 const KNOWLEDGE_TYPES: [&str; 6] = ["campaign", "course-of-action", "intrusion-set", "malware", "threat-actor", "tool"];
 
-/// What the text of an object says about its handling, apart from terms of use and the publisher's label.
+/// The explicit marking in an object's text, excluding terms of use and the publisher's label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Statement {
     Nothing,
@@ -41,27 +41,27 @@ pub(super) enum Statement {
 pub struct Node {
     /// The UUID in its id.
     pub uuid: ObjectUuid,
-    /// The marking definitions that it refers to, but for well-known ones.
+    /// The marking definitions that it refers to, except well-known ones.
     pub definitions: BTreeSet<ObjectUuid>,
     /// Empty if a redacted copy lacks it.
     pub(super) id: String,
-    /// Of the object as a whole.
+    /// The marking of the object as a whole.
     pub(super) marking: Marking,
-    /// The same with its properties, but without optional references.
+    /// The strictest marking of the object and its properties, excluding optional references.
     pub(super) strictest: Marking,
     pub(super) modified: Option<Timestamp>,
-    /// Of its content, within this process.
+    /// A hash of the content, valid only within this process.
     pub(super) digest: u64,
-    /// The ids in it, each with the marking under which it stands there.
+    /// The ids that it refers to, each with the marking of the reference.
     pub(super) names: BTreeMap<ObjectUuid, Marking>,
-    /// Those of them that it contains or calls a victim, and the author of a report.
+    /// The ids of its members and victim, and of a report's author.
     pub(super) governs: BTreeSet<ObjectUuid>,
     pub(super) victim: Option<ObjectUuid>,
     pub(super) creator: Option<ObjectUuid>,
     /// The numbers of its units, ascending.
     pub(super) units: Vec<usize>,
     pub(super) has_values: bool,
-    /// The colour of its last marking, if that is spelled like a publisher's label.
+    /// The TLP of its last marking reference, if that has the form of a publisher's label.
     pub(super) last_colour: Option<Tlp>,
     pub(super) has_publisher_label: bool,
     /// Read on demand.
@@ -72,7 +72,7 @@ pub struct Node {
     detection: Option<Detection>,
 }
 
-/// What an indicator says to block.
+/// The properties that determine what an indicator detects.
 #[derive(Clone, Copy)]
 struct Detection {
     pattern: u64,
@@ -149,7 +149,7 @@ impl Node {
         let long_text = (field.value.len() > DEFINITION.len()).then(|| text(field)).flatten();
         if let Some(id) = long_text.filter(|text| text.starts_with(DEFINITION) && key != "id") {
             if key == "object_marking_refs" {
-                // A label is in TLP 1 only in STIX 2.0.
+                // The publisher's label uses TLP 1 ids only for STIX 2.0.
                 let is_label = |tlp: &Tlp| [true, is_2_1].iter().any(|is_2_1| id_of_colour(*tlp, *is_2_1) == id);
                 self.has_colour |= colour_of(&id).is_some();
                 self.last_colour = colour_of(&id).filter(is_label);
@@ -170,7 +170,7 @@ impl Node {
         });
     }
 
-    /// Whether other documents can depend on it. Well-known definitions and unmarked extensions are in most of them, and say nothing.
+    /// Whether other documents can depend on it. Well-known definitions and unmarked extensions are common and have no effect.
     pub(super) fn is_linked(&self) -> bool {
         let is_plain_extension = self.id.starts_with(EXTENSION) && !self.has_colour;
         let is_standard = self.is_definition() && is_well_known(&self.id);
@@ -182,22 +182,21 @@ impl Node {
         self.id.starts_with(DEFINITION)
     }
 
-    /// Whether it is an observable. Its id follows from its value, so it belongs to nobody.
+    /// Whether it is an observable, whose id is derived from its value and so has no owner.
     pub fn is_shared(&self) -> bool {
         is_observable(self.type_name())
     }
 
-    /// Whether it waits for a review of its marking.
     pub(super) fn is_held(&self) -> bool {
         self.marking.held.is_some()
     }
 
-    /// Whether another version has the same marking, and both or neither state it.
+    /// Whether `other` has the same marking, and either both or neither state it explicitly.
     pub fn has_marking_of(&self, other: &Self) -> bool {
         self.marking == other.marking && self.states_colour() == other.states_colour()
     }
 
-    /// Whether another copy says the same under the same marking. That of a definition follows its users, and does not count.
+    /// Whether `other` has the same content and marking. A definition's marking is derived from its users and is ignored.
     pub fn is_copy_of(&self, other: &Self) -> bool {
         let is_marked_alike = self.has_marking_of(other) && self.strictest == other.strictest;
         self.digest == other.digest && (self.is_definition() || is_marked_alike)
@@ -212,12 +211,10 @@ impl Node {
         self.has_colour && !self.has_publisher_label
     }
 
-    /// Whether it has a TLP from any source.
     pub(super) fn is_labelled(&self) -> bool {
         !self.marking.tlp_is_default
     }
 
-    /// Whether it is a report, a grouping or a case.
     pub(super) fn is_report(&self) -> bool {
         !self.governs.is_empty() && !self.is_shared() && !matches!(self.type_name(), "observed-data" | "relationship")
     }
@@ -236,12 +233,12 @@ impl Node {
         !self.states_colour() || Class::of(&self.marking) == Class::Open
     }
 
-    /// Whether somebody has restricted it, as opposed to leaving it unlabelled.
+    /// Whether it is explicitly restricted, rather than just unlabelled.
     pub(super) fn restricts_others(&self) -> bool {
         !self.is_definition() && !self.marking.tlp_is_default && Class::of(&self.marking).is_restricted()
     }
 
-    /// Whether it is a later version of an indicator, and no longer says to block all that the earlier one did.
+    /// Whether this is a later version that revokes `earlier`, changes its pattern or shortens its validity.
     pub(super) fn corrects(&self, earlier: &Self) -> bool {
         let differs = |(new, old): (Detection, Detection)| {
             !old.is_revoked && (new.is_revoked || new.pattern != old.pattern || new.valid_until < old.valid_until)
@@ -261,14 +258,13 @@ impl Node {
 
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
-/// Of the keys and the value of a field. Ordinals are left out, because they change with markings.
+/// Hashes a field's keys and value. Ordinals are excluded, because they change with markings.
 pub(super) fn digest_of(field: &Attribute) -> u64 {
     let mut hasher = HASHER.build_hasher();
     keys(field).chain([field.value.as_str()]).for_each(|text| text.hash(&mut hasher));
     hasher.finish()
 }
 
-/// The text of the object that has these units.
 pub(super) fn json_of(units: impl Iterator<Item = Unit>) -> Option<String> {
     let mut text = None;
     let rebuilt = json::each_member(&units.collect(), &[OBJECTS], |member| {
@@ -278,7 +274,7 @@ pub(super) fn json_of(units: impl Iterator<Item = Unit>) -> Option<String> {
     rebuilt.ok().and(text)
 }
 
-/// The fields of a unit that are in the text of its object.
+/// A unit's original fields, excluding derived and generalised ones.
 pub(super) fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
     unit.attributes.iter().filter(|field| field.coarser_of().is_none() && !is_derived(field))
 }

@@ -14,16 +14,16 @@ use crate::stix::intake::NO_SECRET;
 use crate::stix::validate::{split_id, text};
 use crate::stix::{StixFormat, colour_of};
 
-/// The member of the header that names the document for whose sake a stored one is marked again.
+/// Header key: the document that caused a stored one to be re-marked.
 const RESTATED: &str = "restated";
-/// The member that names a version which must release nothing new. A reviewer's answer makes another version, which may.
+/// Header key: a version that must release nothing new. A review decision creates a later version, which may.
 const TIGHTENING: &str = "tightening";
-/// The member of a version that an operator has had marked from scratch.
+/// Header key: an operator asked for this version to be marked from scratch.
 const REASSESSED: &str = "reassessed";
 
-/// What tells a new version of a bundle from another bundle with the same id.
+/// Distinguishes a new version of a bundle from an unrelated bundle with the same id.
 pub struct Identity {
-    /// Of the document.
+    /// The document's UUID.
     pub uuid: ObjectUuid,
     /// As [`Graph::content_ids`].
     pub content: BTreeSet<ObjectUuid>,
@@ -53,7 +53,7 @@ pub fn identities(native: &[u8]) -> Result<Vec<Identity>, ParseError> {
     Ok(all)
 }
 
-/// A normalised sequence with these UUIDs.
+/// Replaces the UUIDs of the documents in a normalised sequence.
 ///
 /// # Errors
 /// Not STIX.
@@ -67,7 +67,7 @@ pub fn renamed(native: &[u8], uuids: &[ObjectUuid]) -> Result<Vec<u8>, ParseErro
     Ok(out)
 }
 
-/// A stored document as its next version, to be marked again because of the document or marking definition `cause`.
+/// Builds the next version of a stored document, to be re-marked because of the document or marking definition `cause`.
 ///
 /// # Errors
 /// As [`Format::rebuild`].
@@ -80,7 +80,7 @@ pub fn restated(
     next_version(view, graph, version, vec![(RESTATED.to_owned(), quoted(&cause.hyphenated()))])
 }
 
-/// The same, to be marked like a new document: the restrictions of the stored version are not kept.
+/// Like [`restated`], but the result is marked as a new document, without the stored version's restrictions.
 ///
 /// # Errors
 /// As [`Format::rebuild`].
@@ -110,7 +110,7 @@ fn next_version(
     Ok(out)
 }
 
-/// A rebuilt document without the TLP of some objects. Rebuilding writes inherited markings out, which would turn them into stated ones.
+/// Removes inherited TLP markings from a rebuilt document. Rebuilding writes them out, which would make them explicit.
 ///
 /// # Errors
 /// Not STIX.
@@ -135,7 +135,7 @@ pub fn restated_for(document: &[u8]) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(&text(&header_of(document)?, RESTATED)?).ok()
 }
 
-/// A [`restated`] document that only restricts: nothing in it becomes wider than in the stored version.
+/// Flags a [`restated`] document as tightening only, so that no marking of the stored version is relaxed.
 ///
 /// # Errors
 /// Not STIX.
@@ -145,7 +145,7 @@ pub fn as_tightening(document: &[u8]) -> Result<Vec<u8>, ParseError> {
     })
 }
 
-/// Whether [`as_tightening`] made a document, as this version.
+/// Whether [`as_tightening`] flagged this version of the document.
 pub fn is_tightening(document: &[u8], version: ObjectVersion) -> bool {
     header_of(document).and_then(|header| header.get(TIGHTENING)?.raw.parse::<u64>().ok()) == Some(version.0)
 }
@@ -190,8 +190,8 @@ pub fn may_have_label(native: &[u8]) -> bool {
     std::str::from_utf8(native).is_ok_and(|text| text.contains(&quoted(LABELLED)))
 }
 
-/// For a document with a publisher's label: its UUID and version, and the positions of the objects whose own last marking is the same.
-/// A stored copy does not tell the two apart. `None` if there are none.
+/// Finds objects whose own last marking equals the publisher's label, since a stored copy cannot distinguish the two. Returns the
+/// document's UUID and version with their positions; `None` if there are none.
 pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeSet<u32>)> {
     let value = json::parse_large(document).ok()?;
     let document = Document::of(&value).ok()?;

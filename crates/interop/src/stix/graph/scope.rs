@@ -1,5 +1,5 @@
-//! How far an inherited marking reaches. Producers repeat their identity and the same techniques in every bundle, and mark only the
-//! report. What a copy inherits in one document must therefore not reach the copy that another document marks by itself.
+//! Limits the scope of inherited markings. Producers repeat their identity and common techniques in every bundle, and mark only the
+//! report. A marking inherited in one document must therefore not affect a copy that another document marks independently.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -10,7 +10,7 @@ use cresset_protocol::object::units::Units;
 use super::node::Statement;
 use super::{Class, Graph, Link, Node, Relation};
 
-/// What the references in a document say about ids, whether it has their objects or not.
+/// The roles in which a document refers to ids, whether or not it contains their objects.
 #[derive(Default)]
 pub(super) struct Roles {
     /// The members and authors of its reports, and what those contain.
@@ -48,7 +48,7 @@ impl Roles {
             if roles.reported.contains(&node.uuid) {
                 return is_reusable || node.is_labelled();
             }
-            // A poll labels whatever arrives, and that may be the next version of a restricted report's indicator or malware.
+            // Polling labels every object, even a new version of a restricted report's indicator, so a label is not enough.
             is_reusable && node.is_labelled() && (node.is_catalog_entry() || graph.namers.contains_key(&node.uuid))
         };
         let independent = graph.versions.keys().filter(|id| graph.versions(id).all(is_independent)).copied().collect();
@@ -57,13 +57,12 @@ impl Roles {
 }
 
 impl Graph {
-    /// The objects that this document marks by itself. What their copies in other documents inherit does not reach them.
+    /// The objects that this document marks independently of what their copies in other documents inherit.
     pub fn independent_ids(&self) -> &HashSet<ObjectUuid> {
         &self.roles().independent
     }
 
-    /// Whether the document has an object, and all that it says about its marking is for that copy alone. `units` are those that the
-    /// graph was read from.
+    /// Whether the document has the object, with a marking that applies to this copy only. `units` are the graph's source.
     pub fn marks_locally(&self, id: &ObjectUuid, units: &Units) -> bool {
         self.versions.contains_key(id) && self.versions(id).all(|node| self.only_inherits(node, units))
     }
@@ -78,7 +77,7 @@ impl Graph {
         self.nodes().filter(|node| self.is_raised(node, units)).map(|node| node.uuid).collect()
     }
 
-    /// The same for one object.
+    /// Whether an object is stored under a stricter TLP than it states.
     pub fn is_raised(&self, node: &Node, units: &Units) -> bool {
         node.last_colour.unwrap_or(Tlp::Clear) < node.marking.tlp
             && matches!(self.statement(node, units), Statement::Tlp(stated) if stated < node.marking.tlp)
@@ -94,21 +93,21 @@ impl Graph {
     }
 }
 
-/// Decides what counts of stored objects for one document.
+/// Decides which markings and references of stored objects apply to a document.
 pub(super) struct Scope<'g> {
     own: &'g Graph,
-    /// For ids that the document does not mark by itself, the widest marking under which another one has released them.
+    /// For ids that the document does not mark independently, the least restrictive marking released by another document.
     widest: HashMap<ObjectUuid, Marking>,
     /// See [`Context::reassess`](super::Context::reassess).
     pub(super) is_reassessing: bool,
 }
 
-/// What does not count of a stored object.
+/// The parts of a stored object to ignore.
 #[derive(Default)]
 pub(super) struct Ignored {
-    /// Its stored marking; the one in its text still counts.
+    /// Ignore its stored marking. The marking in its text still applies.
     pub(super) marking: bool,
-    /// Its references to these ids.
+    /// Ignore its references to these ids.
     pub(super) references: BTreeSet<ObjectUuid>,
 }
 
@@ -129,7 +128,7 @@ impl<'g> Scope<'g> {
         }
     }
 
-    /// Notes the copies of an object that the document only names, and the reports that list one of its reusable objects.
+    /// Records copies of an object that the document only refers to, and reports that list one of its reusable objects.
     pub(super) fn observe(&mut self, graph: &Graph, link: Link) {
         let own = self.own.versions(&link.id).next();
         let releases = |node: &&Node| {
@@ -145,7 +144,7 @@ impl<'g> Scope<'g> {
         }
     }
 
-    /// For an object of a stored document; `None` if nothing of it counts.
+    /// The parts of a stored object to ignore; `None` to ignore the whole object.
     pub(super) fn ignored(&self, graph: &Graph, node: &Node, units: &Units) -> Option<Ignored> {
         if self.ignores_copy(graph, node, units) {
             return None;
@@ -167,7 +166,7 @@ impl<'g> Scope<'g> {
         (is_related || references.is_empty()).then_some(Ignored { marking: false, references })
     }
 
-    /// Whether a stored copy only inherits its marking, and the document has a better source for one.
+    /// Whether a stored copy's marking is only inherited, and the document has a better source for it.
     pub(super) fn ignores_copy(&self, graph: &Graph, node: &Node, units: &Units) -> bool {
         let roles = self.own.roles();
         let id = &node.uuid;
@@ -180,7 +179,7 @@ impl<'g> Scope<'g> {
                     .all(|own| own.states_colour() || ((has_only_label || self.is_reassessing) && own.is_labelled()))
         } else if self.own.namers.contains_key(id) {
             let is_listed = node.is_catalog_entry() || (node.is_knowledge() && roles.reported.contains(id));
-            // Without its report it would look unlabelled, and hold back what names it.
+            // Without its report, the copy would look unlabelled and hold back the objects that refer to it.
             let adds_nothing = !node.class().is_restricted()
                 && node.names.keys().all(|named| !self.own.versions.contains_key(named))
                 && self
@@ -206,7 +205,7 @@ impl<'g> Scope<'g> {
             return false;
         }
         let roles = self.own.roles();
-        // A reference means the copy beside it. Without one it means all copies, but for those that reports have in common.
+        // A reference applies to the copy in its own document. If there is none, it applies to all copies except reusable ones.
         (has_copy && roles.independent.contains(id))
             || (roles.reported.contains(id) && own.is_labelled() && self.own.is_reusable(own))
             || self.is_released_more_widely(id, node)

@@ -1,4 +1,4 @@
-//! What a stored copy of an object states by itself. Its stored marking also has what it inherits, so its text is read again.
+//! Reads a stored object's explicit marking from its text, because the stored marking includes inherited restrictions.
 
 use std::collections::BTreeMap;
 
@@ -29,14 +29,13 @@ impl Statement {
 }
 
 impl Graph {
-    /// `units` are those that the graph was read from.
     pub(super) fn statement(&self, node: &Node, units: &Units) -> Statement {
         *node.statement.get_or_init(|| self.read_statement(node, units).unwrap_or(Statement::Other))
     }
 
     /// Whether a copy has all of its marking from other objects or from the publisher.
     pub(super) fn only_inherits(&self, node: &Node, units: &Units) -> bool {
-        // A producer that marks a bundle speaks for its content, but not for what all bundles repeat.
+        // A bundle's marking is explicit for its content, but not for reusable objects that all bundles repeat.
         let is_marked_by_bundle = self.has_bundle_marking && !self.is_reusable(node);
         let is_victim =
             node.marking.identifier_role == Some(IdentifierRole::Victim) && node.type_name() != "relationship";

@@ -124,7 +124,7 @@ async fn what_is_no_custom_cluster_is_refused() {
     for (key, value, reason) in [
         ("default", json!(true), "non-default"),
         ("Galaxy", json!(null), "needs"),
-        ("description", json!(long), "at most"),
+        ("description", json!(long), "must not exceed"),
     ] {
         let mut pushed = cluster(0, 1, 3);
         pushed[0]["GalaxyCluster"][key] = value;

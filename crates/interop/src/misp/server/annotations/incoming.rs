@@ -1,4 +1,4 @@
-//! Annotations as clients and servers send them, reduced to the fields that mean something beyond their source.
+//! Reads annotations from clients and servers, dropping the fields that are local to their source.
 
 use std::collections::BTreeSet;
 
@@ -27,41 +27,41 @@ const ANALYST_FIELDS: [&str; 10] = [
     "related_object_uuid",
     "related_object_type",
 ];
-/// What an attribute gets from a proposal that is accepted.
+/// The fields that an accepted proposal copies to its attribute.
 const PROPOSED_FIELDS: [&str; 9] =
     ["type", "category", "value", "data", "to_ids", "comment", "first_seen", "last_seen", "disable_correlation"];
 
-/// Who sends an annotation.
+/// The sender of an annotation.
 #[derive(Clone, Copy, Debug)]
 pub struct Annotator<'a> {
     /// Its creator, unless a server names another.
     pub organisation: &'a Organisation,
-    /// Whether a server passes it on: then its creator and times count, and its distribution was lowered on the way.
+    /// Whether the sender is a server. If so, its creator and times are kept, and it has already lowered the distribution.
     pub is_server: bool,
-    /// The present.
+    /// The current time.
     pub now: UnixSeconds,
 }
 
-/// An annotation on its way in.
+/// An incoming annotation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NewAnnotation {
-    /// What it is.
+    /// The kind of annotation.
     pub kind: ElementKind,
-    /// Its identity.
+    /// The annotation's UUID.
     pub uuid: ObjectUuid,
-    /// What is stored of it.
+    /// The fields to store.
     pub fields: Fields,
 }
 
 /// Why an annotation is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum AnnotationError {
-    /// A field that MISP requires.
+    /// A field that MISP requires is missing or invalid.
     #[error("`{0}` is missing or invalid")]
     Missing(&'static str),
-    /// A restriction of its own, which would be lost.
+    /// The annotation has its own restriction, which would be lost.
     #[error(
-        "notes and proposals are shared like what they are about, so its `{0}` cannot restrict this one: put it into an event of your own"
+        "notes and proposals are shared as widely as the element they annotate, so `{0}` cannot restrict this one: put it into an event of your own"
     )]
     Restricted(&'static str),
 }
@@ -109,8 +109,8 @@ impl NewAnnotation {
         Ok(Self { kind, uuid, fields })
     }
 
-    /// Reads a proposal: of a new attribute, which gets `spare` if it has no UUID, or of a change to `attribute`, whose fields fill in
-    /// what it leaves out.
+    /// Reads a proposal to add an attribute or to change `attribute`, which then supplies omitted fields. `spare` is the fallback
+    /// UUID.
     ///
     /// # Errors
     /// It has no type or value.
@@ -141,7 +141,7 @@ impl NewAnnotation {
         let timestamp = plain(of_server("timestamp")).parse().unwrap_or(annotator.now.0);
         let stated = [
             ("uuid", own_uuid(attribute.unwrap_or(given), spare)?.hyphenated().into()),
-            // A number of the source; all that matters elsewhere is whether it is 0.
+            // The ID is local to the source. Other servers only check whether it is 0.
             ("old_id", u8::from(attribute.is_some()).to_string().into()),
             ("timestamp", timestamp.to_string().into()),
             ("deleted", super::is_true(of_server("deleted")).into()),
@@ -153,14 +153,14 @@ impl NewAnnotation {
         Ok(Self { kind, uuid: kind.identity(&fields).ok_or(AnnotationError::Missing("uuid"))?, fields })
     }
 
-    /// Whether it is a later version of an annotation.
+    /// Whether this is a later version of `known`.
     pub fn is_newer_than(&self, known: &Annotation) -> bool {
         super::modified(self.kind, &self.fields) > known.modified()
     }
 }
 
 impl Annotation {
-    /// The fields that a client's edit changes. What comes back as it was shown is no change.
+    /// The fields that a client's edit changes. Values sent back as they were served are ignored.
     pub fn edited(&self, given: &Fields, now: UnixSeconds) -> Fields {
         let mut fields = pick(given, &ANALYST_FIELDS);
         fields.retain(|key, value| value.is_object() || plain(Some(value)) != plain(self.fields.get(key)));
@@ -168,7 +168,7 @@ impl Annotation {
         fields
     }
 
-    /// What a proposal gives its attribute.
+    /// The fields that accepting this proposal sets on its attribute.
     pub fn proposed(&self) -> Fields {
         match super::is_true(self.fields.get("proposal_to_delete")) {
             true => Fields::from_iter([("deleted".to_owned(), true.into())]),
@@ -176,7 +176,7 @@ impl Annotation {
         }
     }
 
-    /// A proposal as it is once accepted or discarded: marked as deleted, so that other servers close it, too.
+    /// This proposal after it is accepted or discarded. It is marked as deleted, so that other servers close it too.
     pub fn closed(&self, now: UnixSeconds) -> NewAnnotation {
         let mut fields = pick(&self.fields, &PROPOSED_FIELDS);
         fields.extend(pick(&self.fields, &["uuid", "old_id", "old_uuid", "proposal_to_delete", "Org"]));
@@ -187,14 +187,14 @@ impl Annotation {
     }
 }
 
-/// Undoes what MISP does to "connected communities" before it pushes.
+/// Restores "connected communities", which MISP lowers to "this community" before it pushes.
 pub(in super::super) fn raise_distribution(fields: &mut Fields, is_lowered: bool) {
     if is_lowered && plain(fields.get("distribution")) == Distribution::Community.text() {
         fields.insert("distribution".into(), Distribution::ConnectedCommunities.text().into());
     }
 }
 
-/// Name and UUID of the organisation that is named, or else of the sender's.
+/// The name and UUID of the `named` organisation, falling back to the sender.
 pub(in super::super) fn creator(named: Option<&Value>, sender: &Organisation) -> Value {
     let named = named.and_then(Value::as_object).map(|named| pick(named, &["name", "uuid"]));
     match named.filter(|named| named.contains_key("name") && uuid_of(named).is_some()) {
@@ -203,7 +203,7 @@ pub(in super::super) fn creator(named: Option<&Value>, sender: &Organisation) ->
     }
 }
 
-/// Tags are not stored with an annotation. Those that came back as they were `shown` are the subject's, and apply anyway.
+/// Rejects restricting tags, since annotations are stored without tags. The subject's `shown` tags apply anyway.
 fn refuse_own_labels(given: &Fields, shown: Option<&Fields>) -> Result<(), AnnotationError> {
     let names = |fields: Option<&Fields>| -> BTreeSet<String> {
         let tags = fields.and_then(|fields| fields.get("Tag")?.as_array()).into_iter().flatten();

@@ -1,8 +1,7 @@
-//! The fields of each kind of element that MISP's clients parse, and what they have to hold.
+//! The fields that MISP clients parse in each kind of element, and their valid values.
 
 use crate::misp::server::TITLE_MISSING;
 
-/// A kind of element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Event,
@@ -20,18 +19,17 @@ pub(super) enum Kind {
     Opinion,
     Relationship,
     Key,
-    /// An element that clients take as it is, under this name.
+    /// An element with this name whose fields clients do not validate.
     Plain(&'static str),
 }
 
-/// What a field has to hold. Unless a rule says otherwise, the field may be absent.
+/// The valid values of a field. Unless a rule says otherwise, the field may be absent.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Rule {
-    /// A text, this one if it is absent.
+    /// A string, with its default.
     Text(&'static str),
-    /// A text or null.
     OptionalText,
-    /// A text that the element cannot do without.
+    /// A required string.
     Required,
     /// The name of an object template; never absent.
     Name,
@@ -56,7 +54,7 @@ pub(super) enum Rule {
     Base64,
     /// The name of a kind of element that analyst data can be about.
     Model,
-    /// The same, never absent.
+    /// Like `Model`, but required.
     RequiredModel,
     NotNull,
     List(Kind),
@@ -67,10 +65,8 @@ use Rule::{Flag, Integer, List, One, Required, Text, Timestamp};
 
 type Rules = &'static [(&'static str, Rule)];
 
-/// What analyst data can be attached to.
 const ANNOTATED: Rules =
     &[("Note", List(Kind::Note)), ("Opinion", List(Kind::Opinion)), ("Relationship", List(Kind::Relationship))];
-/// What has a row in MISP's database.
 const STORED: Rules = &[
     ("id", Integer),
     ("event_id", Integer),
@@ -157,7 +153,6 @@ const KEY: Rules = &[
 ];
 
 impl Kind {
-    /// The rules of its fields.
     pub(super) fn rules(self) -> impl Iterator<Item = (&'static str, &'static Rule)> {
         let groups: &[Rules] = match self {
             Self::Event => &[EVENT, STORED, OWNED, ANNOTATED],
@@ -184,8 +179,8 @@ impl Kind {
         groups.iter().copied().flatten().map(|(key, rule)| (*key, rule))
     }
 
-    /// Whether a client would take a field of this name for something else. PyMISP unwraps a field that is named like its element,
-    /// and makes every other field a keyword argument and a property.
+    /// Whether a client would misinterpret a field with this name. PyMISP unwraps a field named like its element, and turns every
+    /// other field into a keyword argument and a property.
     pub(super) fn is_reserved(self, key: &str) -> bool {
         let wrapper = match self {
             Self::Event => "Event",
@@ -204,7 +199,7 @@ impl Kind {
     }
 }
 
-/// Sorted.
+/// Names that PyMISP uses itself, sorted for binary search.
 pub(super) const RESERVED: [&str; 26] = [
     "attributes",
     "cluster_elements",

@@ -9,7 +9,7 @@ use crate::misp::server::terms::{CriteriaError, Match, Terms};
 use crate::misp::server::{Fields, is_true, members};
 use crate::observable::{spellings, split_composite};
 
-/// Names for a search in all texts.
+/// Aliases of the parameter that searches all text fields.
 const ANYWHERE: [&str; 4] = ["searchall", "quickFilter", "quickfilter", "all"];
 
 #[derive(Clone, Debug)]
@@ -28,14 +28,14 @@ pub(super) struct AttributeCriteria {
     template_version: Option<Terms>,
     pub(super) to_ids: Option<Flag>,
     pub(super) deleted: Flag,
-    /// Of the attribute or its event.
+    /// Matches the tags of the attribute or its event.
     pub(super) tags: Option<Terms>,
     /// Attributes with one of these tags are left out of the events that are found.
     pub(super) blocked_tags: Option<Terms>,
-    /// In any text of the attribute or its event.
+    /// Matches any text of the attribute or its event.
     pub(super) anywhere: Option<Terms>,
     pub(super) timestamp: Span,
-    /// Of the attribute, or of the object in a search for objects.
+    /// Matches the attribute's timestamp, or the object's in an object search.
     pub(super) own_timestamp: Span,
     pub(super) first_seen: Span,
     pub(super) last_seen: Span,
@@ -47,7 +47,7 @@ impl AttributeCriteria {
         let whole = |name: &str| terms(asked, &[name], Match::Whole);
         let span = |name: &str| Span::read(asked, &[name], now);
         let mut value = terms(asked, &["value", "attribute"], values)?;
-        // Beside `value`, `searchall` is a flag that widens it.
+        // Together with `value`, `searchall` is a flag that extends the search to all text fields.
         let anywhere = match asked.get("searchall") {
             flag if is_true(flag) && value.take().is_some() => {
                 terms(asked, &["value", "attribute"], Match::ObservableOrPart)?
@@ -82,7 +82,7 @@ impl AttributeCriteria {
         })
     }
 
-    /// Whether something is asked for that only attributes have.
+    /// Whether any filter can be satisfied only by an attribute.
     pub(super) fn needs_attribute(&self) -> bool {
         let [first, second] = &self.parts;
         let of_attribute = [&self.value, first, second, &self.type_name, &self.category, &self.relation, &self.comment];
@@ -127,14 +127,13 @@ impl AttributeCriteria {
             })
     }
 
-    /// Whether an attribute stays in an event or object that is found.
     pub(super) fn keeps(&self, attribute: &Fields) -> bool {
         self.deleted.accepts(is_true(attribute.get("deleted")))
             && self.to_ids.is_none_or(|flag| flag.accepts(is_true(attribute.get("to_ids"))))
             && self.blocked_tags.as_ref().is_none_or(|terms| !terms.accept_tags(tag_names(attribute)))
     }
 
-    /// A type or category that MISP does not know is also found as its publisher wrote it.
+    /// A type or category unknown to MISP also matches by its original spelling.
     pub(super) fn accept_type(&self, attribute: &Fields) -> bool {
         let names = |key: &str| {
             let original = attribute.get(ORIGINAL).and_then(|original| original.get(key)?.as_str());

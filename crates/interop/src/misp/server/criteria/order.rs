@@ -27,9 +27,8 @@ const EVENT_FIELDS: [&str; 12] = [
 const ATTRIBUTE_FIELDS: [&str; 9] =
     ["id", "event_id", "object_id", "type", "category", "value", "distribution", "timestamp", "object_relation"];
 const OBJECT_FIELDS: [&str; 4] = ["id", "event_id", "name", "timestamp"];
-/// Fields of one order.
 const FIELDS_MAX: usize = 4;
-/// Characters of a text that decide its place.
+/// Only this many leading characters of a text are compared.
 const TEXT_CHARS_MAX: usize = 256;
 
 /// The fields that results are sorted by.
@@ -74,12 +73,12 @@ impl Order {
         fields.filter(|fields| fields.len() <= FIELDS_MAX).map(|fields| Some(Self(fields))).ok_or_else(invalid)
     }
 
-    /// Whether the fields of events alone decide it.
+    /// Whether the order depends only on event fields.
     pub fn is_by_event(&self) -> bool {
         self.0.iter().all(|field| field.is_of_event)
     }
 
-    /// The key of a published event, if its UUID, version and time of storing decide it.
+    /// The sort key of a published event, if the order depends only on UUID, version and storage time.
     pub fn key_of_published(&self, uuid: &ObjectUuid, version: ObjectVersion, stored: UnixSeconds) -> Option<SortKey> {
         let directed = |field: &SortField| {
             let scalar = match (field.is_of_event, field.name) {
@@ -93,7 +92,7 @@ impl Order {
         self.0.iter().map(directed).collect::<Option<_>>().map(SortKey)
     }
 
-    /// The key of an attribute or object of an event, or of the event itself if it is given twice.
+    /// The sort key of an attribute or object. For an event, pass the event as both arguments.
     pub fn key(&self, event: &Fields, element: &Fields) -> SortKey {
         let directed = |field: &SortField| {
             let of = if field.is_of_event { event } else { element };

@@ -1,4 +1,4 @@
-//! Reads the parameters of a search. Each one is honoured or refused: an ignored filter would answer too widely.
+//! Reads search parameters. Each is applied or rejected, because ignoring a filter would return too many results.
 
 use serde_json::Value;
 
@@ -6,7 +6,6 @@ use super::Page;
 use crate::misp::server::terms::{CriteriaError, Match, Terms};
 use crate::misp::server::{Fields, moment};
 
-/// What [`super::Criteria`] reads.
 const FILTERS: [&str; 50] = [
     "all",
     "analysis",
@@ -60,7 +59,7 @@ const FILTERS: [&str; 50] = [
     "value2",
 ];
 
-/// MISP's parameters that need what this server does not have.
+/// MISP parameters that this server does not support.
 pub(super) const UNSUPPORTED: [&str; 16] = [
     "attackGalaxy",
     "email",
@@ -89,7 +88,6 @@ pub fn refuse_unknown(asked: &Fields, options: &[&str]) -> Result<(), CriteriaEr
 }
 
 pub(super) fn refuse_others(asked: &Fields, is_known: impl Fn(&str) -> bool) -> Result<(), CriteriaError> {
-    /// Characters of a name that the error repeats.
     const NAME_CHARS_MAX: usize = 64;
     match asked.iter().find(|(name, value)| is_on(value) && !is_known(name)) {
         Some((name, _)) => Err(CriteriaError::Unknown(name.chars().take(NAME_CHARS_MAX).collect())),
@@ -116,7 +114,6 @@ pub(super) fn of_index(asked: &Fields) -> Fields {
     renamed
 }
 
-/// Which values of a flag are asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flag {
     Off,
@@ -154,7 +151,7 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// One moment is the beginning, two are both ends in any order. Several names for one field all count.
+    /// Reads a start time, or two bounds in any order. Ranges given under several aliases are intersected.
     pub(super) fn read(asked: &Fields, names: &[&str], now: u64) -> Result<Self, CriteriaError> {
         let mut span = Self::default();
         for (name, value) in names.iter().filter_map(|name| given(asked, &[name])) {
@@ -173,12 +170,12 @@ impl Span {
         Ok(span)
     }
 
-    /// For a field where one moment is the end.
+    /// Treats a single time as the end of the range instead of its start.
     pub(super) fn ending(self) -> Self {
         if self.to.is_none() { Self { from: None, to: self.from } } else { self }
     }
 
-    /// From the beginning of its first day: events have days, not hours.
+    /// Rounds the start down to midnight, because event dates have no time of day.
     pub(super) fn in_days(self) -> Self {
         const DAY_S: u64 = 86_400;
         Self { from: self.from.map(|seconds| seconds / DAY_S * DAY_S), ..self }
@@ -197,7 +194,7 @@ impl Span {
         self.from.is_none_or(|from| from <= seconds) && self.to.is_none_or(|to| seconds <= to)
     }
 
-    /// Whether a time field is in it. One without a time is in an open span only.
+    /// Whether a time field is in the range. A missing time matches only an unbounded range.
     pub(super) fn holds_field(&self, element: &Fields, key: &str) -> bool {
         self.is_open() || element.get(key).and_then(moment::timestamp).is_some_and(|seconds| self.holds(seconds))
     }
@@ -205,7 +202,7 @@ impl Span {
 
 /// The terms of a field that has several names.
 pub(super) fn terms(asked: &Fields, names: &[&str], form: Match) -> Result<Option<Terms>, CriteriaError> {
-    // MISP takes `false` for "no filter".
+    // MISP treats `false` as "no filter".
     let mut values = names.iter().filter_map(|name| given(asked, &[name])).filter(|(_, value)| **value != false);
     match (values.next(), values.next()) {
         (Some((one, value)), Some((other, more))) if value != more => {
@@ -215,7 +212,7 @@ pub(super) fn terms(asked: &Fields, names: &[&str], form: Match) -> Result<Optio
     }
 }
 
-/// The first of several names for one field that is given.
+/// The name and value of the first alias that is present and not empty.
 pub(super) fn given<'a>(asked: &'a Fields, names: &[&'a str]) -> Option<(&'a str, &'a Value)> {
     names.iter().find_map(|name| Some((*name, asked.get(*name).filter(|value| !is_nothing(value))?)))
 }
@@ -253,6 +250,6 @@ pub(super) fn page(asked: &Fields) -> Result<Page, CriteriaError> {
     let whole = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
     let limit = number("limit")?.map(whole);
     let before = number("page")?.map_or(0, |page| whole(page.saturating_sub(1)));
-    // Without a limit the first page has everything. A client that asks for pages until one is empty must come to an end.
+    // Without a limit, later pages must be empty, or a client that pages until an empty result would never stop.
     Ok(Page { limit: limit.or((before > 0).then_some(usize::MAX)), before })
 }

@@ -15,7 +15,7 @@ use crate::misp::server::{ElementKind, moment};
 /// Filters that an index cannot answer, such as wildcards and exclusions, add no condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// An event has at least one feature out of each set.
+    /// The event must have at least one feature from each set.
     pub required: Vec<BTreeSet<Feature>>,
     /// It was stored at or after this time.
     pub stored_from: Option<UnixSeconds>,
@@ -25,7 +25,7 @@ pub struct Selection {
     pub modified_from: Option<UnixSeconds>,
 }
 
-/// Something that an index finds an event by. Texts are in lower case, and the index has to ignore case.
+/// An index key by which events are looked up. Texts are in lower case, and the index must ignore case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
     /// A spelling of the value of one of its attributes: see [`readings`](crate::observable::readings).
@@ -58,7 +58,7 @@ impl Selection {
         Self::any_of(kinds.into_iter().map(|kind| Feature::Type(kind.key().to_lowercase())))
     }
 
-    /// Whether every event meets it.
+    /// Whether the selection has no conditions.
     pub fn is_everything(&self) -> bool {
         *self == Self::default()
     }
@@ -78,7 +78,7 @@ impl Selection {
 }
 
 impl Criteria {
-    /// What an index can tell about the results.
+    /// The conditions of this search that an index can evaluate.
     pub fn selection(&self) -> Selection {
         let event = &self.event;
         let attribute = &self.attribute;
@@ -104,7 +104,7 @@ impl Criteria {
         }
     }
 
-    /// Whether a published event with this version and time of storing passes the filters on those, and on being published.
+    /// Whether a published event passes the `published`, `timestamp` and `publish_timestamp` filters.
     pub fn accept_published(&self, version: ObjectVersion, stored: UnixSeconds) -> bool {
         let event = &self.event;
         event.published.is_none_or(|flag| flag.accepts(true))
@@ -121,7 +121,7 @@ impl Criteria {
         names.into_iter().chain(tags).chain(levels).any(Option::is_some) || !event.date.is_open()
     }
 
-    /// Whether a filter of the index is a time, which may have been given relative to now.
+    /// Whether the search has a time filter, which may be relative to the current time.
     pub fn asks_for_times(&self) -> bool {
         let event = &self.event;
         let attribute = &self.attribute;
@@ -136,7 +136,7 @@ fn is_derived(uuid: &ObjectUuid) -> bool {
     uuid::Uuid::from_bytes(uuid.0).get_version_num() == 8
 }
 
-// Each of these gives the features of which an event has one if it matches a term; `None` if it can match without any.
+// These functions map a term to features, one of which every matching event has. `None` means that the index cannot help.
 
 fn event_name(term: &str) -> Option<Vec<Feature>> {
     Some(EventName::parse(term).map(Feature::Element).into_iter().collect())
@@ -153,7 +153,7 @@ fn value(term: &str) -> Option<Vec<Feature>> {
 }
 
 fn tag(term: &str) -> Option<Vec<Feature>> {
-    // Not the stricter labels: they are also written for limits that MISP cannot express.
+    // Excludes stricter levels, which are also served for restrictions that MISP cannot express.
     if let Some(tlp) =
         [Tlp::Clear, Tlp::Green, Tlp::Amber].into_iter().find(|tlp| tlp.label().eq_ignore_ascii_case(term))
     {

@@ -1,4 +1,4 @@
-//! What a search of `sightings/restSearch` asks for.
+//! The search criteria of `sightings/restSearch`.
 
 use serde_json::Value;
 
@@ -8,9 +8,8 @@ use crate::misp::server::event_name::EventName;
 use crate::misp::server::terms::CriteriaError;
 use crate::misp::server::{Fields, ServedSighting, legacy_number_of, number_of};
 
-/// Events or attributes in one search.
 const SUBJECTS_MAX: usize = 10_000;
-/// How far back a search goes that does not say so, as in MISP.
+/// The default search period, as in MISP.
 const DAYS: u64 = 30;
 
 /// MISP's parameters. Results always have what `includeUuid` asks for.
@@ -35,13 +34,13 @@ const PARAMETERS: [&str; 15] = [
 /// A search for sightings.
 #[derive(Clone, Debug)]
 pub struct SightingCriteria {
-    /// Events or attributes that it is limited to, by the context of the search; `None` is all of them.
+    /// The events or attributes to search, depending on `context`; `None` means all.
     pub subjects: Option<Vec<EventName>>,
     /// Whether each result has its attribute.
     pub with_attribute: bool,
     /// Whether each result has its event.
     pub with_event: bool,
-    /// Which of the results.
+    /// The page of results to return.
     pub page: Page,
     organisation: Option<Terms>,
     kind: Option<Terms>,
@@ -50,7 +49,7 @@ pub struct SightingCriteria {
 }
 
 impl SightingCriteria {
-    /// Reads the fields of a search; `now` is what spans go back from.
+    /// Reads the search parameters. Time spans are relative to `now`.
     ///
     /// # Errors
     /// A field that cannot be read.
@@ -96,7 +95,7 @@ impl SightingCriteria {
         refuse_others(asked, |name| PARAMETERS.contains(&name))
     }
 
-    /// Whether a sighting is a result.
+    /// Whether a sighting matches.
     pub fn accept(&self, served: &ServedSighting) -> bool {
         let reporter = &served.reporter;
         let kind = served.sighting.kind.number().to_string();
@@ -133,7 +132,7 @@ mod tests {
             let criteria = SightingCriteria::read(asked.as_object().unwrap(), NOW).unwrap();
             assert_eq!(criteria.accept(&served), expected, "{asked}");
         };
-        // What a server that pulls sends: everything.
+        // A pulling server requests all sightings.
         check(json!({"last": 0, "includeUuid": true, "uuid": [uuid.hyphenated()]}), true);
         check(json!({}), false);
         check(json!({"last": "50d", "type": null, "org_id": null}), true);

@@ -23,7 +23,7 @@ impl Criteria {
     }
 }
 
-/// A phrase that every text with this part has. `None` also if an event can be served with such a title without having it.
+/// A phrase that occurs in every text containing `part`. `None` if `part` could match a placeholder title, which is not indexed.
 fn phrase_in(part: &str) -> Option<Phrase> {
     // An object of another format that has no title is served as `Indicators (FORMAT)`.
     let is_in_stand_in = [TITLE_MISSING, TITLE_WITHHELD].iter().any(|title| title.contains(part))

@@ -1,4 +1,4 @@
-//! What a sender changes of an element's own fields and tags.
+//! Determines which of an element's fields and tags an update changes.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::misp::labels::tag_name;
 use crate::misp::server::{Fields, members};
 use crate::misp::units::is_true;
 
-/// What a client may change of an element. Everything else is the server's, or stands in lists of its own.
+/// The fields that a client may change. All others are set by the server or merged as lists.
 const CHANGEABLE: [&str; 24] = [
     "info",
     "date",
@@ -36,18 +36,18 @@ const CHANGEABLE: [&str; 24] = [
     "description",
     "relationship_type",
 ];
-/// What nobody changes: whose event it is, and what follows from the change itself.
+/// Fields that an update never overwrites: identity, ownership, and those that the merge sets itself.
 const FIXED: [&str; 7] = ["uuid", "timestamp", "published", "Orgc", "orgc_id", "Org", "org_id"];
 
-/// What the sender was shown of an element.
+/// An element as it was served to the sender.
 #[derive(Clone, Copy)]
 pub(super) struct Shown<'s> {
     pub(super) fields: &'s Fields,
-    /// A server has the element itself, too; a client has nothing else.
+    /// Whether the sender is a server, which has its own copy of the element.
     pub(super) is_to_server: bool,
 }
 
-/// Whether a field that was sent takes the place of what is there.
+/// Whether a submitted field replaces the stored value.
 pub(super) fn is_change(key: &str, sent: &Value<'_>, shown: Shown<'_>) -> bool {
     match shown {
         _ if FIXED.contains(&key) => false,
@@ -56,7 +56,7 @@ pub(super) fn is_change(key: &str, sent: &Value<'_>, shown: Shown<'_>) -> bool {
     }
 }
 
-/// Whether a value came back as it was shown. Clients write numbers and flags in forms of their own.
+/// Whether a value equals the served one, ignoring how clients encode numbers and flags.
 fn is_same(sent: &Value<'_>, shown: &Json) -> bool {
     let Ok(sent) = serde_json::from_str::<Json>(sent.raw) else { return false };
     let plain = |value: &Json| match value {
@@ -75,7 +75,7 @@ pub(super) fn changed_tags<'t>(key: &str, old: &'t [Value<'_>], sent: &'t [Value
     let gone: BTreeSet<String> = sent.iter().filter(is_gone).filter_map(tag_name).collect();
     let is_kept = |tag: &&Value<'_>| tag_name(tag).is_none_or(|name| !gone.contains(&name));
     let mut known: BTreeSet<String> = old.iter().filter_map(tag_name).collect();
-    // Labels that the server added to what it showed are no tags of the event. As it was shown, a tag has a number.
+    // Do not store label tags that were added when serving. A served tag is recognised by its `id`.
     let is_shown = |tag: &Value<'_>, name: &str| {
         let names = || members(shown, "Tag").filter_map(|tag| tag.get("name")?.as_str());
         tag.get("id").is_some() && names().any(|shown| shown == name)

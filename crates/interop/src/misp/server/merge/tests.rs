@@ -26,7 +26,7 @@ fn stored() -> String {
     )
 }
 
-/// What somebody without clearance is shown of it.
+/// The stored event as served to a reader without clearance.
 fn shown() -> ServedEvent {
     let mut shown = serve(serde_json::from_str(&stored()).unwrap());
     shown.retain(|element| element.get("value").is_none_or(|value| value != "secret.example"));
@@ -87,7 +87,7 @@ fn elements_are_added_changed_and_deleted_by_uuid() {
     assert!(after["EventReport"][0]["uuid"].is_string());
 }
 
-/// Taking away its label must not show what stands under it.
+/// Removing a hidden element's label must not reveal its content.
 #[test]
 fn what_a_sender_does_not_see_is_replaced_as_a_whole() {
     let shown = shown();
@@ -101,7 +101,7 @@ fn what_a_sender_does_not_see_is_replaced_as_a_whole() {
     }
 }
 
-/// What refers to it has no other labels than these.
+/// References to the hidden element are protected only by these labels.
 #[test]
 fn the_labels_of_what_a_sender_does_not_see_stay() {
     let change = json!({ "Attribute": [
@@ -210,7 +210,7 @@ fn the_next_version_is_above_what_others_have() {
     let stamp = Stamp { after: Some(ObjectVersion(9_000)), ..STAMP };
     let change = merge(stored().as_bytes(), br#"{"info":"x"}"#, Sender::Server(&shown()), stamp).unwrap();
     assert_eq!(change.version.0, 9_001);
-    // Nobody saves in the future.
+    // A future timestamp is clamped to the current time.
     let change =
         merge(stored().as_bytes(), br#"{"info":"x","timestamp":"99999999999"}"#, Sender::Server(&shown()), STAMP)
             .unwrap();

@@ -1,7 +1,7 @@
-//! A change of an element that its sender is not shown.
+//! Updates to an element that is hidden from the sender.
 //!
-//! What is sent takes the place of its content, so that nothing of it comes to light. Its labels stay, and what is sent can only add to
-//! them: proposals, notes and references repeat its value, and have no other labels than these.
+//! The update replaces the whole content, so that none is revealed. The labels are kept and can only be tightened, because they
+//! also protect the proposals, notes and references that repeat the old value.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,11 +15,10 @@ use crate::misp::server::values::uuid_of;
 use crate::misp::units::is_true;
 
 const DISTRIBUTION: &str = "distribution";
-/// Who is meant by a distribution to a sharing group.
+/// The fields that identify an element's sharing group.
 pub(super) const GROUP: [&str; 3] = ["sharing_group_id", "sharing_group_uuid", "SharingGroup"];
-/// MISP's distributions: below this one a smaller number reaches fewer.
+/// Below this distribution level, a smaller number is stricter.
 const SHARING_GROUP: u8 = 4;
-/// As the event.
 const INHERITED: u8 = 5;
 const OWN_ORGANISATION: &str = "\"0\"";
 
@@ -54,7 +53,7 @@ impl Merge {
         self.out.close(']');
     }
 
-    /// What is not mentioned stays.
+    /// Merges the children of a hidden element, keeping those that the update omits.
     fn unseen_members(&mut self, old: &Value<'_>, sent: &Value<'_>) {
         let (Some(old_members), Some(sent)) = (old.as_slice(), sent.as_slice()) else { return self.out.value(old.raw) };
         let mut by_uuid: HashMap<ObjectUuid, &Value<'_>> = HashMap::with_capacity(sent.len());
@@ -76,12 +75,12 @@ impl Merge {
     }
 }
 
-/// Whether a field stays where the element has it.
+/// Whether a hidden element's field survives an update.
 fn is_kept(key: &str) -> bool {
     key == DISTRIBUTION || GROUP.contains(&key) || TAG_KEYS.contains(&key) || holds_elements(key)
 }
 
-/// The distribution that reaches fewer. Where that is not clear, nobody outside the own organisation.
+/// The stricter of two distributions, or "own organisation only" if they cannot be compared.
 fn stricter<'v>(old: &'v Value<'_>, sent: &'v Value<'_>) -> &'v str {
     let level = |value: &Value<'_>| value.text_or_number()?.parse::<u8>().ok();
     match (level(old), level(sent)) {

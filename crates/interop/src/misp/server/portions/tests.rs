@@ -21,12 +21,12 @@ fn written(portions: &Portions) -> String {
     String::from_utf8(text).unwrap()
 }
 
-/// Checks that a view comes to the same, however small its portions are; gives the number of the smallest.
+/// Checks that the result does not depend on the portion size. Returns the portion count at the smallest size.
 fn check(view: &VerifiedView, place: &str) -> usize {
     let whole = portions(view, usize::MAX);
     assert!(whole.is_one(), "{place}");
     let event = whole.iter().next().unwrap().unwrap();
-    // Nothing but completion stands between a portion and the document that has always been made.
+    // A single portion equals the rebuilt document plus the server's fields.
     let document = MispFormat.rebuild(view).unwrap();
     let markings = Markings::of(view.units(), &view.share().marking);
     let mut expected = with_context(|context| {
@@ -55,7 +55,7 @@ fn check(view: &VerifiedView, place: &str) -> usize {
     count
 }
 
-/// Checks that changes come to the same whether the event is packed or not.
+/// Checks that updates give the same result for packed and unpacked events.
 fn check_next_versions(view: &VerifiedView, whole: &ServedEvent, place: &str) {
     let json = |text: &[u8]| serde_json::from_slice::<Value>(text).unwrap();
     let document = MispFormat.rebuild(view).unwrap();
@@ -107,7 +107,7 @@ fn every_event_of_the_corpus_is_the_same_in_portions() {
         let weakest = parsed.object.marking.clone();
         most = most.max(check(&view_of(&parsed, &|_| true), &place));
         check(&view_of(&parsed, &|unit| unit.marking == weakest), &place);
-        // In the order of markings.
+        // A redacted view, whose units are sorted by marking.
         let is_shown = |unit: &Unit| unit.kind == UnitKind::Container || unit.uuid.is_none_or(|uuid| uuid.0[0] % 3 > 0);
         check(&view_of(&parsed, &is_shown), &place);
     }

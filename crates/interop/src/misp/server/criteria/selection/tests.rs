@@ -11,7 +11,7 @@ use crate::misp::server::{IndexEntry, Scope, legacy_number_of, number_of, number
 use crate::observable::{of_unit, readings};
 
 const NOW: u64 = 1_796_000_000;
-/// When [`serve`] says that its events were stored.
+/// The storage time that [`serve`] gives its events.
 const STORED: u64 = 1_795_000_000;
 const EVENT: &str = "0b1c2d3e-0000-4000-8000-000000000001";
 const ATTRIBUTE: &str = "1b1c2d3e-0000-4000-8000-000000000002";
@@ -38,7 +38,7 @@ fn criteria(filters: &Value, scope: Scope) -> Criteria {
     Criteria::read(filters.as_object().unwrap(), scope, NOW).unwrap()
 }
 
-/// What an index over the units of an event answers.
+/// Simulates an index lookup over the units of an event.
 fn is_selected(object: &CtiObject, selection: &Selection) -> bool {
     let has = |feature: &Feature| {
         object.units.iter().any(|unit| match feature {
