@@ -1,4 +1,4 @@
-//! The only way for a principal to the key of an attachment. Every other read has the manifest without it.
+//! The only path by which a principal obtains an attachment's key. All other reads return the manifest without the key.
 
 use cresset_interop::attachment::{ContentKey, Manifest};
 use cresset_protocol::object::marking::Tlp;
@@ -11,7 +11,7 @@ use super::reader::Reader;
 pub struct AuthorisedManifest {
     /// The visible fields.
     pub manifest: Manifest,
-    /// The key to its content, for decrypting only. Content cannot be redacted, so it is absent unless everything is shown.
+    /// The content key, for decryption only. Content cannot be redacted, so this is `None` unless the whole manifest is visible.
     pub key: Option<ContentKey>,
     /// Whether its origin must not be named.
     pub is_anonymous: bool,

@@ -4,7 +4,6 @@ use cresset_protocol::domain;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
-/// Length of an object's digest.
 const DIGEST_BYTES: usize = 16;
 
 /// What a principal did.
@@ -14,7 +13,7 @@ pub enum Action {
     Read,
     /// Submitted an object that this hub published.
     Published,
-    /// Asked for the content of an attachment, or for a part of it.
+    /// Requested all or part of an attachment's content.
     Downloaded,
 }
 
@@ -43,7 +42,7 @@ pub struct AccessRecord {
 }
 
 impl AccessRecord {
-    /// The object as auditors are shown it. UUIDs cannot be guessed, so an unkeyed digest reveals nothing.
+    /// The digest that identifies the object to auditors. UUIDs cannot be guessed, so an unkeyed digest reveals nothing.
     pub fn object_digest(&self) -> String {
         let digest = domain::AT_REST.digest(&[b"access log", self.object.as_bytes()]);
         HEXLOWER.encode(digest.get(..DIGEST_BYTES).unwrap_or_default())

@@ -1,4 +1,4 @@
-//! What never leaves the consortium by a transfer, whatever policy says.
+//! Fixed limits on what a transfer may carry out of the consortium, regardless of policy.
 
 use std::collections::BTreeSet;
 
@@ -7,22 +7,22 @@ use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use minicbor::{Decode, Encode};
 
-/// Where a transfer leads.
+/// The destination of a transfer, with its TLP ceiling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Boundary {
-    /// To an isolated network, which gets what its account may export, up to this ceiling.
+    /// An isolated network, which receives what its account may export, up to this TLP level.
     #[n(0)]
     AirGap(#[n(0)] Tlp),
-    /// To another consortium, under an agreement with this ceiling.
+    /// Another consortium, under an agreement that allows up to this TLP level.
     #[n(1)]
     Bridge(#[n(0)] Tlp),
-    /// Nowhere any more: the account is revoked.
+    /// The account is revoked, so nothing is transferred.
     #[n(2)]
     Closed,
 }
 
 impl Boundary {
-    /// The strictest TLP that crosses; `None` if nothing does.
+    /// The strictest TLP level that may be transferred; `None` if the boundary is closed.
     pub fn ceiling(self) -> Option<Tlp> {
         match self {
             Self::AirGap(ceiling) => Some(ceiling.min(Tlp::AmberStrict)),
@@ -31,8 +31,8 @@ impl Boundary {
         }
     }
 
-    /// The boundary for this hub's own objects. Another owner consents to TLP:AMBER by addressing the bridge; the bridge cannot address
-    /// itself, so nobody has named the partner.
+    /// Limits a bridge's own objects to TLP:GREEN. Other owners consent to transferring TLP:AMBER by naming the bridge as a
+    /// recipient, but the bridge cannot name itself.
     pub(super) fn for_own_objects(self) -> Self {
         match self {
             Self::Bridge(ceiling) => Self::Bridge(ceiling.min(Tlp::Green)),
@@ -40,7 +40,7 @@ impl Boundary {
         }
     }
 
-    /// Whether it leads to an isolated network.
+    /// Whether the destination is an isolated network.
     pub fn is_air_gap(self) -> bool {
         matches!(self, Self::AirGap(_))
     }
@@ -50,8 +50,8 @@ impl Boundary {
         self.is_air_gap() && client.kind.is_own()
     }
 
-    /// Whether units cross that policy gives to the client under these obligations. Their marking crosses with them, so the receiver
-    /// applies PAP, retention, licences and the separation of exercises itself.
+    /// Whether units that policy permits under these obligations may be transferred. Their marking is sent too, so the receiver
+    /// enforces PAP, retention, licences and the separation of exercise data.
     pub(super) fn passes(
         self,
         class: &MarkingClass,
@@ -59,7 +59,7 @@ impl Boundary {
         client: &Client,
         situation: &Situation,
     ) -> bool {
-        // The proof names the origin. Only the own organisation may know it, and only the marking makes the far hub hide it.
+        // The proof reveals the origin. Allow that only within our organisation, if the marking tells the receiver to hide it.
         let names_origin = obligations.contains(&Obligation::StripAttribution)
             && !(class.strip_attribution && self.stays_within_organisation(client));
         let is_within_ceiling = self.ceiling().is_some_and(|ceiling| class.tlp <= ceiling);
@@ -68,7 +68,7 @@ impl Boundary {
 }
 
 fn may_go_abroad(class: &MarkingClass, situation: &Situation) -> bool {
-    // The ids of hubs and groups mean nothing there.
+    // Our hub and group ids are meaningless in another consortium.
     let names_members =
         class.groups.is_some() || class.releasable_to_hubs.is_some() || !class.not_releasable_to_hubs.is_empty();
     // The agreement does not say in which country the files arrive.

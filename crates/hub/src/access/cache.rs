@@ -15,24 +15,23 @@ use cresset_provenance::objects::ObjectRef;
 use super::handle::ObjectHandle;
 use crate::catalog::Summary;
 
-/// Memory of the cache: the summaries and index lines of about 40,000 usual events.
+/// Cache capacity: enough for the summaries and list entries of about 40,000 typical events.
 const CACHE_BYTES_MAX: u64 = 96 << 20;
-/// Estimated memory of an entry beside its classes, texts and memos, of one class, and of one tag or memo beside its content.
+/// Estimated memory overhead of a cache entry, of a marking class, and of a tag or memo.
 const ENTRY_BYTES: usize = 512;
 const CLASS_BYTES: usize = 384;
 const ITEM_BYTES: usize = 96;
-/// Values memoised for one object.
 const MEMOS_MAX: usize = 16;
 
 /// For each marking class of an object, the obligations under which it is shown; `None` if it is hidden.
 pub(super) type Verdict = Vec<Option<BTreeSet<Obligation>>>;
 
-/// What a grant shows: policy's verdict, and the digest of what assets leave of it.
+/// Identifies the visible part of an object: the policy verdict, and the digest of the asset filter's result.
 pub(super) type Shown = (Verdict, Option<[u8; 32]>);
 
 /// A value that is derived from the visible part of an object and cached with it.
 pub trait Memo: Any + Send + Sync {
-    /// Heap memory that it takes.
+    /// Heap memory used by the value.
     fn bytes(&self) -> usize;
 }
 
@@ -42,7 +41,7 @@ pub(super) struct Profile {
     is_draft: bool,
     pub(super) redaction: Option<u64>,
     pub(super) summary: Summary,
-    /// What its labels and its source say that it is.
+    /// The kind of object, derived from its labels and source.
     pub(super) kind: ObjectKind,
     /// The operator's replacement for an assumed PAP:AMBER.
     pub(super) default_pap: Option<Pap>,
@@ -51,7 +50,7 @@ pub(super) struct Profile {
     memos: parking_lot::Mutex<Vec<(Shown, Arc<dyn Memo>)>>,
 }
 
-/// The profile of one published version and one draft of each object, as far as there is room.
+/// A size-limited cache with at most one published version and one draft per object.
 pub(super) struct ProfileCache(moka::sync::Cache<(ObjectUuid, bool), Arc<Profile>>);
 
 impl Default for ProfileCache {
@@ -67,7 +66,7 @@ impl ProfileCache {
         cached.filter(|cached| cached.object == handle.object && cached.redaction == handle.redaction())
     }
 
-    /// Caches a profile, or weighs it again.
+    /// Caches a profile, or updates its weight.
     pub(super) fn insert(&self, profile: &Arc<Profile>) {
         self.0.insert((profile.object.uuid, profile.is_draft), profile.clone());
     }
@@ -116,7 +115,7 @@ impl Profile {
     pub(super) fn add_memo(&self, shown: Shown, memo: Arc<dyn Memo>) {
         let mut memos = self.memos.lock();
         if memos.len() >= MEMOS_MAX {
-            // What single constituents see must not push out what many share.
+            // Evict memos specific to one constituent before those that many readers share.
             let oldest = memos.iter().position(|(known, _)| known.1.is_some()).unwrap_or(0);
             memos.remove(oldest);
         }

@@ -1,4 +1,4 @@
-//! What has changed for a principal: as a feed for clients, and as checkpoints for what a gateway keeps in memory.
+//! Change tracking for a principal: a feed for clients, and checkpoints for invalidating gateway caches.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,16 +15,13 @@ use super::list::Listed;
 use super::reader::Reader;
 use crate::catalog::{Change, ChangeKind, Cursor};
 
-/// An object, with the cursor after it.
 type Stored = Result<(String, Listed), StoreError>;
 
-/// Rows of the feed that are read at a time.
 const FEED_PAGE: usize = 256;
-/// Pages of the feed that are searched for the newest visible objects.
 const NEWEST_PAGES_MAX: usize = 16;
-/// Changes after which reading everything again is no more work than reading them.
+/// With more changes than this, a full reload is as cheap as an incremental one.
 const CHANGES_SINCE_MAX: usize = 100_000;
-/// Age at which a checkpoint ends, so that damage and repairs, which write no change, show within a day.
+/// Checkpoints expire after a day, so that caches pick up damage and repairs, which the change feed does not report.
 const CHECKPOINT_AGE_MAX_S: u64 = 86_400;
 
 /// The state that a reader's results were derived from. Valid until the process ends; never to be served.
@@ -34,7 +31,7 @@ pub struct Checkpoint {
     sightings: u64,
     pub(super) basis: Vec<u8>,
     taken: UnixSeconds,
-    /// Shared with the reader, which lowers it with every embargo and retention limit that it meets.
+    /// Expiry time. Shared with the reader, which lowers it to the earliest embargo end or retention limit that it encounters.
     expires: Arc<AtomicU64>,
 }
 
@@ -49,8 +46,8 @@ impl Reader<'_> {
     /// The visible objects in the order in which their current versions were stored, each with the cursor after it. `None` if the
     /// cursor is invalid.
     ///
-    /// For streams that take nothing back, these cursors outlast changes of policy and roster. What such a change makes visible before
-    /// the cursor is not reported.
+    /// These cursors are for append-only streams, and stay valid when the policy or roster changes. Objects before the cursor that
+    /// such a change makes visible are not reported.
     pub fn stored_after(&self, cursor: Option<&str>) -> Result<Option<impl Iterator<Item = Stored>>, StoreError> {
         let catalog = &self.access.catalog;
         let start = cursor.map_or(Ok(Some(Cursor::START)), |text| catalog.decode_cursor(text))?;
@@ -74,7 +71,7 @@ impl Reader<'_> {
         Ok(Some(std::iter::from_fn(move || advance().transpose())))
     }
 
-    /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are looked through.
+    /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are searched.
     pub fn newest(&self, limit: usize) -> Result<Vec<Listed>, StoreError> {
         let catalog = &self.access.catalog;
         let mut found = Vec::new();
@@ -89,13 +86,13 @@ impl Reader<'_> {
         Ok(found)
     }
 
-    /// Marks the present. Take it before reading what it is to cover, and with the same reader.
+    /// Records the current state. Call this before reading the data that the checkpoint should cover, and with the same reader.
     pub fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
         let log = &self.access.log;
         let expires = self.decider.expires.clone();
         let taken = log.now();
         let engine = &self.decider.engine;
-        // Such rules can decide otherwise at any moment.
+        // Rules that depend on the clock or on anchoring can change their decision at any moment.
         let age = if engine.reads_clock() || engine.reads_anchoring() { 0 } else { CHECKPOINT_AGE_MAX_S };
         expires.fetch_min(taken.0.saturating_add(age), Ordering::Relaxed);
         let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
@@ -109,8 +106,8 @@ impl Reader<'_> {
         })
     }
 
-    /// A new checkpoint, with the objects whose versions or sightings changed since an earlier one, hidden ones included. `None` in their
-    /// place if any object may look different now, for example under a new policy.
+    /// Returns a new checkpoint and the objects, including hidden ones, whose versions or sightings changed since `earlier`. The
+    /// set is `None` if any object may have changed, for example under a new policy.
     pub fn changed_since(
         &self,
         earlier: Option<&Checkpoint>,
@@ -142,7 +139,7 @@ impl Reader<'_> {
         Ok(None)
     }
 
-    /// A version that only drops values stands in the place of the one that added its content, and is not reported again.
+    /// A STIX version that only removes values is reported once, at the feed position of the version that added its content.
     fn visible_addition(&self, change: &Change) -> Result<Option<Listed>, StoreError> {
         let catalog = &self.access.catalog;
         let object = change.record.object;
@@ -170,7 +167,7 @@ impl Reader<'_> {
         Ok(grant.map(|grant| Listed { handle, grant }))
     }
 
-    /// Changes with everything that decisions depend on, other than the object and the time.
+    /// A digest of all inputs to policy decisions, except the object and the time.
     fn policy_digest(&self) -> String {
         let roster = self.access.log.membership.snapshot().roster.digest();
         let mut inputs = codec::encode(&(self.decider.engine.bundles(), roster, &self.decider.client, self.surface()));

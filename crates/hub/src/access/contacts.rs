@@ -1,4 +1,4 @@
-//! Duty contacts. They are personal data of other hubs' staff, so only the own organisation reads them.
+//! Duty contacts. They are personal data of other hubs' staff, so only this hub's organisation may read them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use cresset_provenance::StoreError;
 use super::reader::Reader;
 
 impl Reader<'_> {
-    /// Whom to call at each hub that has stated it; nothing for a principal outside the own organisation.
+    /// The duty contacts that each hub has published. Empty for a principal outside this hub's organisation.
     pub fn duty_contacts(&self) -> Result<BTreeMap<HubId, Vec<Contact>>, StoreError> {
         if !self.principal().client.kind.is_own() {
             return Ok(BTreeMap::new());

@@ -26,12 +26,12 @@ use crate::catalog::Classification;
 use crate::log::LocalLog;
 use crate::log::anchoring::Confirmations;
 
-/// Says whether a field of the unit at a position of a whole view is shown.
+/// Decides whether a field is visible, given its unit and the unit's index in the unredacted view.
 pub(super) type Filter<'a> = &'a dyn Fn(usize, &Unit, &Attribute) -> bool;
 
 /// Whether a principal sees an object.
 pub enum Visibility {
-    /// At least its container.
+    /// At least the object's container unit is visible.
     Visible(Grant),
     /// Policy hides it.
     Hidden,
@@ -56,13 +56,13 @@ pub(crate) struct Decider<'a> {
     pub(super) client: Client,
     pub(super) output: Output,
     pub(super) ignores_pap: bool,
-    /// Whether `train` has to permit, too.
+    /// Whether policy must also permit the `train` action.
     pub(super) is_training: bool,
-    /// What the units also have to cross, in a transfer.
+    /// Additional limits that apply in a transfer.
     pub(super) boundary: Option<Boundary>,
-    /// Each log is looked up once for a request.
+    /// Caches the confirmations of each log for one request.
     pub(super) confirmations: Arc<parking_lot::Mutex<BTreeMap<LogId, Option<Confirmations>>>>,
-    /// The earliest time at which one of its decisions may turn.
+    /// The earliest time at which one of its decisions may change.
     pub(super) expires: Arc<AtomicU64>,
 }
 
@@ -97,7 +97,7 @@ impl Grant {
             && self.verdict.iter().all(|obligations| obligations.as_ref().is_some_and(BTreeSet::is_empty))
     }
 
-    /// The kind of information that policy took the object for.
+    /// The kind of object that the policy decision was based on.
     pub fn kind(&self) -> ObjectKind {
         self.profile.kind
     }
@@ -122,7 +122,7 @@ impl Grant {
         digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
     }
 
-    /// The attributes of a whole view that are shown together with the times at which they were seen.
+    /// The attributes of an unredacted view that are visible together with their observation times.
     pub(super) fn timed_attributes(&self, view: &VerifiedView, schema: &dyn Schema) -> Vec<ObjectUuid> {
         let classes = self.profile.summary.classes.iter().zip(&self.verdict);
         let is_timed: Vec<bool> =
@@ -149,7 +149,7 @@ impl Grant {
         !is_narrowed && self.verdict.get(class).and_then(Option::as_ref).is_some_and(BTreeSet::is_empty)
     }
 
-    /// What was derived under any grant that shows the same.
+    /// Returns a value memoised under any grant with the same visible content.
     pub(super) fn memo<T: Memo>(&self) -> Option<Arc<T>> {
         self.profile.memo(&self.verdict, self.narrowing_digest())
     }
@@ -158,25 +158,25 @@ impl Grant {
         self.profile.add_memo((self.verdict.clone(), self.narrowing_digest()), memo);
     }
 
-    /// Whether assets can make a difference. The events of a victims' notification are not in a class of victims.
+    /// Whether asset filtering can affect the result. Victim notifications always qualify, although their units are not marked so.
     pub(super) fn may_show_victims(&self) -> bool {
         let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);
         self.profile.kind == ObjectKind::VictimNotification
             || classes.any(|(class, shown)| shown.is_some() && is_personal(class))
     }
 
-    /// The victims that it shows of a whole view.
+    /// Indexes the victims in an unredacted view that this grant shows.
     pub(super) fn victims(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<VictimIndex> {
         let by_unit = self.classes_by_unit(view, schema)?;
         let victims = VictimUnits::of(schema, view, self.filter(view, schema, &by_unit)?);
         VictimIndex::new(victims, view, &by_unit)
     }
 
-    /// The same without the victims outside the assets. `None` if the object as a whole is about those.
+    /// Hides the victims outside `assets`. `None` if that hides the whole object.
     pub(super) fn within(mut self, victims: Arc<VictimIndex>, assets: &Assets) -> Option<Self> {
         let Some(narrowing) = Narrowing::new(victims, assets) else { return Some(self) };
         let left: BTreeSet<usize> = narrowing.shown_classes().collect();
-        // Not even the TLP of others' victims may show.
+        // Do not reveal even the TLP level of victims outside the assets.
         for (number, (class, shown)) in self.profile.summary.classes.iter().zip(&mut self.verdict).enumerate() {
             if is_personal(class) && !left.contains(&number) {
                 *shown = None;
@@ -196,7 +196,7 @@ impl Grant {
         Some(view.only(stays))
     }
 
-    /// Works with the filter for a whole view. `None` if the view is not the one that was decided on.
+    /// Calls `work` with the field filter for an unredacted view. `None` if the grant was made for a different view.
     pub(super) fn with_filter<T>(
         &self,
         view: &VerifiedView,
@@ -208,7 +208,6 @@ impl Grant {
         Some(work(&stays))
     }
 
-    /// Says whether a field of the unit at a position of a whole view is shown.
     fn filter<'a>(
         &'a self,
         view: &VerifiedView,
@@ -244,11 +243,11 @@ impl Grant {
 }
 
 impl Decider<'_> {
-    /// `None` if the principal may not see the container, and so nothing.
+    /// `None` if the principal may not see the container unit, which hides the whole object.
     pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<Profile>) -> Option<Grant> {
         let mut situation = self.situation(&handle.origin, handle.stored)?;
         if let Some(country) = profile.imported_from {
-            // Policy knows no hub of a partner, so the importer stands in for it.
+            // Policy does not know a partner consortium's hubs, so use the importing hub as the origin.
             situation.object.origin = Some(OriginHub { hub: handle.origin, country });
         }
         situation.object.kind = profile.kind;
@@ -276,8 +275,8 @@ impl Decider<'_> {
         keeps_times(&class, &obligations).then_some(obligations)
     }
 
-    /// Whether [`Self::sighting`] shows it, apart from PAP:AMBER. That limits the use of the value, and is decided with the attribute,
-    /// where the operator's default for its source applies.
+    /// Like [`Self::sighting`], but ignores PAP:AMBER. PAP limits the use of the value, so it is checked on the attribute, where
+    /// the operator's default for the source applies.
     pub(crate) fn counts_sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> bool {
         let mut class = MarkingClass::from(marking);
         if class.pap == Pap::Amber {
@@ -297,7 +296,7 @@ impl Decider<'_> {
         self.confirmations.lock().entry(log).or_insert_with(look_up).as_ref()?.level(index)
     }
 
-    /// The facts that policy needs beside the marking: whose it is, and since when it is here.
+    /// The facts that policy needs besides the marking: the object's origin and the time it was stored.
     fn situation(&self, origin: &HubId, stored: UnixSeconds) -> Option<Situation> {
         let snapshot = self.log.membership.snapshot();
         let own_country = snapshot.roster.hub(&self.log.me)?.country;
@@ -355,13 +354,13 @@ impl Decider<'_> {
 
     fn ask(&self, input: &DecisionInput) -> Option<BTreeSet<Obligation>> {
         let decision = self.engine.decide(input);
-        // Nobody approves single reads, so what needs a second person is hidden.
+        // Reads have no approval workflow, so hide anything that needs a second person's approval.
         let is_served = decision.is_permit() && !decision.obligations.contains(&Obligation::SecondPerson);
         is_served.then(|| decision.obligations.clone())
     }
 }
 
-/// Whether the obligations leave the time at which something was seen: a sighting is little else.
+/// Whether the obligations preserve observation times, without which a sighting is useless.
 fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool {
     !obligations.iter().any(|one| *one == Obligation::DropTimes || (is_personal(class) && one.forms().is_some()))
 }

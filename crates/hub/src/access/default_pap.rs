@@ -1,4 +1,4 @@
-//! `[national.default_pap]`: the PAP that applies on this hub to a source's objects that state none.
+//! `[national.default_pap]`: per-source default PAP for objects without a PAP label.
 
 use std::collections::BTreeMap;
 

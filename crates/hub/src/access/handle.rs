@@ -8,7 +8,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use crate::catalog::has_purpose;
 use crate::catalog::ownership::is_redacted_here;
 
-/// A version of an object, to be passed to a [`Reader`](super::Reader). Having one says nothing about who may see it.
+/// Identifies an object version for a [`Reader`](super::Reader). A handle does not imply permission to read the object.
 #[derive(Clone, Debug)]
 pub struct ObjectHandle {
     /// Its UUID, version and leaf.
@@ -54,7 +54,7 @@ impl ObjectHandle {
         self.record.as_deref().is_some_and(|record| has_purpose(record, purpose))
     }
 
-    /// Tells apart the copies that erasures have made of one version, each of which has a new data key.
+    /// Distinguishes the redacted copies of one version. Each partial erasure creates a copy with a new data key.
     pub(super) fn redaction(&self) -> Option<u64> {
         Some(self.record.as_deref().filter(|record| is_redacted_here(record))?.data_key?.0)
     }

@@ -21,14 +21,14 @@ pub enum Unavailable {
     Temporarily,
 }
 
-/// The identifiers in all stored versions of an object, hidden units included. For comparing with a client's copy; never to be served.
+/// The identifiers in all stored versions of an object, including hidden units. For comparison only; never send them to a client.
 #[derive(Debug, Default)]
 pub struct UnitHistory {
     /// UUIDs of units.
     pub units: BTreeSet<ObjectUuid>,
     /// Tags in lower case, each with the UUID of the object or unit that had it.
     pub tags: BTreeSet<(ObjectUuid, String)>,
-    /// A version is erased or damaged, so there may have been more.
+    /// Whether a version is erased or damaged, so that the history may be incomplete.
     pub has_gaps: bool,
 }
 
@@ -56,7 +56,7 @@ impl Reader<'_> {
         Ok(records.into_iter().filter(|record| self.covers(record)).map(ObjectHandle::from).collect())
     }
 
-    /// What the principal could see of a superseded version. For comparing with the current one: the read is not logged.
+    /// Opens the visible part of a superseded version. Use it only for comparison with the current one, as the read is not logged.
     pub fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         self.superseded_grant(handle)?.map_or(Ok(None), |grant| self.open_granted(handle, grant))
     }
@@ -67,8 +67,7 @@ impl Reader<'_> {
         Ok(self.decide(handle, profile, None)?.grant())
     }
 
-    /// Why the principal sees nothing of an object. `None` if it does, or if that is uncertain: the object may be damaged, under review
-    /// or not here yet.
+    /// Why an object is unavailable. `None` if it is visible, or if the cause is uncertain (damaged, in review, not yet received).
     pub fn unavailable(&self, id: &ObjectUuid) -> Result<Option<Unavailable>, StoreError> {
         let Some(newest) = self.versions(id)?.pop() else {
             let all = self.access.log.store.catalog.object_records(id)?;

@@ -1,4 +1,4 @@
-//! What is stored, whoever may see it: for gateways that keep an index of their own. None of it is content, and none of it may be served.
+//! Unfiltered metadata of stored objects, for gateways with their own index. It has no content and must not be sent to clients.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ pub struct ChangePage {
     changes: Vec<Change>,
     /// Where to continue.
     pub next: Cursor,
-    /// Whether there are more.
+    /// Whether more changes follow.
     pub more: bool,
 }
 
@@ -83,12 +83,12 @@ impl Access {
         self.catalog.encode_cursor(cursor)
     }
 
-    /// `None` for text that this hub did not make, or whose position a restore replaced.
+    /// Decodes a cursor. `None` if this hub did not issue it, or a restore has invalidated it.
     pub fn decode_cursor(&self, text: &str) -> Result<Option<Cursor>, StoreError> {
         self.catalog.decode_cursor(text)
     }
 
-    /// Is notified after each commit that adds to the change feed.
+    /// Returns a receiver that is notified after each commit that adds to the change feed.
     pub fn commits(&self) -> tokio::sync::watch::Receiver<()> {
         self.catalog.subscribe()
     }
@@ -111,12 +111,13 @@ impl Access {
         Ok(Some(LiveVersion { media_type: record.format.to_string(), handle: record.into(), embargo_ends }))
     }
 
-    /// The version with which everything in this one was first stored: [`Catalog::added_with`](crate::catalog::Catalog::added_with).
+    /// The version that first contained all of this one's content; see
+    /// [`Catalog::added_with`](crate::catalog::Catalog::added_with).
     pub fn added_with(&self, handle: &ObjectHandle) -> Result<ObjectVersion, StoreError> {
         handle.record.as_deref().map_or(Ok(handle.object.version), |record| self.catalog.added_with(record))
     }
 
-    /// For each term, the objects of which some version may have it; `None` if there are too many to hold in memory.
+    /// For each term, the objects that may contain it in any version; `None` if there are too many to hold in memory.
     pub fn candidates_each(&self, terms: &[Term]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
         self.catalog.candidates_each(terms)
     }

@@ -10,15 +10,15 @@ use crate::catalog::Transferred;
 use crate::inputs::Input;
 
 impl ObjectHandle {
-    /// This version as an input of a derived object. Name only what the author's [`Reader`] has shown.
+    /// Refers to this version as an input of a derived object. Use it only for objects that the author's [`Reader`] returned.
     pub fn as_input(&self) -> Input {
         Input { uuid: self.object.uuid, version: Some(self.object.version) }
     }
 }
 
 impl Reader<'_> {
-    /// The current version of each visible input of an object's current version, in UUID order. There are none if the object is hidden,
-    /// or if its origin must not be named, which they could give away.
+    /// The current version of each visible input of an object, in UUID order. Empty if the object is hidden, or if it is anonymous,
+    /// because its inputs could reveal its origin.
     pub fn inputs(&self, handle: &ObjectHandle) -> Result<Vec<ObjectHandle>, StoreError> {
         if handle.is_draft() || self.visibility(handle)?.grant().is_none_or(|grant| grant.is_anonymous()) {
             return Ok(Vec::new());
@@ -38,7 +38,7 @@ impl Reader<'_> {
         self.access.catalog.transferred(&snapshot.roster, &shown.handle().origin, shown.view().share())
     }
 
-    /// The same in the few words of a row, such as `FI in north`. It verifies the origin, so ask only for rows that are shown.
+    /// A short origin label for an import, such as `FI in north`. Verifies the origin, so call it only for displayed rows.
     pub fn imported_from(&self, handle: &ObjectHandle, grant: &Grant) -> Result<Option<String>, StoreError> {
         let Some(record) = handle.record.as_deref().filter(|_| !grant.is_anonymous()) else { return Ok(None) };
         self.access.catalog.imported_from(&self.access.log.membership.snapshot(), record)

@@ -14,18 +14,18 @@ use crate::catalog::{Found, Matcher, Order, Query, Term};
 pub struct Listed {
     /// Its current version.
     pub handle: ObjectHandle,
-    /// How much of it.
+    /// The parts that the principal may see.
     pub grant: Grant,
 }
 
-/// What a principal may know of an object without opening it. Whatever policy changes in any way is left out.
+/// Metadata that a principal may see without opening the object. Fields that policy hides or modifies are omitted.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Description<'a> {
     /// Its title, shortened.
     pub title: Option<&'a str>,
     /// Tags on the object as a whole.
     pub tags: Vec<&'a str>,
-    /// Name and identifier of the organisation that created it, as far as the object states them; `None` unless all of it is shown.
+    /// Name and identifier of the creating organisation, if stated. `None` unless the whole object is visible.
     pub creator: Option<(&'a str, Option<&'a str>)>,
 }
 
@@ -38,7 +38,7 @@ impl<'a> Reader<'a> {
         let list = move |handle: Result<ObjectHandle, StoreError>| {
             let handle = handle?;
             let Some(grant) = self.visibility(&handle)?.grant() else { return Ok(None) };
-            // The index also answers for hidden units and older versions.
+            // The index also matches hidden units and older versions, so confirm the match.
             let has_all =
                 |shown: AuthorisedView| self.values_of(&shown, &matcher, query.terms.len()).len() == query.terms.len();
             let is_match = query.terms.is_empty() || self.open_granted(&handle, grant.clone())?.is_some_and(has_all);
@@ -49,8 +49,8 @@ impl<'a> Reader<'a> {
 
     /// The current version of each object that may match a query, in UUID order, for gateways that match on their own rendering.
     ///
-    /// It includes hidden objects, and objects that have the terms only in hidden units: serve nothing on the strength of a handle. An
-    /// older version never stands in for one that is marked more strictly or withdrawn.
+    /// The result includes hidden objects and matches in hidden units, so check visibility before serving anything. It never falls
+    /// back to an older version if the current one is withdrawn or marked more strictly.
     pub fn scan(&self, query: &Query) -> impl Iterator<Item = Result<ObjectHandle, StoreError>> + use<'_, 'a> {
         let mut query = query.clone();
         query.format = self.media_type.map(str::to_owned).or(query.format);
@@ -107,7 +107,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Which of the matcher's `count` values the visible units have.
+    /// The indexes of the matcher's `count` values that occur in the visible units.
     pub fn values_of(&self, shown: &AuthorisedView, matcher: &Matcher<'_>, count: usize) -> BTreeSet<usize> {
         let schema = self.access.schema_of(shown.view());
         let mut numbers = BTreeSet::new();

@@ -3,8 +3,8 @@
 //! [`Access`] makes a [`Reader`] for one [`Principal`] and one [`Output`]. The reader asks the policy engine about every unit on every
 //! read, and is the only source of an [`AuthorisedView`]. Gateways have no other way to an object's content.
 //!
-//! Decisions are made on the catalog's summaries: an object is opened only to be returned or to confirm a match, a hidden one never.
-//! A principal with assets is the exception: which victims it sees depends on their values.
+//! Decisions use the catalog's summaries, so an object is opened only to return it or to confirm a match, and never if it is
+//! hidden. The exception is a principal with assets, which must be compared with the victim values in the object.
 
 mod account_id;
 mod attachment;

@@ -1,7 +1,7 @@
-//! Narrows what policy shows of victims to those inside a principal's assets.
+//! Restricts the victim data that policy permits to the victims within a principal's assets.
 //!
-//! Policy decides on classes of units, and assets on their values. So an object with victims is opened once for all principals that
-//! policy treats alike, and the victims' identifiers are cached with its summary.
+//! Policy decides per marking class, but assets are matched against values. An object with victims is therefore opened once per
+//! policy verdict, and the victims' identifiers are cached with its summary.
 
 use std::sync::Arc;
 
@@ -13,20 +13,20 @@ use cresset_protocol::object::view::VerifiedView;
 
 use super::cache::Memo;
 
-/// The victims that one verdict of policy shows of a version.
+/// The victims in an object version that are visible under one policy verdict.
 pub(super) struct VictimIndex {
     victims: VictimUnits,
-    /// The class of each of them.
+    /// The marking class of each victim unit.
     classes: Vec<usize>,
-    /// Units and fields of the view that their positions refer to.
+    /// Number of units and fields in the indexed view.
     size: (usize, usize),
 }
 
-/// What one principal's assets leave of them.
+/// The result of filtering an object's victims by one principal's assets.
 pub(super) struct Narrowing {
     index: Arc<VictimIndex>,
     exposures: Vec<Exposure>,
-    /// Equal for principals that see the same, so that the many without a victim in an object share what is derived from it.
+    /// Equal for principals who see the same victims (usually none), so that they can share memoised values.
     pub(super) digest: [u8; 32],
 }
 
@@ -37,20 +37,18 @@ impl Memo for VictimIndex {
 }
 
 impl VictimIndex {
-    /// `by_unit` has the class of each unit of the view.
     pub(super) fn new(victims: VictimUnits, view: &VerifiedView, by_unit: &[usize]) -> Option<Self> {
         let classes = victims.units().map(|(number, _)| by_unit.get(number).copied()).collect::<Option<_>>()?;
         Some(Self { victims, classes, size: view_size(view) })
     }
 
-    /// Whether one of the victims lies inside the assets.
     pub(super) fn any_inside(&self, assets: &Assets) -> bool {
         self.victims.units().any(|(_, identifiers)| identifiers.iter().any(|value| assets.covers(value)))
     }
 }
 
 impl Narrowing {
-    /// `None` if every victim is inside.
+    /// `None` if the assets cover every victim.
     pub(super) fn new(index: Arc<VictimIndex>, assets: &Assets) -> Option<Self> {
         let exposures = index.victims.select(assets);
         if exposures.iter().all(|exposure| *exposure == Exposure::Whole) {
@@ -64,13 +62,13 @@ impl Narrowing {
         Some(Self { digest: domain::NATIVE.digest(&[selected.as_slice()]), index, exposures })
     }
 
-    /// The class of each victim's unit of which something is left.
+    /// The marking class of each victim unit that is at least partly visible.
     pub(super) fn shown_classes(&self) -> impl Iterator<Item = usize> {
         let classes = self.index.classes.iter().zip(&self.exposures);
         classes.filter(|(_, exposure)| **exposure != Exposure::Hidden).map(|(class, _)| *class)
     }
 
-    /// Says whether a field of the unit at a position stays. `None` if an erasure has changed the view since it was indexed.
+    /// Returns a predicate for the visible fields. `None` if an erasure has changed the view since it was indexed.
     pub(super) fn filter<'a>(
         &'a self,
         view: &VerifiedView,

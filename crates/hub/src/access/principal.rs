@@ -1,4 +1,4 @@
-//! Who reads.
+//! The identity on whose behalf objects are read.
 
 use std::sync::Arc;
 
@@ -17,6 +17,6 @@ pub struct Principal {
     pub organisation: ObjectUuid,
     /// The attributes that policy decides on.
     pub client: Client,
-    /// With assets, it sees only those of the victims that policy shows it which lie inside them.
+    /// If set, the principal sees only victims that policy permits and that these assets cover.
     pub assets: Option<Arc<Assets>>,
 }

@@ -1,4 +1,4 @@
-//! How far an object went. Its marking does not say so: `--only` and national policy also limit the recipients.
+//! Determines which hubs received an object. The marking is not enough, as `--only` and national policy also limit recipients.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ use crate::catalog::lineage;
 use crate::catalog::ownership::release_table;
 
 impl Reader<'_> {
-    /// Whether a version is intelligence that was given to every hub that may receive anything now. `None` while this hub's mirror of
-    /// the origin's log lacks its entry. An audience whose members an earlier release did not record counts as all hubs.
+    /// Whether a version is intelligence that was released to all hubs currently allowed to receive data. `None` until its log
+    /// entry is mirrored here. If an earlier release did not record the audience's members, all hubs are assumed.
     ///
-    /// A hub does not count if policy kept from it, or changed for it, a unit that its marking allows to every hub.
+    /// A hub does not count as a recipient if policy withheld or modified a unit whose marking allows all hubs.
     pub fn went_to_all(&self, handle: &ObjectHandle, grant: &Grant) -> Result<Option<bool>, StoreError> {
         let local = &self.access.log;
         let Some(record) = handle.record.as_deref().filter(|_| grant.profile.kind == ObjectKind::Intelligence) else {
@@ -48,7 +48,6 @@ impl Reader<'_> {
     }
 }
 
-/// The recipients that got every open class unchanged.
 fn given_all_that_is_open(table: &ReleaseAudit) -> BTreeSet<HubId> {
     let open = Vec::from_iter((0_u32..).zip(&table.classes).filter(|(_, class)| is_open(class)).map(|(at, _)| at));
     let mut groups = table.groups_of_recipients();

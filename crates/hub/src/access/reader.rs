@@ -26,7 +26,7 @@ use super::service::Access;
 /// Every UUID.
 pub const ALL_OBJECTS: RangeInclusive<ObjectUuid> = ObjectUuid([0; 16])..=ObjectUuid([u8::MAX; 16]);
 
-/// Whether a scan goes on.
+/// Tells a scan to continue or stop.
 pub type Step = Result<ControlFlow<()>, StoreError>;
 
 /// What a principal may see of an object, with all obligations applied. Only a [`Reader`] makes one.
@@ -58,12 +58,12 @@ impl Memo for TimedAttributes {
 }
 
 impl AuthorisedView {
-    /// Which version it is.
+    /// The object version.
     pub fn handle(&self) -> &ObjectHandle {
         &self.handle
     }
 
-    /// The permission that it was made under.
+    /// The grant under which the view was created.
     pub fn grant(&self) -> &Grant {
         &self.grant
     }
@@ -80,7 +80,7 @@ impl AuthorisedView {
 }
 
 impl Access {
-    /// A reader of all formats. Its scans stop when `request` is dropped, because nobody waits for the result.
+    /// Creates a reader for all formats. Its scans are cancelled when `request` is dropped.
     pub fn reader(&self, principal: Principal, output: Output, request: Weak<()>) -> Reader<'_> {
         let decider = Decider {
             log: &self.log,
@@ -103,64 +103,64 @@ impl Reader<'_> {
         Self { media_type: Some(media_type), ..self }
     }
 
-    /// Reads only what policy also lets a model learn from.
+    /// Restricts the reader to data that policy also permits for model training.
     pub fn for_training(mut self) -> Self {
         self.decider.is_training = true;
         self
     }
 
-    /// The same for objects of every format.
+    /// Returns a copy of this reader that reads all formats.
     pub fn of_all_formats(&self) -> Self {
         Self { media_type: None, ..self.clone() }
     }
 
-    /// The same under the policy that is in force now.
+    /// Returns a copy of this reader that uses the current policy.
     pub fn refreshed(&self) -> Self {
         let mut reader = self.access.reader(self.principal.clone(), self.output(), self.request.clone());
         reader.decider.is_training = self.decider.is_training;
         Self { media_type: self.media_type, ..reader }
     }
 
-    /// Also reads what PAP alone keeps out of this surface, if the principal may read it anyway. For telling that there is some: its
-    /// results must not be served.
+    /// Returns a copy that also reads data which the principal may see, but PAP excludes from this surface. Use it only to detect
+    /// such data, and never serve its results.
     pub fn without_pap(&self) -> Self {
         Self { decider: Decider { ignores_pap: true, ..self.decider.clone() }, ..self.clone() }
     }
 
-    /// The same for a caller that turns out to pass on what it gets: its output goes [outside](Output::outside).
+    /// Returns a copy whose output is treated as [outside](Output::outside), for a caller that forwards the results.
     pub fn passed_on(&self) -> Self {
         let mut reader = self.clone();
         reader.decider.output = self.output().passed_on();
         reader
     }
 
-    /// The same for a part of the output that carries [no marks](super::Marks::None), such as a count or a verdict.
+    /// Returns a copy for output that carries [no marks](super::Marks::None), such as a count or a verdict.
     pub fn unmarked(&self) -> Self {
         let mut reader = self.clone();
         reader.decider.output = self.output().unmarked();
         reader
     }
 
-    /// Also reads what the principal's assets, or the lack of them, would hide. For matching one view against the assets of many
-    /// accounts: an account's own reader must confirm what is served.
+    /// Disables asset filtering, so that one view can be matched against the assets of many accounts. Confirm each result with the
+    /// account's own reader before serving it.
     pub fn ignoring_assets(self) -> Self {
         Self { ignores_assets: true, ..self }
     }
 
-    /// The same without the principal's clearance, for pages that open TLP:RED only on request.
+    /// Returns a copy without the principal's TLP:RED clearance, for pages that open TLP:RED only on request.
     pub fn without_red(&self) -> Self {
         let mut reader = self.clone();
         reader.decider.client.cleared = false;
         reader
     }
 
-    /// If `is_author`, shows local objects whole: authors could not correct a label that hides their own document from them. Use the
-    /// result for that one document only.
+    /// If `is_author`, returns a copy that shows local objects unredacted, so that authors can correct a label that hides their own
+    /// document from them. Use it for that one document only.
     pub fn as_author(&self, is_author: bool) -> Self {
         Self { is_author, ..self.clone() }
     }
 
-    /// Who reads.
+    /// The principal on whose behalf objects are read.
     pub fn principal(&self) -> &Principal {
         &self.principal
     }
@@ -175,7 +175,7 @@ impl Reader<'_> {
         self.output().surface()
     }
 
-    /// Whether nobody waits for the result any more.
+    /// Whether the request has been cancelled.
     pub fn is_cancelled(&self) -> bool {
         self.request.strong_count() == 0
     }
@@ -202,7 +202,7 @@ impl Reader<'_> {
         self.logged(self.open_granted(handle, grant)?)
     }
 
-    /// [`Self::open`] past the cache, for exports that read every object once.
+    /// Like [`Self::open`], but bypasses the cache. For exports that read every object once.
     pub fn open_uncached(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         let grant = self.superseded_grant(handle)?;
         self.logged(grant.map_or(Ok(None), |grant| self.open_granted(handle, grant))?)
@@ -253,7 +253,7 @@ impl Reader<'_> {
         grant.memo::<T>().is_some()
     }
 
-    /// Computes a value once for all grants that show the same of a version, as long as it is cached.
+    /// Caches a computed value for all grants that show the same part of a version.
     pub fn memoise<T: Memo>(&self, grant: &Grant, make: impl FnOnce() -> T) -> Arc<T> {
         grant.memo().unwrap_or_else(|| {
             let memo = Arc::new(make());
@@ -293,7 +293,6 @@ impl Reader<'_> {
         Ok(Some(self.memoise(&grant, || TimedAttributes(timed.into()))))
     }
 
-    /// Whether a record is of this reader's format.
     pub(super) fn covers(&self, record: &ObjectRecord) -> bool {
         self.media_type.map_or_else(|| !self.is_internal(record), |media_type| record.format == media_type)
     }
@@ -302,7 +301,7 @@ impl Reader<'_> {
         self.access.formats().category(&record.format) == Category::Internal
     }
 
-    /// Asks policy, and narrows its answer to the principal's assets. `draft` is the whole view of a version that is not stored.
+    /// Evaluates policy, then filters by the principal's assets. `draft` is the unredacted view of a version that is not stored.
     pub(super) fn decide(
         &self,
         handle: &ObjectHandle,
@@ -320,7 +319,7 @@ impl Reader<'_> {
         if self.ignores_assets {
             return Ok(Visibility::Visible(grant));
         }
-        // Telemetry that cannot be compared with assets, such as a packet capture, counts as somebody else's.
+        // Telemetry that cannot be matched against assets, such as a packet capture, is treated as outside them.
         let needs_own_victim =
             grant.kind() == ObjectKind::Telemetry && !self.output().admits_all_telemetry(&self.decider.client);
         let Some(assets) = self.principal.assets.as_deref().filter(|_| grant.may_show_victims()) else {
@@ -333,7 +332,6 @@ impl Reader<'_> {
         Ok(grant.within(victims, assets).map_or(Visibility::Hidden, Visibility::Visible))
     }
 
-    /// The victims that policy shows of a version; `None` if it is unreadable.
     fn victims(
         &self,
         handle: &ObjectHandle,
@@ -350,7 +348,7 @@ impl Reader<'_> {
         };
         let victims = Arc::new(victims);
         grant.add_memo(victims.clone());
-        // Weighs it again. The profile of a superseded version must not take the place of the current one.
+        // Reinsert to update the cache weight, but never replace the current version's profile with a superseded one.
         if self.access.cache.get(handle).is_some_and(|cached| Arc::ptr_eq(&cached, &grant.profile)) {
             self.access.cache.insert(&grant.profile);
         }
@@ -370,7 +368,7 @@ impl Reader<'_> {
         if is_red { self.record(Action::Read, &handle.object.uuid) } else { Ok(()) }
     }
 
-    /// Every view that a principal gets passes here, so none has the key of an attachment.
+    /// Redacts a view and removes any attachment key. Every view returned to a principal is built here.
     pub(super) fn authorise(&self, handle: &ObjectHandle, grant: Grant, whole: VerifiedView) -> Option<AuthorisedView> {
         let schema = self.access.schema_of(&whole);
         Some(AuthorisedView { handle: handle.clone(), view: without_key(grant.redact(whole, schema)?), grant })

@@ -21,9 +21,8 @@ use crate::log::LocalLog;
 use crate::log::anchoring::{Confirmations, Level};
 use crate::policy::Policy;
 
-/// Reads that run at a time, each on a blocking thread: reading many objects is processor work.
+/// Maximum number of concurrent reads. Each runs on a blocking thread, because reading many objects is CPU-bound.
 pub const READERS_MAX: usize = 4;
-/// Changes that the cache looks through at a time, and the pause when it has seen all.
 const EVICTION_PAGE: usize = 1_024;
 const EVICTION_PAUSE: Duration = Duration::from_secs(1);
 
@@ -38,12 +37,12 @@ pub struct Access {
     permits: Arc<Semaphore>,
 }
 
-/// How firmly an object's leaf is anchored. It names no countries: they would reveal the origin, the only one that cannot confirm.
+/// The anchoring status of an object's leaf. It lists no countries, because the one missing country would reveal the origin.
 #[derive(Clone, Copy, Debug)]
 pub struct AnchoringSummary {
     /// The level.
     pub level: Level,
-    /// Other Member States whose logs confirm it.
+    /// Number of other Member States whose logs confirm the leaf.
     pub confirmed_by: usize,
 }
 
@@ -122,8 +121,7 @@ impl Access {
         Follower::new(self.catalog.clone(), name)
     }
 
-    /// Drops withdrawn and erased objects from the cache, so that their titles do not stay in memory. Reads never rely on it. Runs until
-    /// it is dropped.
+    /// Evicts withdrawn and erased objects so that their titles leave memory. Reads do not depend on this. Runs until dropped.
     pub async fn evict_removed(self: Arc<Self>) {
         let mut changes = self.catalog.subscribe();
         let mut after = Cursor::START;
@@ -131,7 +129,7 @@ impl Access {
             match tokio::task::block_in_place(|| self.evict_page(&mut after)) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => {
-                    // The catalog, which sends, lives as long as this service.
+                    // Cannot fail: the catalog owns the sender and lives as long as this service.
                     let _ = changes.changed().await;
                     tokio::time::sleep(EVICTION_PAUSE).await;
                 }
@@ -146,7 +144,7 @@ impl Access {
     /// Whether there are more changes.
     fn evict_page(&self, after: &mut Cursor) -> Result<bool, StoreError> {
         let head = self.catalog.head()?;
-        // As at the start: nothing in the feed, which may be long, concerns an empty cache.
+        // An empty cache, as at start-up, has nothing to evict, so skip to the end of the feed.
         if self.cache.is_empty() {
             *after = head;
             return Ok(false);
@@ -174,16 +172,15 @@ impl Access {
         }
     }
 
-    /// The same for any version. It bypasses the cache, which holds one version of each object.
+    /// The profile of any version. Bypasses the cache, which holds one version per object.
     pub(super) fn uncached_profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<Profile>>, StoreError> {
         let summary = handle.record.as_ref().map_or(Ok(None), |record| self.catalog.summary(record))?;
         summary.map(|summary| self.new_profile(handle, summary)).transpose()
     }
 
-    /// The profile of a draft, whose whole view the caller supplies.
     pub(super) fn draft_profile(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Arc<Profile>> {
         let summary = Summary::of(whole.units(), self.schema_of(whole))?;
-        // The detectors' settings can change what the same document is marked as.
+        // Detector settings can change the marking of an unchanged document.
         let cached = self.cache.get(handle).filter(|cached| cached.summary == summary);
         cached.or_else(|| self.new_profile(handle, summary).ok().inspect(|profile| self.cache.insert(profile)))
     }

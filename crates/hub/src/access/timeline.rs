@@ -1,4 +1,4 @@
-//! Visible objects in the order of storing.
+//! Lists visible objects by the time they were stored.
 
 use cresset_interop::{Category, category};
 use cresset_protocol::object::marking::Tlp;
@@ -11,7 +11,6 @@ use super::list::Listed;
 use super::reader::{AuthorisedView, Reader, Step};
 use crate::catalog::{Matcher, Position, Timeline};
 
-/// Objects that are read together.
 const BATCH_MIN: usize = 8;
 const BATCH_MAX: usize = 128;
 
@@ -21,15 +20,15 @@ impl ObjectHandle {
         Position { stored: self.stored, uuid: self.object.uuid }
     }
 
-    /// Whether it is no [content](Category::Content) of its own, as receipts, messages, sightings and private matching are not.
+    /// Whether the object is auxiliary (receipts, messages, sightings, private matching) rather than [content](Category::Content).
     pub fn is_reference(&self) -> bool {
         self.media_type().is_some_and(|media_type| category(media_type) != Category::Content)
     }
 }
 
 impl Reader<'_> {
-    /// Visits the objects that the principal sees and whose visible part matches, until `visit` breaks. It expects to get `expected` of
-    /// them. [References](ObjectHandle::is_reference) are left out, and an object whose origin must not be named has none.
+    /// Visits the visible objects that match, until `visit` breaks. `expected` is a hint for the batch size.
+    /// [References](ObjectHandle::is_reference) are skipped, and anonymous objects never match an origin filter.
     ///
     /// Objects are opened only to confirm the query's terms, and `visit` then gets the view. Such a match is logged as a read if the
     /// object shows TLP:RED.
@@ -70,7 +69,7 @@ impl Reader<'_> {
                     if shown.is_none() {
                         shown = self.open_granted(&handle, grant.clone())?;
                     }
-                    // The index also answers for hidden units and older versions.
+                    // The index also matches hidden units and older versions, so confirm the match.
                     if shown.as_ref().is_none_or(|shown| self.values_of(shown, &matcher, count).len() < count) {
                         continue;
                     }

@@ -9,10 +9,9 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::Catalog;
 
-/// Comparisons that are cached.
 const CACHED_MAX: u64 = 100_000;
 
-/// Whether the second version only drops values of the first.
+/// Caches, for a pair of versions, whether the second only removes values from the first.
 pub(super) struct Additions(moka::sync::Cache<(ObjectRef, ObjectRef), bool>);
 
 impl Default for Additions {
@@ -22,8 +21,8 @@ impl Default for Additions {
 }
 
 impl Catalog {
-    /// The version with which everything in this one was first stored. It is an earlier one if a STIX document has only lost values
-    /// since, with its objects and markings unchanged.
+    /// The version that first contained all of this version's content. That is an earlier version if a STIX document has only had
+    /// values removed since, with its objects and markings unchanged.
     pub fn added_with(&self, record: &ObjectRecord) -> Result<ObjectVersion, StoreError> {
         let mut later = record.object;
         if record.format != STIX_MEDIA_TYPE {

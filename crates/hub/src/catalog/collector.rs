@@ -13,7 +13,6 @@ use cresset_provenance::catalog::CatalogEntry;
 use super::terms::{Hasher, TAG, TYPE};
 use super::words::WordCollector;
 
-/// What the index needs to know of an object besides its units.
 #[derive(Clone, Copy)]
 pub(crate) struct Identity<'a> {
     pub(crate) uuid: ObjectUuid,
@@ -22,13 +21,12 @@ pub(crate) struct Identity<'a> {
     pub(crate) format: &'a str,
 }
 
-/// Adds the terms of an object to its entry, unit by unit.
 pub(super) struct Collector<'a> {
     hasher: Hasher<'a>,
     schema: &'a dyn Schema,
     entry: CatalogEntry,
     words: WordCollector<'a>,
-    /// Repeated by most units, and hashed once.
+    /// Types and TLP levels already indexed. Most units repeat them, so they are hashed only once.
     types: BTreeSet<String>,
     tlps: BTreeSet<Tlp>,
 }

@@ -1,7 +1,7 @@
-//! Gives the objects that an earlier release has stored their words, topics and sectors.
+//! Backfills the index of words, topics and sectors for objects stored by an earlier release.
 //!
-//! One pass goes through all versions in UUID order, and notes in the database how far it is. Until it has ended, the index is not
-//! asked for these terms, so that every object is a candidate. The note is part of every backup, and gateway processes read it.
+//! A single pass visits all versions in UUID order. Until it ends, searches for these terms treat every object as a candidate.
+//! Progress is stored in the database, so backups include it and gateway processes can read it.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -19,11 +19,10 @@ use super::words::WordCollector;
 /// Holds the UUID at which the pass continues, or [`DONE`].
 const PROGRESS: &str = "catalog/words";
 const DONE: [u8; 1] = [1];
-/// Versions whose terms are written together.
 const BATCH: usize = 64;
 
 impl Catalog {
-    /// Whether objects of an earlier release still lack their words. Searches by words are complete meanwhile, but slow.
+    /// Whether the word index is still being backfilled. Word searches are complete meanwhile, but slow.
     pub fn is_indexing_words(&self) -> bool {
         if !self.has_words.load(Ordering::Acquire)
             && self.store.cursors.cursor(PROGRESS).is_ok_and(|note| note.is_some_and(|note| note == DONE))
@@ -39,7 +38,7 @@ impl Catalog {
         if note == DONE {
             return Ok(());
         }
-        // A store that was empty at the start needs only the note.
+        // A store that was empty at start-up only needs to be marked as done.
         let first = ObjectUuid(note.try_into().unwrap_or_default());
         let mut from = (!self.has_words.load(Ordering::Acquire)).then_some(first);
         let mut versions = 0_usize;
@@ -58,7 +57,7 @@ impl Catalog {
             let mut additions: Vec<(ObjectRecord, CatalogEntry)> = Vec::new();
             for record in records {
                 additions.extend(block_in_place(|| self.words_of(&record))?.map(|entry| (record, entry)));
-                // Lets the node stop.
+                // Yield so that shutdown can cancel the task.
                 yield_now().await;
             }
             block_in_place(|| {
@@ -72,12 +71,12 @@ impl Catalog {
         block_in_place(|| cursors.set_cursor(PROGRESS, &DONE))
     }
 
-    /// The terms to add to a version. `None` if it is erased, or gets all its terms anew anyway.
+    /// The terms to add to a version. `None` if it is erased, or will be fully reindexed anyway.
     fn words_of(&self, record: &ObjectRecord) -> Result<Option<CatalogEntry>, StoreError> {
         if record.data_key.is_none() || self.store.catalog.is_unindexed(&record.object)? {
             return Ok(None);
         }
-        // Its key or content may come back after the pass has ended.
+        // Mark an unreadable version as unindexed, because its key or content may be restored later.
         let Some(view) = self.open_if_readable(&record.object)? else { return Ok(Some(CatalogEntry::unindexed())) };
         let mut words = WordCollector::new(self.hasher()?, self.formats.schema(&record.format));
         let mut entry = CatalogEntry::new(Vec::new(), 0);
@@ -137,7 +136,7 @@ mod tests {
         for (n, title) in [(1, "Heron"), (2, "Egret"), (3, "Heron again")] {
             store_without_words(&hub, n, title).await;
         }
-        // As if a pass had been interrupted behind the first.
+        // Simulate a pass that was interrupted after the first object.
         cursors.set_cursor(PROGRESS, uuid(2).as_bytes()).unwrap();
         let waiting = Catalog::new(hub.services.catalog.me, hub.services.catalog.store.clone(), Default::default());
         assert!(waiting.is_indexing_words() && candidates(&waiting, "heron") == [1, 2, 3]);
@@ -148,7 +147,7 @@ mod tests {
         until(|| !hub.services.catalog.is_indexing_words()).await;
         assert_eq!(["heron", "egret"].map(|word| candidates(&hub.services.catalog, word)), [[3], [2]]);
 
-        // A store of an earlier release has no note.
+        // A store from an earlier release has no progress row.
         hub.services.catalog.store.cursors.remove_cursor(PROGRESS).unwrap();
         let hub = hub.restart().await;
         until(|| !hub.services.catalog.is_indexing_words()).await;

@@ -1,4 +1,4 @@
-//! The search for values: which objects have each of many, with every object opened once.
+//! Searches for many values at once, opening each object only once.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -17,9 +17,9 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::{Catalog, Query, Term};
 
-/// Units of the objects that are looked into at a time, unless one has more.
+/// A batch of objects is full once it has this many units.
 const BATCH_UNITS: u64 = 256;
-/// Objects without a new result after which the scan begins anew, without the values that have enough.
+/// Minimum number of objects without a new result before the scan restarts without the values that have reached their limit.
 const IDLE_MIN: usize = 16;
 
 type SortKey = (Reverse<u64>, ObjectUuid);
@@ -27,9 +27,9 @@ type Records<'a> = Box<dyn Iterator<Item = Result<(SortKey, ObjectRecord), Store
 
 /// The results for one value.
 pub struct Found<T> {
-    /// One for each object that has it.
+    /// One result per object that contains the value.
     pub results: Vec<T>,
-    /// Whether further objects have it.
+    /// Whether more objects contain the value.
     pub more: bool,
 }
 
@@ -38,12 +38,11 @@ pub struct Found<T> {
 pub enum Order {
     /// By UUID, which needs no sorting.
     Uuid,
-    /// By the time of storing, descending.
+    /// Most recently stored first.
     NewestFirst,
 }
 
-/// Says which of many values something has, at a cost that does not grow with their number. A value is a group of alternative terms, and
-/// is named by its position.
+/// Matches many search values at a cost independent of their number. Each is a group of alternative terms, identified by its index.
 #[derive(Default)]
 pub struct Matcher<'t> {
     /// By key or prefix of a key.
@@ -59,7 +58,7 @@ pub struct Matcher<'t> {
 }
 
 impl<'t> Matcher<'t> {
-    /// For values that are each a group of alternative terms.
+    /// Creates a matcher. Each value is a group of alternative terms.
     pub fn new(values: &'t [Vec<Term>]) -> Self {
         let mut matcher = Self::default();
         for (number, term) in values.iter().enumerate().flat_map(|(n, terms)| terms.iter().map(move |term| (n, term))) {
@@ -85,7 +84,7 @@ impl<'t> Matcher<'t> {
         }
     }
 
-    /// The values that any of the observables is.
+    /// The indexes of the search values that match any of the observables.
     pub fn of_observables(&self, observables: impl IntoIterator<Item = Observable>) -> BTreeSet<usize> {
         let mut numbers = BTreeSet::new();
         for observable in observables {
@@ -97,7 +96,7 @@ impl<'t> Matcher<'t> {
         numbers
     }
 
-    /// The values that a unit has or mentions.
+    /// The indexes of the search values that a unit contains or mentions.
     pub fn values_in(&self, schema: &dyn Schema, unit: &Unit) -> BTreeSet<usize> {
         let mut observables: Vec<Observable> = Vec::new();
         if self.needs_observables {
@@ -147,8 +146,8 @@ impl<'t> Matcher<'t> {
 }
 
 impl Catalog {
-    /// For each value, what `look` makes of up to `limit` objects that have it. `look` gets the candidates a few at a time, and returns a
-    /// result for each value that each of them has, in their order; `None` ends the search.
+    /// Returns up to `limit` results per value. `look` receives the candidates in batches and returns, in candidate order, one
+    /// result for each value that a candidate contains, or `None` to end the search.
     pub fn find<T>(
         &self,
         values: &[Vec<Term>],
@@ -183,7 +182,7 @@ impl Catalog {
                     (value.more, open) = (true, open - 1);
                 }
             }
-            // Beginning anew costs a lookup for each value that is left, so it waits until as much work was wasted.
+            // A restart costs one lookup per remaining value, so wait until that much work has been wasted.
             if open < scanned_for && idle > IDLE_MIN + open / 8 {
                 let left = values.iter().zip(&found).filter(|(_, value)| !value.more).flat_map(|(terms, _)| terms);
                 (records, scanned_for, idle) = (self.with_any(left.cloned().collect(), order, last)?, open, 0);

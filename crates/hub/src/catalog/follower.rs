@@ -1,4 +1,4 @@
-//! Durable positions in the change feed, for work that must see every change once: also after a crash or a restore.
+//! Durable positions in the change feed, for tasks that must see every change, even after a crash or restore.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +10,14 @@ use cresset_provenance::objects::ObjectRecord;
 use super::{Catalog, Change, ChangeKind, Cursor};
 use crate::error::{ErrorKind, ServiceError};
 
-/// Changes that are handled at a time.
 const PAGE: usize = 1_024;
 /// Lets a burst of changes gather into one page.
 const GATHER_PAUSE: Duration = Duration::from_millis(200);
-/// Pauses before a page is tried again.
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
 const ERROR_PAUSE: Duration = Duration::from_secs(30);
 
-/// A named position in the change feed. It is stored in the database, so it goes back with a restore, and it advances only after its
-/// changes were handled: a handler must cope with seeing one twice.
+/// A named position in the change feed. It is stored in the database, so a restore rewinds it. It advances only after the changes
+/// are handled, so handlers must be idempotent.
 pub struct Follower {
     catalog: Arc<Catalog>,
     key: String,
@@ -52,7 +50,6 @@ impl Follower {
         Self { catalog, key: key.to_owned(), skips_stored: false }
     }
 
-    /// `None` if no valid position is stored.
     pub(crate) fn position(&self) -> Result<Option<Cursor>, StoreError> {
         let text = self.catalog.store.cursors.cursor(&self.key)?.and_then(|bytes| String::from_utf8(bytes).ok());
         text.map_or(Ok(None), |text| self.catalog.decode_cursor(&text))
@@ -62,7 +59,7 @@ impl Follower {
         self.catalog.store.cursors.set_cursor(&self.key, self.catalog.encode_cursor(position)?.as_bytes())
     }
 
-    /// The same position for a handler of withdrawals and erasures, which spares it reading every stored record.
+    /// Returns a follower at the same position that reads only withdrawals and erasures, which is cheaper.
     pub(crate) fn of_removals(&self) -> Self {
         Self { catalog: self.catalog.clone(), key: self.key.clone(), skips_stored: true }
     }
@@ -92,7 +89,7 @@ impl Follower {
             match tokio::task::block_in_place(|| self.advance(&handle)) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => {
-                    // The catalog, which sends, lives as long as this follower.
+                    // Cannot fail: the catalog owns the sender and lives as long as this follower.
                     let _ = changed.changed().await;
                     tokio::time::sleep(GATHER_PAUSE).await;
                 }
@@ -105,7 +102,7 @@ impl Follower {
         }
     }
 
-    /// Passes every stored version of a format to `handle`, which may block, until this is dropped. After an error, some are passed again.
+    /// Passes each stored version of a format to `handle`, which may block. Runs until dropped. An error causes redelivery.
     pub async fn arrivals(&self, media_type: &str, handle: impl Fn(&ObjectRecord) -> Result<(), ServiceError>) {
         let handle = |changes: &[Change]| {
             let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
@@ -114,8 +111,7 @@ impl Follower {
         self.changes(handle).await;
     }
 
-    /// Passes every withdrawal and erasure to `handle`, which may block, until this is dropped. After an error, the same ones are passed
-    /// again.
+    /// Passes each withdrawal and erasure to `handle`, which may block. Runs until dropped. An error causes redelivery.
     pub async fn removals(&self, handle: impl Fn(&[Removal]) -> Result<(), ServiceError>) {
         let removal = |change: &Change| {
             let object = change.record.object;

@@ -1,4 +1,4 @@
-//! Gives objects their catalog entry: new ones as they are stored, and after a migration or repair those that have none.
+//! Builds catalog entries for new objects, and for objects that lack one after a migration or repair.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,6 @@ use super::stored_view::{self, SMALL_BYTES_MAX};
 use super::summary::{Summary, Verified};
 use super::{Catalog, title};
 
-/// Objects that are looked up at a time.
 const BATCH: usize = 256;
 pub(super) const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 
@@ -47,7 +46,6 @@ impl Catalog {
         Ok(self.new_indexed_object(record, indexed, payload, verified))
     }
 
-    /// [`Catalog::new_object`] for a caller that has indexed the units already.
     pub(crate) fn new_indexed_object(
         &self,
         record: ObjectRecord,
@@ -99,7 +97,7 @@ impl Catalog {
         self.is_indexing.load(Ordering::Relaxed)
     }
 
-    /// Indexes every object that is unindexed or lacks its words, and ends. The next start continues where this one stopped.
+    /// Indexes all objects that are unindexed or missing from the word index. If interrupted, it resumes at the next start.
     pub async fn index_remaining(self: Arc<Self>) {
         if let Err(error) = self.add_earlier_words().await {
             tracing::error!(%error, "indexing words failed: searches by words stay slow until the next start");
@@ -125,7 +123,7 @@ impl Catalog {
                 }
                 for record in self.store.catalog.object_records(&uuid)? {
                     tokio::task::block_in_place(|| self.index(&record))?;
-                    // Lets the node stop.
+                    // Yield so that shutdown can cancel the task.
                     tokio::task::yield_now().await;
                 }
                 objects += 1;
@@ -139,7 +137,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// A version that cannot be opened stays unindexed: its key or content may come back.
+    /// A version that cannot be opened stays unindexed, because its key or content may be restored later.
     fn index(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let Some(details) = self.store.catalog.details(record)? else { return Ok(()) };
         if details.summary().is_some() && !self.store.catalog.is_unindexed(&record.object)? {
@@ -151,7 +149,6 @@ impl Catalog {
     }
 }
 
-/// The next UUID.
 pub(super) fn following(uuid: &ObjectUuid) -> Option<ObjectUuid> {
     u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()))
 }

@@ -1,6 +1,6 @@
 //! Which versions an object is derived from (`protocol-spec/13-withdrawal.md`, 13.7).
 //!
-//! The hub keeps all inputs of its own objects as rows, in both directions. Of another hub's object it knows the parents in its share.
+//! For local objects, all inputs are stored and indexed in both directions. For others, only the parents in the share are known.
 
 use std::collections::BTreeSet;
 
@@ -18,28 +18,27 @@ use super::Catalog;
 use super::ownership::own_versions;
 use crate::log::erasures::version_at;
 
-/// For each version of an own derived object: its sources.
+/// Key prefix for the sources of each version of a local derived object.
 const SOURCES: &str = "lineage/sources/";
 /// For each source: a [`Dependent`] for each version that is derived from it.
 const DEPENDENTS: &str = "lineage/dependents/";
-/// For each version that its owner withdrew, from all hubs or from some: the class in which derived objects follow it.
+/// Key prefix for fully or partly withdrawn versions. The value is the withdrawal class to apply to derived objects.
 const WITHDRAWN: &str = "lineage/withdrawn/";
-/// For each audience of another hub that this one belongs to: its members.
+/// Key prefix for the member lists of other hubs' audiences that include this hub.
 const MEMBERS: &str = "lineage/members/";
 
-/// An input as this hub has it.
+/// Identifies an input of a derived object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(crate) struct Source {
     #[n(0)]
     pub(crate) uuid: ObjectUuid,
     #[n(1)]
     pub(crate) version: ObjectVersion,
-    /// Part of its name, because another hub can send an object under the same UUID and withdraw that.
+    /// Part of the identity, because another hub could send an object with the same UUID and then withdraw it.
     #[n(2)]
     pub(crate) origin: HubId,
 }
 
-/// A version of an own object, and one of its sources.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(crate) struct Dependent {
     #[n(0)]
@@ -61,7 +60,7 @@ impl Source {
 }
 
 impl Catalog {
-    /// The inputs of a stored version, in order: all of an own one, and of another hub's those that it names to this hub.
+    /// The inputs of a stored version: all inputs of a local object, or those that another hub disclosed to this one.
     pub fn inputs(
         &self,
         origin: HubId,
@@ -90,16 +89,15 @@ impl Catalog {
 
 /// Whether this hub has published no derived object.
 pub(crate) fn is_empty(store: &Store) -> Result<bool, StoreError> {
-    // The rows of sources may be large.
+    // Check `DEPENDENTS`, because `SOURCES` rows may be large.
     Ok(store.cursors.cursors_from(DEPENDENTS, "", 1)?.is_empty())
 }
 
-/// A hint before the sources and dependents of many objects are read.
 pub(crate) fn prefetch(store: &Store, uuids: impl Iterator<Item = ObjectUuid>) -> Prefetch {
     store.prefetch_cursors(uuids.flat_map(|uuid| [format!("{SOURCES}{uuid}/"), format!("{DEPENDENTS}{uuid}/")]))
 }
 
-/// The sources of an own version; `None` if it is not derived.
+/// The sources of a local version; `None` if it is not derived.
 pub(crate) fn sources(
     store: &Store,
     uuid: &ObjectUuid,
@@ -108,7 +106,7 @@ pub(crate) fn sources(
     read(store, &sources_name(uuid, version))
 }
 
-/// The sources of a version for which none are named: those that it has, or else those of the last derived version before it.
+/// The default sources of a version: those already recorded for it, or else those of the latest earlier derived version.
 pub(crate) fn inherited(
     store: &Store,
     uuid: &ObjectUuid,
@@ -119,7 +117,7 @@ pub(crate) fn inherited(
     last.map_or(Ok(None), |last| sources(store, uuid, ObjectVersion(last)))
 }
 
-/// Makes the sources of an own version durable. Once the version is stored, it can only gain sources.
+/// Persists the sources of a local version. Once the version is stored, sources can only be added.
 pub(crate) fn record(
     catalog: &Catalog,
     uuid: ObjectUuid,
@@ -142,13 +140,12 @@ pub(crate) fn record(
     catalog.store.cursors.change_cursors(rows)
 }
 
-/// The versions that are derived from any version of an object. One may not be stored yet, or never.
+/// The versions derived from any version of an object. May include versions whose publish is pending or has failed.
 pub(crate) fn dependents(store: &Store, uuid: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
     let rows = store.cursors.cursors_from(&format!("{DEPENDENTS}{uuid}/"), "", usize::MAX)?;
     rows.iter().map(|(_, bytes)| decode(bytes)).collect()
 }
 
-/// The row that [`withdrawal_of`] reads.
 pub(crate) fn withdrawal_row(source: &Source, class: WithdrawReason) -> (String, Option<Vec<u8>>) {
     (format!("{WITHDRAWN}{}", source.name()), Some(codec::encode(&WithdrawCode(class))))
 }
@@ -158,13 +155,13 @@ pub(crate) fn withdrawal_of(store: &Store, source: &Source) -> Result<Option<Wit
     Ok(read::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.name()))?.map(|class| class.0))
 }
 
-/// Remembers who else gets the views of an audience, from the share of its grant.
+/// Records the members of an audience from the share of its key grant.
 pub(crate) fn note_grant(store: &Store, log: &LogId, share: &[u8]) -> Result<(), StoreError> {
     let Ok(grant) = codec::decode::<KeyGrantShare>(share, KeyGrantShare::BYTES_MAX) else { return Ok(()) };
     store.cursors.set_cursor(&format!("{MEMBERS}{log}/{}", grant.audience), &codec::encode(&grant.members))
 }
 
-/// The members of an audience; none if an earlier release took its grant.
+/// The members of an audience. Empty if its key grant was processed by an earlier release.
 pub(crate) fn members(store: &Store, log: &LogId, audience: &AudienceId) -> Result<BTreeSet<HubId>, StoreError> {
     Ok(read::<BTreeSet<HubId>>(store, &format!("{MEMBERS}{log}/{audience}"))?.unwrap_or_default())
 }

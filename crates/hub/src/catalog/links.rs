@@ -1,5 +1,4 @@
-//! The index of STIX ids: which documents have an object, and which name it. Its terms are keyed hashes that go when a version is
-//! erased, like all others.
+//! Indexes which documents contain or reference each STIX id. Terms are keyed hashes, and are deleted when a version is erased.
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::{Graph, Link};
@@ -12,20 +11,19 @@ use parking_lot::Mutex;
 
 use super::{Catalog, Identity, Query, Scan, stored_view};
 
-/// The time from which documents were stored with their links. The row is written once the earlier ones have theirs.
+/// Key of the time since which links have been indexed. The row is written once older documents have been backfilled.
 const LINKED_SINCE: &str = "catalog/linked-since";
-/// Is there once all documents are indexed with the variants of their links.
+/// Key of a row that exists once the link variants of all documents are indexed.
 const HAS_VARIANTS: &str = "catalog/link-variants";
-/// Documents that one lookup reads from the index. Further ones are read on demand.
+/// Maximum number of documents that one lookup reads from the index. More are read on demand.
 const FEW: usize = 16;
 
-/// Caches that time.
 pub(super) type LinkedSince = Mutex<Option<UnixSeconds>>;
-/// The graph of the own document that was indexed last, with the root that commits to its units. It holds no values.
+/// The graph of the most recently indexed local document, with its object root. It holds no values.
 pub(super) type NewestGraph = Mutex<Option<(ObjectRoot, Graph)>>;
 
 impl Catalog {
-    /// Returns the graph of an own document, for [`Catalog::take_graph`].
+    /// Adds a document's links to `entry`. For a local document, returns its graph for [`Catalog::take_graph`].
     pub(super) fn add_links(
         &self,
         identity: Identity<'_>,
@@ -45,7 +43,7 @@ impl Catalog {
         Ok(is_own.then_some(graph))
     }
 
-    /// The graph of an own document that has just been stored, so that it need not be opened to find its dependents.
+    /// Takes the cached graph of a just-stored local document, which avoids opening it to find its dependents.
     pub(crate) fn take_graph(&self, record: &ObjectRecord) -> Option<Graph> {
         self.newest_graph.lock().take_if(|(root, _)| *root == record.object_root).map(|(_, graph)| graph)
     }
@@ -56,13 +54,12 @@ impl Catalog {
         self.store.catalog.few_candidates(&Vec::from_iter(ids.iter().map(|id| hasher.any_link(id))), FEW)
     }
 
-    /// The same for single links.
+    /// For each link, the documents that may have it; `None` if there are more than a few.
     pub(crate) fn linked_by_each(&self, links: &[Link]) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
         self.store.catalog.few_candidates(&Vec::from_iter(links.iter().map(|link| hasher.link(*link))), FEW)
     }
 
-    /// All live documents that may have a link.
     pub(crate) fn linked_by(&self, link: Link) -> Result<Scan<'_>, StoreError> {
         self.stix_with(self.hasher()?.link(link))
     }
@@ -72,13 +69,12 @@ impl Catalog {
         self.store.catalog.terms_within(self.hasher()?.link_variant(link, None))
     }
 
-    /// All live STIX documents that may have a term.
     pub(crate) fn stix_with(&self, term: Term) -> Result<Scan<'_>, StoreError> {
         let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() };
         self.store.catalog.scan(query.with_terms(vec![vec![term]]))
     }
 
-    /// Indexes the documents that an earlier release has stored, unless that is done. Returns the time at which it was.
+    /// Backfills the link index for documents from an earlier release, if necessary. Returns the time of the backfill.
     pub(crate) fn link_earlier_documents(&self, now: UnixSeconds) -> Result<UnixSeconds, StoreError> {
         let mut cached = self.linked_since.lock();
         if let Some(since) = *cached {

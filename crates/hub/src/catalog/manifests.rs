@@ -1,4 +1,4 @@
-//! What became of an attachment's manifest, which decides what becomes of its content.
+//! The status of attachment manifests, which determines whether their content is kept.
 
 use std::sync::Arc;
 
@@ -10,20 +10,20 @@ use cresset_provenance::{Store, StoreError};
 use super::ownership::versions_taken;
 use super::{Catalog, Follower, Query};
 
-/// What became of a manifest.
+/// The status of an attachment's manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// It is served.
     Live,
     /// It is kept and not served.
     Withdrawn,
-    /// Its key is gone.
+    /// Its data key has been destroyed.
     Destroyed,
     /// It was never stored, or not yet, or the store was restored to an earlier time.
     Unknown,
 }
 
-/// A stored manifest, whoever may read it. It is for the hub's own work, and never served.
+/// A stored manifest, read without policy checks. For internal use only; never send it to a client.
 pub struct Stored {
     /// The manifest.
     pub manifest: Manifest,
@@ -33,7 +33,7 @@ pub struct Stored {
     pub has_key: bool,
 }
 
-/// What the upkeep of attachments needs of the catalog. It opens no other object, and gives out no key.
+/// Catalog access for attachment maintenance. It opens only manifests and never returns a key.
 pub struct Manifests(pub(crate) Arc<Catalog>);
 
 impl Manifests {
@@ -56,7 +56,7 @@ impl Manifests {
         }))
     }
 
-    /// What became of a manifest.
+    /// Returns the status of a manifest.
     pub fn standing(&self, id: &ObjectUuid) -> Result<Standing, StoreError> {
         standing(&self.0.store, id)
     }

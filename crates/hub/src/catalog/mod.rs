@@ -70,7 +70,6 @@ pub(crate) fn has_purpose(record: &ObjectRecord, purpose: &str) -> bool {
 pub struct Catalog {
     /// This hub.
     pub me: HubId,
-    /// The database.
     pub(crate) store: Arc<Store>,
     /// The formats that this hub knows.
     pub formats: Formats,
@@ -100,7 +99,6 @@ pub struct Counters {
 }
 
 impl Catalog {
-    /// Builds the service from its dependencies.
     pub(crate) fn new(me: HubId, store: Arc<Store>, formats: Formats) -> Self {
         let changed = watch::Sender::new(());
         let sender = changed.clone();
@@ -146,7 +144,7 @@ impl Catalog {
             Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
             Err(StoredViewError::Store(error)) => Err(error),
             Err(error) => {
-                tracing::error!(object = %object.uuid.hyphenated(), %error, "a stored object does not verify and is left out");
+                tracing::error!(object = %object.uuid.hyphenated(), %error, "skipping a stored object that fails verification");
                 Ok(None)
             }
         }
@@ -181,7 +179,7 @@ impl Catalog {
         Ok(view.and_then(|view| Summary::of(view.units(), self.formats.schema(&record.format))))
     }
 
-    /// The current, live version of each object that a query may select, in UUID order. Only its content says whether it has the terms.
+    /// The live version of each candidate for a query, in UUID order. The caller must confirm the terms against the content.
     pub fn scan(&self, query: &Query) -> impl Iterator<Item = Result<ObjectRecord, StoreError>> + use<'_> {
         let (scan, failure) = match self.start_scan(query) {
             Ok(scan) => (Some(scan), None),
@@ -202,7 +200,6 @@ impl Catalog {
         self.store.catalog.scan(query.with_terms(groups))
     }
 
-    /// What the index is asked for the terms and origins of a query.
     fn groups(&self, query: &Query) -> Result<Vec<Vec<Hashed>>, StoreError> {
         let hasher = self.hasher()?;
         let indexed = query.terms.iter().filter(|terms| self.is_indexed_by(terms));
@@ -217,8 +214,8 @@ impl Catalog {
         !terms.iter().any(Term::needs_words) || !self.is_indexing_words()
     }
 
-    /// For each term, the objects of which some version may have it, whatever their state. `None` if there are too many to hold in
-    /// memory, or if the index cannot tell yet: [`Catalog::scan`] has no such limit.
+    /// For each term, the objects in any state that may contain it in any version. `None` if there are too many to hold in memory
+    /// or the index is incomplete; use [`Catalog::scan`] in that case.
     pub fn candidates_each(&self, terms: &[Term]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
         let is_indexed = self.is_indexed_by(terms);
@@ -246,7 +243,7 @@ impl Catalog {
         self.store.catalog.cursor_at(time)
     }
 
-    /// Is notified after each commit that adds to the change feed.
+    /// Returns a receiver that is notified after each commit that adds to the change feed.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
@@ -256,7 +253,7 @@ impl Catalog {
         self.store.catalog.encode_cursor(cursor)
     }
 
-    /// `None` for text that this hub did not make, or whose position a restore replaced.
+    /// Decodes a cursor. `None` if this hub did not issue it, or a restore has invalidated it.
     pub fn decode_cursor(&self, text: &str) -> Result<Option<Cursor>, StoreError> {
         self.store.catalog.decode_cursor(text)
     }

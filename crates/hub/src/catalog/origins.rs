@@ -1,4 +1,4 @@
-//! Verifies the origin of an object that came by transfer, from the partner's consortium id in this hub's own roster.
+//! Verifies the origin of an imported object. The trust anchor is the partner's consortium id in this hub's roster.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,13 +21,13 @@ use thiserror::Error;
 use super::{Catalog, partner_rosters};
 use crate::membership::Snapshot;
 
-/// The importer has compared the rosters with its clock. Whether they verify must not depend on this hub's.
+/// The importing hub has already checked the rosters' dates. Verification here must not depend on the local clock.
 const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX);
 
-/// Stands for the country of an origin that is not verified. ISO 3166 assigns it to none.
+/// Placeholder country for an unverified origin. ISO 3166 never assigns this code.
 const UNKNOWN_COUNTRY: &str = "ZZ";
 
-/// What is the same for all objects of a partner.
+/// Caches the verification state that all objects from one partner share.
 #[derive(Default)]
 pub(super) struct Origins {
     partners: Mutex<Option<(RosterDigest, Partners)>>,
@@ -35,7 +35,7 @@ pub(super) struct Origins {
     verifier: RememberingVerifier,
 }
 
-/// A partner's chain as it was read from an object; `None` if it does not verify.
+/// A partner's roster chain and the object it was read from. `chain` is `None` if verification failed.
 struct Loaded {
     from: ObjectRef,
     chain: Option<Arc<RosterChain>>,
@@ -44,13 +44,13 @@ struct Loaded {
 /// Why an origin is not verified.
 #[derive(Debug, Error)]
 pub(crate) enum OriginFault {
-    #[error("the roster does not name its hub for a partner with the consortium id {0}")]
+    #[error("the roster does not list the publishing hub as the importer for consortium {0}")]
     NoPartner(ConsortiumId),
-    #[error("its hub has published no roster of the partner that covers its origin")]
+    #[error("the importing hub has published no partner roster that covers the origin")]
     NoRoster,
-    #[error("its hub has published rosters that are not the partner's")]
+    #[error("the importing hub has published invalid partner rosters")]
     Rosters,
-    #[error("it does not name its origin's leaf as its only parent")]
+    #[error("the object's only parent must be its origin's leaf")]
     Parents,
     #[error(transparent)]
     Barred(Barred),
@@ -60,12 +60,12 @@ pub(crate) enum OriginFault {
     Store(#[from] StoreError),
 }
 
-/// Where an object comes from that a hub of this consortium has imported.
+/// The origin of an object that was imported from another consortium.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transferred {
     /// The roster's name for the partner; absent unless the origin is verified.
     pub partner: Option<String>,
-    /// Country of the partner's hub that stands behind it; absent unless that is verified and may be named.
+    /// Country of the partner hub that published the object; absent if unverified or anonymous.
     pub country: Option<String>,
     /// Country of the hub that imported it.
     pub through: String,
@@ -75,7 +75,7 @@ pub struct Transferred {
     pub passed_on: bool,
 }
 
-/// What follows the word "from".
+/// Formats the origin as a phrase to follow the word "from".
 impl fmt::Display for Transferred {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hub = self.country.as_deref().unwrap_or("a hub");
@@ -91,7 +91,7 @@ impl fmt::Display for Transferred {
 }
 
 impl Catalog {
-    /// Where a view comes from, verified just now; `None` unless it came by transfer. `publisher` is the hub that published it here.
+    /// Verifies and returns the origin of an imported view; `None` if it was not imported. `publisher` is the importing hub.
     pub fn transferred(
         &self,
         roster: &VerifiedRoster,
@@ -115,8 +115,7 @@ impl Catalog {
         }))
     }
 
-    /// The origin of a copy as lists name it, such as `FI in north`; `None` unless it came by transfer. It reads the store only for the
-    /// copies of a hub that a roster has named for a partner.
+    /// A short origin label such as `FI in north`; `None` unless imported. Reads the store only for objects of importing hubs.
     pub fn imported_from(&self, membership: &Snapshot, record: &ObjectRecord) -> Result<Option<String>, StoreError> {
         if !membership.importers.contains(&record.origin) {
             return Ok(None);
@@ -126,7 +125,7 @@ impl Catalog {
             return Ok(None);
         }
         let share = match self.logged_share(record)? {
-            // An own copy may have no PUBLISH.
+            // A local copy may have no PUBLISH leaf.
             None if is_own => self.open_if_readable(&record.object)?.map(|view| view.share().clone()),
             share => share,
         };
@@ -142,8 +141,7 @@ impl Catalog {
         }))
     }
 
-    /// The country of the partner's hub that stands behind a copy; `None` unless it came by transfer. It reads the store only for the
-    /// copies of a hub that a roster has named for a partner.
+    /// The origin country of an imported copy; `None` unless imported. Reads the store only for objects of importing hubs.
     pub(crate) fn origin_country(
         &self,
         membership: &Snapshot,
@@ -154,7 +152,7 @@ impl Catalog {
             return Ok(None);
         }
         let country = if record.origin == self.me {
-            // An own copy may have no PUBLISH, and was verified with its file.
+            // A local copy may have no PUBLISH leaf. Its origin was verified with the transfer file.
             let Some(import) = self.import(&record.object.uuid)? else { return Ok(None) };
             let chain = self.partner(roster, &import.partner).map_or(Ok(None), |it| self.partner_chain(&it))?;
             chain.zip(import.origin).and_then(|(chain, hub)| chain.effective().hub(&hub).map(|hub| hub.country))
@@ -194,7 +192,7 @@ impl Catalog {
         Ok(Some((partner, origin)))
     }
 
-    /// A partner's roster chain as this consortium's hub for it has published it; `None` if there is none that verifies.
+    /// A partner's roster chain, as published by the importing hub; `None` if there is no valid chain.
     pub fn partner_chain(&self, partner: &Partner) -> Result<Option<Arc<RosterChain>>, StoreError> {
         match self.chain_of(partner) {
             Err(OriginFault::Store(error)) => Err(error),
@@ -202,7 +200,6 @@ impl Catalog {
         }
     }
 
-    /// The share in the PUBLISH of a copy.
     fn logged_share(&self, record: &ObjectRecord) -> Result<Option<PublishShare>, StoreError> {
         let opening = self.store.logs.opening(&record.object.log, record.object.index)?;
         Ok(opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok()))
@@ -215,10 +212,10 @@ impl Catalog {
         cached.get_or_insert_with(read).1.of_consortium(consortium).cloned()
     }
 
-    /// The newest chain that the partner's hub here has published. It verifies itself, so a copy that is held for review will do.
+    /// The newest chain that the importing hub has published. It is self-verifying, so a copy held for review is acceptable.
     fn chain_of(&self, partner: &Partner) -> Result<Arc<RosterChain>, OriginFault> {
         let records = self.store.catalog.object_records(&partner_rosters::uuid(&partner.hub, &partner.consortium))?;
-        // The notice that a version is superseded has one unit.
+        // Skip notices of a superseded version, which have a single unit.
         let usable = records.iter().filter(|it| it.origin == partner.hub && it.data_key.is_some() && it.units > 1);
         let newest = usable.map(|record| record.object).max_by_key(|object| (object.version, object.index));
         let from = newest.ok_or(OriginFault::NoRoster)?;

@@ -18,8 +18,7 @@ pub use register::{Owner, source_organisation};
 pub use seniority::Seniority;
 pub use stix::{Replaced, content_hash, is_owned};
 
-/// The versions that establish who owns an object. Held and dropped versions do not count, or a stranger's copy could
-/// lock the owner out.
+/// The versions that establish ownership. Held and dropped ones are excluded, or a third party's copy could lock the owner out.
 pub fn versions_taken(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut versions = store.catalog.object_records(uuid)?;
     versions.retain(|record| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped));
@@ -33,23 +32,23 @@ pub fn own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRe
     Ok(versions)
 }
 
-/// Whether this hub took a data subject's value out of a received copy, so that no envelope has it.
+/// Whether this hub erased a data subject's value from a received copy, which then no longer matches any envelope.
 pub(crate) fn is_redacted_here(record: &ObjectRecord) -> bool {
     record.standing == ObjectStatus::Admitted && record.header.is_none()
 }
 
-/// The decision table of an own copy, stored at its RELEASE leaf. `None` if that record is lost or erased.
+/// The decision table of a local copy, stored at its RELEASE leaf. `None` if that record is lost or erased.
 pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
     let audit = catalog.store.logs.audit_part(&record.object.log, record.object.index)?;
     Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))
 }
 
-/// Whether an own copy was stored without going to any other hub.
+/// Whether a local copy was stored without being released to any other hub.
 pub fn was_kept_at_home(catalog: &Catalog, record: &ObjectRecord) -> Result<bool, StoreError> {
     Ok(release_table(catalog, record)?.is_some_and(|table| table.groups_of_recipients().is_empty()))
 }
 
-/// Whether an operator named hubs or groups for the newest own version.
+/// Whether an operator named hubs or groups for the newest local version.
 pub fn was_addressed(catalog: &Catalog, uuid: &ObjectUuid) -> Result<bool, StoreError> {
     let Some(newest) = own_versions(catalog, uuid)?.pop() else { return Ok(false) };
     let table = release_table(catalog, &newest)?;

@@ -1,4 +1,4 @@
-//! The object by which an importer gives its consortium a partner's roster chain (`protocol-spec/18-transfers.md`).
+//! The object format in which an importing hub distributes a partner's roster chain (`protocol-spec/18-transfers.md`).
 
 use cresset_interop::{Category, Format, Loss, ParseError, Parsed, RebuildError, fields};
 use cresset_protocol::domain::NATIVE;
@@ -12,18 +12,17 @@ use cresset_protocol::object::view::VerifiedView;
 use data_encoding::BASE64;
 use serde_json::{Map, Value};
 
-/// Its media type.
 pub(crate) const MEDIA_TYPE: &str = "application/vnd.cresset.partner-rosters+json";
 const CONSORTIUM: &str = "consortium";
 const ROSTERS: &str = "rosters";
-/// One number stays free for the notice to hubs that do not get the later version.
+/// Leaves one version number free for the supersession notice to hubs that do not receive the later version.
 const VERSION_STEP: u64 = 2;
 
-/// The format of such objects. Only hubs make them.
+/// The format of partner roster objects, which only hubs create.
 pub(crate) struct PartnerRosters;
 
 impl Schema for PartnerRosters {
-    /// Rosters are signed as a whole and tell of no incident, so no obligation takes anything from them.
+    /// Rosters are signed as a whole and contain no incident data, so obligations never remove their fields.
     fn roles(&self, _: &Unit, _: &Attribute) -> FieldRoles {
         FieldRoles::STRUCTURE | FieldRoles::PUBLIC
     }
@@ -47,7 +46,10 @@ impl Format for PartnerRosters {
     }
 
     fn parse_all(&self, _: &[u8]) -> Result<Vec<Parsed>, ParseError> {
-        Err(ParseError::NotThisFormat { format: "publishable", reason: "a partner's rosters come with its files" })
+        Err(ParseError::NotThisFormat {
+            format: "publishable",
+            reason: "partner rosters can only be imported from transfer files",
+        })
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
@@ -61,7 +63,6 @@ impl Format for PartnerRosters {
     }
 }
 
-/// The UUID under which an importer publishes a partner's chain.
 pub(crate) fn uuid(importer: &HubId, partner: &ConsortiumId) -> ObjectUuid {
     let name = format!("cresset:partner-rosters/{importer}/{partner}");
     ObjectUuid(uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
@@ -97,7 +98,7 @@ pub(crate) fn object(importer: &HubId, chain: &RosterChain) -> CtiObject {
     }
 }
 
-/// The rosters in a view. Nothing about them is verified.
+/// Decodes the rosters in a view without verifying them.
 pub(super) fn file(view: &VerifiedView) -> Option<RosterFile> {
     RosterFile::from_bytes(&BASE64.decode(text(view, ROSTERS)?.as_bytes()).ok()?).ok()
 }

@@ -1,4 +1,4 @@
-//! The candidates of many terms in one read, for callers that want only the rare ones.
+//! Batched index lookups for rare terms.
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -6,8 +6,8 @@ use cresset_provenance::StoreError;
 use super::{Catalog, Term};
 
 impl Catalog {
-    /// For each term, the objects of which some version may have it. `None` if there are more than about `limit`, or if the index cannot
-    /// tell: then [`Catalog::scan`] for it.
+    /// For each term, the objects that may contain it in any version. `None` if there are more than about `limit` or the index is
+    /// incomplete; use [`Catalog::scan`] in that case.
     pub(crate) fn few_candidates(
         &self,
         terms: &[Term],

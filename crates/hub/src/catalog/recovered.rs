@@ -1,4 +1,4 @@
-//! Who was given an own version that came back from another hub after a restore.
+//! Finds the recipients of a local version that was recovered from another hub after a restore.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ const ENTRIES_PER_READ: u64 = 1_024;
 /// A RELEASE is followed by at most one view and one grant for each hub.
 const RELEASE_LEAVES_MAX: u64 = 2 * HUBS_MAX as u64;
 
-/// The record of a recovered view as if it stood at its RELEASE, if the opening of that has been recovered too.
+/// The record of a recovered view, relocated to its RELEASE leaf, if that leaf's opening has also been recovered.
 pub(super) fn at_release(store: &Store, record: &ObjectRecord) -> Result<Option<ObjectRecord>, StoreError> {
     let ObjectRef { uuid, version, log, index: view } = record.object;
     for index in (view.0.saturating_sub(RELEASE_LEAVES_MAX)..view.0).rev().map(LeafIndex) {
@@ -39,7 +39,7 @@ pub(super) fn audience(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId
         return Ok(BTreeSet::new());
     };
     let members = lineage::members(store, log, audience)?;
-    // Only grants that came back as envelopes are indexed. One from the backup is in the log, at most a day before the view.
+    // Only key grants recovered as envelopes are indexed. A grant from the backup is in the log, at most a day before the view.
     let mut end = view.index.0;
     while members.is_empty() && end > 0 {
         let start = end.saturating_sub(ENTRIES_PER_READ);

@@ -17,7 +17,6 @@ use super::summary::Verified;
 use super::{Catalog, Summary};
 use crate::error::ServiceError;
 
-/// Map keys of a stored view.
 const SHARE: u8 = 0;
 const PAYLOAD: u8 = 1;
 /// The share and three CBOR heads, which precede the payload.
@@ -27,7 +26,6 @@ pub(super) const SMALL_BYTES_MAX: u64 = 16 << 10;
 /// Verifying a shorter view costs less than fetching its summary.
 const RECORDED_BYTES_MIN: u64 = 4 << 10;
 
-/// Writes the part that precedes the payload.
 pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write) -> io::Result<()> {
     let mut front = Vec::with_capacity(share.len() + 32);
     let mut encoder = Encoder::new(&mut front);
@@ -68,7 +66,6 @@ pub fn read(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredView
     read_recorded(catalog, stored, || None)
 }
 
-/// Reads a decrypted view whose summary says [`Verified::Small`].
 pub(super) fn read_small(stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
     let (share, start, length) = parse_front(stored).ok_or(StoredViewError::Shape)?;
     let payload = stored.get(start..).unwrap_or_default().take(length);
@@ -85,13 +82,12 @@ fn read_recorded(
     Ok(catalog.proven.read_recorded(payload, &PublishShare::from_bytes(share)?, recorded)?)
 }
 
-/// What was recorded when the view was verified and stored. If that cannot be read, the view is verified again.
+/// The verification result stored with the view. If it is unreadable, the view is verified again.
 pub(super) fn recorded(catalog: &Catalog, object: &ObjectRef) -> Option<Verified> {
     let details = catalog.store.catalog.details_of(object).ok()??;
     Summary::verified(details.summary()?)
 }
 
-/// Splits a stored view into its share and a reader for its payload.
 pub(crate) fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
     let mut front = Vec::new();
     stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
@@ -116,7 +112,7 @@ fn parse_front(front: &[u8]) -> Option<(&[u8], usize, u64)> {
 #[derive(Debug, Error)]
 pub enum StoredViewError {
     /// The bytes are not a share followed by a payload.
-    #[error("a stored object is not share and payload")]
+    #[error("malformed stored object: expected a share and a payload")]
     Shape,
     /// The share is not a PUBLISH share.
     #[error(transparent)]

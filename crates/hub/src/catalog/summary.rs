@@ -12,14 +12,12 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 use minicbor::{Decode, Decoder, Encode};
 
-/// Raise this whenever the same object gets another summary, for example because detectors find more, or views are verified more
-/// strictly. Stored summaries of another version are ignored, and computed from the object.
+/// Increment this whenever the summary of an unchanged object would differ, for example with new detectors or stricter
+/// verification. Stored summaries of other versions are ignored and recomputed.
 const SUMMARY_VERSION: u8 = 1;
-/// Longest title and creator's name.
 const TITLE_CHARS_MAX: usize = 120;
-/// Tags in a summary.
 const TAGS_MAX: usize = 256;
-/// Longer tags and sources are left to the object.
+/// Longer tags and sources are omitted from the summary.
 const NAME_BYTES_MAX: usize = 1_024;
 
 /// Follows the summary of a [`Verified::Small`] view.
@@ -30,7 +28,7 @@ const VERIFIED_SMALL: [u8; 1] = [1];
 pub(super) enum Verified {
     /// Summary and view share a data key that encrypts no other view, so decrypting the view proves that it is the verified one.
     Small,
-    /// A larger view is read in several passes, which its digest ties together.
+    /// A larger view is read in several passes; the digest ensures that each pass sees the verified bytes.
     Digest(ViewDigest),
 }
 
@@ -51,7 +49,7 @@ impl Classification {
         Self::visiting(units, schema, |_, _| {})
     }
 
-    /// The same, showing each unit with the index of its class.
+    /// Like [`Self::of`], and calls `visit` with each unit and the index of its class.
     fn visiting(units: &Units, schema: &dyn Schema, mut visit: impl FnMut(&Unit, usize)) -> Option<Self> {
         let position = units.iter().position(|unit| unit.kind == UnitKind::Container)?;
         let outer = units.get(position)?.marking.clone();
@@ -60,7 +58,7 @@ impl Classification {
         let mut classes = Vec::new();
         let mut by_unit = Vec::with_capacity(units.len());
         for unit in units.iter() {
-            // Nothing is weaker than its container, whatever the parser said.
+            // A unit's marking is at least as strict as its container's, regardless of the parser's output.
             let class = MarkingClass::of_unit_in(schema, &unit, &unit.marking.merge(&outer), &victims);
             let number = *numbers.entry(class).or_insert_with_key(|class| {
                 classes.push(class.clone());
@@ -73,8 +71,8 @@ impl Classification {
     }
 }
 
-/// One version of an object, without its content. Title, tags and source are as the object has them: if policy attaches obligations
-/// to their class, only the redacted object says what may be shown.
+/// The metadata of one object version. Title, tags and source are unredacted: if policy attaches obligations to their class, read
+/// them from the redacted object instead.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Summary {
@@ -90,7 +88,7 @@ pub struct Summary {
     /// Name of that organisation; empty if the object does not say.
     #[n(2)]
     pub source_name: String,
-    /// What its tags say that it is.
+    /// The kind of object, according to its tags.
     #[n(3)]
     pub kind: ObjectKind,
     /// As [`Classification::classes`].
@@ -162,7 +160,7 @@ impl Summary {
         })
     }
 
-    /// Without the title, which the store keeps beside it.
+    /// Encodes the summary without the title, which is stored separately.
     pub(super) fn to_bytes(&self, verified: Option<&Verified>) -> Vec<u8> {
         let trailer: &[u8] = match verified {
             Some(Verified::Small) => &VERIFIED_SMALL,
@@ -172,7 +170,7 @@ impl Summary {
         [&[SUMMARY_VERSION], codec::encode(self).as_slice(), trailer].concat()
     }
 
-    /// What [`Self::to_bytes`] was given.
+    /// Decodes the `verified` argument of [`Self::to_bytes`].
     pub(super) fn verified(bytes: &[u8]) -> Option<Verified> {
         let mut decoder = Decoder::new(bytes.strip_prefix(&[SUMMARY_VERSION])?);
         decoder.skip().ok()?;
@@ -180,7 +178,7 @@ impl Summary {
         if trailer == VERIFIED_SMALL { Some(Verified::Small) } else { trailer.try_into().ok().map(Verified::Digest) }
     }
 
-    /// `None` if another version wrote it.
+    /// `None` if the bytes have a different summary version.
     pub(super) fn from_bytes(title: String, bytes: &[u8]) -> Option<Self> {
         let summary: Self = minicbor::decode(bytes.strip_prefix(&[SUMMARY_VERSION])?).ok()?;
         Some(Self { title, ..summary })

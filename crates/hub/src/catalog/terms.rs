@@ -1,4 +1,4 @@
-//! What the index finds an object by.
+//! Search terms and their index hashes.
 
 use cresset_interop::observable::{IndexKey, Sought, readings};
 use cresset_interop::stix::graph::{Link, Variant};
@@ -8,10 +8,10 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::catalog::{Term as Hashed, TermHasher};
 
-/// Bytes of a UUID by which an element can be found, too.
+/// Length of the UUID prefix under which an element is also indexed.
 pub const ELEMENT_PREFIX_BYTES: usize = 6;
 
-// Kinds of term. They are stored; lower numbers are those of `IndexKind`.
+// Term kinds. These values are stored; `IndexKind` uses the lower numbers.
 pub(super) const TAG: u8 = 32;
 pub(super) const TYPE: u8 = 33;
 const ELEMENT: u8 = 34;
@@ -25,12 +25,12 @@ pub(super) const MANY_WORDS: u8 = 41;
 const TOPIC: u8 = 42;
 const SECTOR: u8 = 43;
 
-/// Something that an object has. Letter case never matters.
+/// A search term. Matching is case-insensitive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Term {
-    /// A value, or an indicator mentioned in a text, that [`Sought::accepts`]: networks and names below a domain included.
+    /// A value, or an indicator mentioned in text, that matches [`Sought::accepts`]. This includes networks and subdomains.
     Value(Sought),
-    /// The same, spelled like this text in any of its [`readings`].
+    /// A value or mentioned indicator that equals one of the [`readings`] of this text.
     Exact(String),
     /// A tag on the object or on anything in it.
     Tag(String),
@@ -38,44 +38,42 @@ pub enum Term {
     Type(String),
     /// The UUID of the object or of a unit.
     Element(ObjectUuid),
-    /// The start of such a UUID.
+    /// A prefix of the UUID of the object or of a unit.
     ElementPrefix([u8; ELEMENT_PREFIX_BYTES]),
     /// The TLP of any unit.
     Tlp(Tlp),
-    /// A word, the beginning of one, or several in a row, in a title, tag, name or description.
+    /// A word, word prefix or phrase in a title, tag, name or description.
     Words(Phrase),
-    /// An actor, malware, campaign, technique, vulnerability or product that it names.
+    /// An actor, malware, campaign, technique, vulnerability or product that the object mentions.
     Topic(Topic),
-    /// A sector that it names, as one of [`SECTORS`](cresset_interop::alert::SECTORS).
+    /// A sector that the object mentions, one of [`SECTORS`](cresset_interop::alert::SECTORS).
     Sector(String),
 }
 
 impl Term {
-    /// Whether objects that earlier releases stored lack it in the index, until they are indexed again.
+    /// Whether the term needs the word index, which must be backfilled for objects stored by earlier releases.
     pub(super) const fn needs_words(&self) -> bool {
         matches!(self, Self::Words(_) | Self::Topic(_) | Self::Sector(_))
     }
 }
 
-/// Hashes terms for one store.
 #[derive(Clone, Copy)]
 pub(super) struct Hasher<'a>(pub(super) TermHasher<'a>);
 
 impl Hasher<'_> {
-    /// An object with one of these terms has a hash out of each group in the index. There is no group if the index cannot tell.
+    /// Groups of hashes such that a matching object has at least one hash from each. Empty if the index cannot narrow the search.
     pub(super) fn groups(self, alternatives: &[Term]) -> Vec<Vec<Hashed>> {
         let each = Vec::from_iter(alternatives.iter().map(|term| self.lookups(term)));
         if each.iter().any(Vec::is_empty) {
             return Vec::new();
         }
-        // A phrase has a group for each word. Whatever may stand in for the phrase has to be in all of them.
+        // A phrase has one group per word, so each alternative to the phrase must be added to every group.
         let group = |number: usize| -> Vec<Hashed> {
             each.iter().filter_map(|groups| groups.get(number).or(groups.last())).flatten().copied().collect()
         };
         (0..each.iter().map(Vec::len).max().unwrap_or(1)).map(group).collect()
     }
 
-    /// [`Self::groups`] for one term.
     fn lookups(self, term: &Term) -> Vec<Vec<Hashed>> {
         vec![match term {
             Term::Words(phrase) => return self.phrase(phrase),
@@ -121,7 +119,6 @@ impl Hasher<'_> {
         }
     }
 
-    /// Matches every link to an id.
     pub(super) fn any_link(self, id: &ObjectUuid) -> Hashed {
         self.0.nested(LINK, &[(id.0.as_slice(), 5)])
     }
@@ -145,7 +142,7 @@ impl Hasher<'_> {
         self.name(TLP, &tlp.to_string())
     }
 
-    /// Of a whole UUID or of its prefix.
+    /// Hashes a whole UUID or a UUID prefix.
     pub(super) fn element(self, uuid: &[u8]) -> Hashed {
         match uuid.get(..ELEMENT_PREFIX_BYTES).filter(|prefix| *prefix != uuid) {
             Some(prefix) => self.0.nested(ELEMENT, &[(prefix, 3), (uuid, 4)]),

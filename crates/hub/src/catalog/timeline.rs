@@ -1,4 +1,4 @@
-//! Scans in the order of storing.
+//! Scans ordered by storage time.
 
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -6,23 +6,23 @@ use cresset_provenance::catalog::{Direction, Position, TimeScan};
 
 use super::{Catalog, Query};
 
-/// Which objects are wanted in the order of storing. The default is all of them, newest first.
+/// A query ordered by storage time. The default selects all objects, newest first.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
-    /// Their terms, origins and times.
+    /// Filter by terms, origins and times.
     pub query: Query,
-    /// Media types of which they have one; empty for any.
+    /// Filter by media type; empty for any.
     pub formats: Vec<String>,
-    /// Labels of which one is the strictest that is shown of them; empty for any.
+    /// Filter by the strictest visible TLP label; empty for any.
     pub tlps: Vec<Tlp>,
-    /// Their order.
+    /// Sort order.
     pub direction: Direction,
-    /// The last object of the page before.
+    /// The last object of the previous page.
     pub after: Option<Position>,
 }
 
 impl Catalog {
-    /// The objects that a timeline may select. Its terms, formats and labels have to be confirmed.
+    /// The candidates for a timeline. The caller must confirm terms, formats and labels.
     pub(crate) fn scan_by_time(&self, timeline: &Timeline) -> Result<TimeScan<'_>, StoreError> {
         let Timeline { query, formats, tlps, direction, after } = timeline;
         let hasher = self.hasher()?;

@@ -1,4 +1,4 @@
-//! Counts what this hub stores but cannot decrypt, and says what to do about it.
+//! Detects and reports stored data that this hub cannot decrypt.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::parallel::lower_priority;
 
-/// What the operator can do.
+/// Advice to the operator about unreadable data.
 pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset restore` a backup from before the loss; without \
                                  one, `cresset log fsck --repair` gets back what other hubs keep (docs/guides/recovery.md)";
 /// How often the files of `erase/` are listed.
@@ -54,9 +54,9 @@ async fn check(store: &Arc<Store>) -> Result<Unreadable, StoreError> {
     let running = Arc::new(());
     let store = store.clone();
     let task = Arc::downgrade(&running);
-    // A start waits for the keys, whose check also reserves their slots. The payloads must not slow searches down.
+    // Start-up waits for the key check, which also reserves the keys' slots. The payload check must not slow down searches.
     let check = move || store.find_unreadable_in_passes(|| task.strong_count() > 0, lower_priority);
-    // A thread of its own, because the priority cannot be raised again.
+    // Use a dedicated thread, because a lowered priority cannot be raised again.
     let in_thread = move || std::thread::Builder::new().name("key-check".into()).spawn(check).ok()?.join().ok();
     let checked = tokio::task::spawn_blocking(in_thread).await.ok().flatten();
     checked.unwrap_or(Err(StoreError::Inconsistent { what: "data key check" }))
@@ -70,7 +70,7 @@ fn report(checked: Result<Unreadable, StoreError>) {
     }
 }
 
-/// Without temporary files, which have an extension.
+/// Lists the key files, skipping temporary files, which have an extension.
 fn list(keys: &std::path::Path) -> Vec<PathBuf> {
     let files = std::fs::read_dir(keys).into_iter().flatten().flatten().map(|entry| entry.path());
     files.filter(|path| path.extension().is_none()).collect()

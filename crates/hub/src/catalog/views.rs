@@ -1,4 +1,4 @@
-//! The leaves through which an own version went out, and who got each.
+//! The log leaves through which a local version was released, and their recipients.
 
 use std::collections::BTreeSet;
 use std::ops::Not;
@@ -16,7 +16,7 @@ use minicbor::{Decode, Encode};
 use super::ownership::release_table;
 use super::{Catalog, recovered};
 
-/// A leaf that WITHDRAW and ERASE name.
+/// A released view, identified by the leaf that WITHDRAW and ERASE entries refer to.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct View {
@@ -24,13 +24,13 @@ pub(crate) struct View {
     pub(crate) leaf: LeafRef,
     #[n(1)]
     pub(crate) version: ObjectVersion,
-    /// Behind a PRIVATE leaf.
+    /// Whether it was delivered directly, under a PRIVATE leaf.
     #[n(2)]
     pub(crate) is_direct: bool,
     /// Its recipients, as far as they are known.
     #[n(3)]
     pub(crate) hubs: BTreeSet<HubId>,
-    /// `None` for the RELEASE leaf of a version that went to nobody.
+    /// `None` for the RELEASE leaf of a version without recipients.
     #[n(4)]
     pub(crate) envelope: Option<HeaderDigest>,
     /// The record of its release is lost, so the version may have had further views and recipients.
@@ -38,7 +38,7 @@ pub(crate) struct View {
     pub(crate) is_release_lost: bool,
 }
 
-/// The units of an own copy as its decision table numbers them. The container comes first, which in an imported view it need not.
+/// Orders a local copy's units as in its decision table, with the container first. An imported view may have it elsewhere.
 pub(crate) fn in_planned_order(units: &Units) -> Units {
     let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
     if container == 0 {
@@ -49,7 +49,6 @@ pub(crate) fn in_planned_order(units: &Units) -> Units {
 }
 
 impl Catalog {
-    /// The views of these own copies, each once.
     pub(crate) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<View>, StoreError> {
         let mut views = Vec::new();
         let mut seen = BTreeSet::new();
@@ -61,7 +60,7 @@ impl Catalog {
         Ok(views)
     }
 
-    /// The views of an own copy, which is stored at its RELEASE leaf. A copy that came back from another hub is stored at its view.
+    /// The views of a local copy. A copy is stored at its RELEASE leaf or, if recovered from another hub, at its view's leaf.
     pub(crate) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<View>, StoreError> {
         let log = record.object.log;
         let at = record.object.index;
@@ -79,7 +78,7 @@ impl Catalog {
             let hubs = recovered::audience(&self.store, &record.object)?.into_iter().filter(|hub| *hub != self.me);
             return Ok(vec![view(at, &self.store.logs.entry(&log, at)?.leaf, hubs.collect())]);
         }
-        // The views follow in the order of their recipients, each perhaps after the grant of its key.
+        // The views follow the RELEASE leaf, sorted by recipients. A key grant may precede each.
         let table = release_table(self, record)?;
         let mut recipients: Vec<_> =
             table.iter().flat_map(|table| table.groups_of_recipients().into_values()).collect();

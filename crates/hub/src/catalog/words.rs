@@ -1,6 +1,6 @@
 //! The index terms for words, topics and sectors.
 //!
-//! A word has one term, whose bytes are hashes of ever longer beginnings of it. The words that begin alike so lie in one range.
+//! A word's term concatenates hashes of increasingly long prefixes, so words with a common prefix form one key range.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -16,22 +16,22 @@ use smol_str::SmolStr;
 
 use super::terms::{Hasher, MANY_WORDS, WORD};
 
-/// Characters of the shortest prefix that the index can look for.
+/// Minimum prefix length for an index lookup.
 pub const PREFIX_CHARS_MIN: usize = 3;
-/// Characters of a prefix that the index tells apart. Only the object says whether the rest is right.
+/// Maximum indexed prefix length. Longer prefixes must be confirmed against the object.
 pub const PREFIX_CHARS_INDEXED: usize = 6;
 
-/// The characters of each beginning, and the bytes of the term that its hash fills. The whole word fills the rest. They are stored.
+/// Pairs of prefix length in characters and hash length in bytes. The whole word's hash follows. Part of the storage format.
 const LEVELS: [(usize, usize); 4] = [(PREFIX_CHARS_MIN, 2), (4, 1), (5, 1), (PREFIX_CHARS_INDEXED, 1)];
 const WHOLE_WORD_BYTES: usize = 2;
-/// Distinct words of one object. One with more is a candidate for every word: keeping only the first ones would let hidden units
-/// decide which of the visible words are found.
+/// Maximum distinct words indexed per object. An object with more is a candidate for every word, because truncating the list would
+/// let hidden units affect which visible words are found.
 const WORDS_MAX: usize = 1 << 17;
-/// Words of a phrase that are looked up: the longest, which tend to be the rarest.
+/// Maximum words looked up per phrase. The longest are chosen, as they tend to be the rarest.
 const PHRASE_LOOKUPS_MAX: usize = 4;
 
 impl Hasher<'_> {
-    /// An object with the phrase has a hash out of each group.
+    /// Groups of hashes such that an object containing the phrase has at least one hash from each.
     pub(super) fn phrase(self, phrase: &Phrase) -> Vec<Vec<Hashed>> {
         let mut words = phrase.words();
         let prefix = phrase.is_prefix().then(|| words.next_back()).flatten();
@@ -47,7 +47,6 @@ impl Hasher<'_> {
         self.0.nested(WORD, &[first, second, third, fourth, (word.as_bytes(), WHOLE_WORD_BYTES)])
     }
 
-    /// `None` if it is too short.
     fn prefix(self, prefix: &str) -> Option<Hashed> {
         let chars = prefix.chars().count();
         let levels = levels(prefix);

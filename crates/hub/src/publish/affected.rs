@@ -1,4 +1,4 @@
-//! What a publish does to stored objects: which are published again, and which lose copies at other hubs.
+//! The effects of a publish on stored objects: which are republished, and which are withdrawn from other hubs.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
 use crate::membership::Snapshot;
 
-/// What a planned version does to the earlier ones of its object, and to what is derived from those.
+/// Describes how a planned version affects earlier versions of its object, and objects derived from them.
 pub(super) fn describe(service: &Publisher, planned: &Planned, effect: Effect) -> Result<AffectedObject, StoreError> {
     let object = &planned.parsed.object;
     let mut earlier = own_versions(&service.catalog, &object.uuid)?;
@@ -34,7 +34,7 @@ pub(super) fn describe(service: &Publisher, planned: &Planned, effect: Effect) -
     })
 }
 
-/// The live derived objects that follow an input whose earlier versions are withdrawn, or that is stricter than they are.
+/// The live derived objects to withdraw because an input's earlier versions are withdrawn, or the input is now stricter.
 fn withdrawn_with(
     service: &Publisher,
     input: &Planned,

@@ -22,7 +22,6 @@ pub struct ApprovedPlan {
     pub approvers: BTreeSet<Approver>,
 }
 
-/// Saves fresh plans as a plan file.
 pub(crate) fn write_down(
     service: &Publisher,
     plans: &[Planned],
@@ -56,7 +55,7 @@ pub fn plan_again(
     replan(service, native, approved, false)
 }
 
-/// The same at the end of a hold window. A STIX document that nobody had to approve follows the objects that were stored meanwhile.
+/// Like [`plan_again`], at the end of a hold window. A STIX document without approvals may inherit changed markings.
 pub(super) fn plan_held(
     service: &Publisher,
     native: &[u8],

@@ -1,4 +1,4 @@
-//! Plans that were written down, and the approvals that this hub stores for them.
+//! Saved plans and their stored approvals.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,6 @@ use crate::publish::{ApprovedPlan, Publisher};
 /// How long a plan can be approved and executed, in seconds.
 pub const PLAN_SECONDS_MAX: u64 = 7 * 86_400;
 
-/// One encoded approval.
 const APPROVAL_BYTES_MAX: usize = 1 << 10;
 
 /// A stored approval of a plan.
@@ -25,7 +24,7 @@ pub struct PlanApproval {
     /// Who approved, and when.
     #[n(0)]
     pub by: Approver,
-    /// Why.
+    /// The approver's reason.
     #[n(1)]
     pub reason: String,
     /// When the plan expires.
@@ -74,11 +73,11 @@ impl Publisher {
 
     /// The stored approvals of a plan.
     pub fn approvals(&self, plan: &PlanDigest) -> Result<Vec<PlanApproval>, ServiceError> {
-        // A Unix user may have approved it before the configuration ruled that out.
+        // Ignore approvals by Unix users if the configuration no longer allows them.
         let counts = |approval: &PlanApproval| {
             approval.by.user & CONSOLE_USER_BIT != 0 || self.policy.second_person.counts(SignInMethod::UnixUser)
         };
-        // A damaged row approves nothing.
+        // Damaged rows are ignored.
         Ok(self.store.policies.approvals(plan)?.iter().filter_map(|row| read_approval(row)).filter(counts).collect())
     }
 }

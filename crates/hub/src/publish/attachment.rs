@@ -1,4 +1,4 @@
-//! Publishes the manifests of attachments. Intake refuses them, so this is the only way: its caller has the content and has made the root.
+//! Publishes attachment manifests. Normal intake rejects them, so that only a caller that has hashed the content can publish one.
 //!
 //! Every call blocks.
 
@@ -34,8 +34,8 @@ impl Publisher {
         Manifests(self.catalog.clone())
     }
 
-    /// Plans a manifest, with the plan as a file if `plan_out` asks for it. Unless it is a dry run, it fails where a release would, or
-    /// would be useless; with `plan_out`, a second person may still be missing.
+    /// Plans a manifest, and includes the plan file if `plan_out` is set. Except in a dry run, fails if the release would fail or
+    /// no hub could fetch the content. With `plan_out`, a missing second approval is not an error.
     pub fn plan_manifest(
         &self,
         user: Option<u32>,
@@ -53,8 +53,8 @@ impl Publisher {
         Ok(PublishAnswer { objects: vec![object], plan, hold: None })
     }
 
-    /// Releases a manifest or puts it on hold, as `query` or else an approved plan says. `prepare` runs once the release is expected to
-    /// succeed. Repeating the call changes nothing.
+    /// Releases a manifest or puts it on hold, according to `plan` or else `query`. Calls `prepare` once all checks pass.
+    /// Idempotent.
     pub fn release_manifest(
         &self,
         user: Option<u32>,
@@ -84,7 +84,7 @@ impl Publisher {
         Ok(answer)
     }
 
-    /// The hubs to which a RELEASE of an own manifest gave the key. Where that record is lost, there are none.
+    /// The hubs that received the key of a local manifest. Releases whose record is lost are ignored.
     pub fn key_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
         let mut holders = BTreeSet::new();
         for record in own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE) {
@@ -93,7 +93,7 @@ impl Publisher {
         Ok(holders)
     }
 
-    /// An own copy is stored at its RELEASE; one that came back from another hub after a restore is stored at a view behind it.
+    /// Finds a copy's decision table. Searches backwards, as a recovered copy is stored at a view after its RELEASE leaf.
     fn release_of(&self, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
         let logs = &self.store.logs;
         let object = &record.object;
@@ -130,19 +130,19 @@ impl Publisher {
         self.log.may_log_release().map_err(PublishError::Halted)?;
         if query.hold_s > Some(HOLD_SECONDS_MAX) {
             return Err(ServiceError::usage(format!(
-                "a publish is held for {} days at most",
+                "the hold time must not exceed {} days",
                 HOLD_SECONDS_MAX / 86_400
             )));
         }
-        // The review queue would be one more place for the key, and a reviewer could not see the content.
+        // Attachments cannot be reviewed: the queue would hold another copy of the key, and a reviewer could not see the content.
         if let Some(open) = planned.plan.unclear().first() {
             let error = ServiceError::usage(format!("the attachment would be held for review: {}", open.rule.words));
             return Err(error.hint(
-                "take addresses, names of people and words that restrict sharing out of its title, name and licence",
+                "remove addresses, personal names and wording that restricts sharing from its title, name and licence",
             ));
         }
         if planned.plan.releases_nothing() {
-            let reason = planned.obstacle.as_ref().map_or("policy releases it to none", |why| why.reason.as_str());
+            let reason = planned.obstacle.as_ref().map_or("policy permits no recipient", |why| why.reason.as_str());
             let hint = "name its recipients with `--to` or `--group`; `--dry-run` shows what each hub gets";
             return Err(ServiceError::usage(format!("no hub would get the attachment: {reason}")).hint(hint));
         }
@@ -159,8 +159,8 @@ impl Publisher {
     }
 }
 
-/// The key is in the container and has no role, so any obligation on the container withholds it. `strip-attribution` on any unit applies
-/// to all.
+/// The hubs that receive the content key. It is a container field without a role, so any obligation on the container withholds it,
+/// as does `strip-attribution` on any unit.
 fn given_key(table: &ReleaseAudit) -> Vec<HubId> {
     let mut hubs = Vec::new();
     for (classes, recipients) in table.groups_of_recipients() {

@@ -1,5 +1,5 @@
-//! Gives an object its destroy-by time from the publisher's options or from a retention class. The time becomes part of the marking, so
-//! every holder enforces it without knowing the class.
+//! Sets an object's destroy-by time from the publish options or a retention class. The time becomes part of the marking, so
+//! recipients enforce it without knowing the class.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub(super) fn parse_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, Se
     time.map(UnixSeconds).ok_or_else(|| ServiceError::usage("the destroy-by time has passed already"))
 }
 
-/// Marks all of an object with the earliest time that its order, its saved plan and its retention tags give.
+/// Marks all units with the earliest destroy-by time from the request, the saved plan and the retention tags.
 pub(super) fn apply(service: &Publisher, object: &mut CtiObject, order: &PublishOrder) -> Result<(), PublishError> {
     let by_class = match tagged_period(service, object)?.into_iter().chain(order.retain_s).min() {
         // A version has one marking, so publishing it to further hubs does not start the period again.
@@ -60,7 +60,6 @@ pub(super) fn apply(service: &Publisher, object: &mut CtiObject, order: &Publish
     Ok(())
 }
 
-/// The shortest period among the object's `cresset:retention` tags.
 fn tagged_period(service: &Publisher, object: &CtiObject) -> Result<Option<u64>, PublishError> {
     let classes = |role| -> Vec<String> {
         let tags = labels(service.catalog.formats.schema(&object.media_type), &object.units, role);

@@ -15,14 +15,14 @@ use crate::membership::Snapshot;
 use crate::order::PublishOrder;
 use crate::{parallel, publish, review};
 
-/// Attempts to plan a document while the membership changes.
+/// Maximum planning attempts if the membership keeps changing.
 const ATTEMPTS: usize = 3;
 
-/// What a document is published under.
+/// Specifies how a document is published.
 pub enum Terms {
-    /// To whom it is addressed.
+    /// Make a new plan with these recipients and options.
     Order(PublishOrder),
-    /// A plan that was made before.
+    /// Execute a saved plan.
     Plan(Box<ApprovedPlan>),
 }
 
@@ -30,22 +30,21 @@ pub enum Terms {
 pub struct Request {
     /// The normalised document.
     pub native: Document,
-    /// To whom it goes.
+    /// Its recipients, or a saved plan.
     pub terms: Terms,
     /// The Unix user who publishes, if known.
     pub publisher: Option<u32>,
     /// Hold window in seconds; the configured one if absent.
     pub hold_s: Option<u64>,
-    /// Store what no other hub may get, instead of only saying why.
+    /// Whether to store an object locally even if no other hub may receive it.
     pub keep_at_home: bool,
 }
 
-/// Who sends a request.
 #[derive(Clone, Copy)]
 pub(super) enum Sender {
-    /// A person or their script. The response names the stored objects that change, and many withdrawals need a confirmation.
+    /// A person or script. The response lists the affected stored objects, and a large number of withdrawals needs confirmation.
     Operator { confirms: bool },
-    /// A gateway, a connector or the hub itself. Nobody is there to confirm, and the source's restriction is obeyed in full.
+    /// A gateway, a connector or the hub itself. These cannot confirm, so all resulting withdrawals are applied.
     Service,
 }
 
@@ -136,8 +135,7 @@ pub(super) fn carry_out(
         if answer.is_ok() || is_same || matches!(request.terms, Terms::Plan(_)) {
             return answer;
         }
-        // The membership changed between plan and execution, and nothing was released. Plan again, including the hold
-        // window, since the new plan may release more.
+        // The membership changed before anything was released. Redo the plan and the hold window, as the new plan may release more.
         draft = Draft::of(service, request)?;
     }
     hold_or_release(service, request, draft)
@@ -151,7 +149,7 @@ fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Resu
         None => service.checks.window_s(plans.iter().map(|planned| &planned.quality)),
     };
     if window_s > HOLD_SECONDS_MAX {
-        return Err(ServiceError::usage(format!("a publish is held for {} days at most", HOLD_SECONDS_MAX / 86_400)));
+        return Err(ServiceError::usage(format!("the hold time must not exceed {} days", HOLD_SECONDS_MAX / 86_400)));
     }
     if window_s == 0 || plans.iter().all(|planned| planned.plan.releases_nothing()) {
         return at_once(service, request, plans, &order);
@@ -194,7 +192,7 @@ fn at_once(
     )
     .map_err(publish::PublishError::from)?;
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        // An earlier version that is still on hold must find the stricter one in the store when its time comes.
+        // Store the stricter version if an earlier one is on hold, so that the earlier one is rejected when it becomes due.
         let holds = hold::list(service).map_err(ServiceError::internal)?;
         let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
         for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {

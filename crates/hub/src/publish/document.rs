@@ -1,4 +1,4 @@
-//! The document of a request. A large one is compressed while its objects are published, because only a second attempt reads it again.
+//! The document of a publish request. A large one is compressed during the publish, because only a retry reads it again.
 
 use std::sync::Arc;
 
@@ -18,15 +18,16 @@ enum Form {
 }
 
 impl Document {
-    /// Its bytes. Drop them soon: while they are held, compressing frees nothing.
+    /// Returns the bytes. Drop them promptly, because the document cannot be compressed while they are in use.
     pub fn bytes(&self) -> Arc<Vec<u8>> {
         match &*self.0.lock() {
             Form::Plain(bytes) => bytes.clone(),
-            Form::Compressed(bytes) => Arc::new(decompress_size_prepended(bytes).expect("it was compressed here")),
+            Form::Compressed(bytes) => {
+                Arc::new(decompress_size_prepended(bytes).expect("bytes produced by `compress` are valid"))
+            }
         }
     }
 
-    /// Frees most of the memory of a large document.
     pub(super) fn compress(&self) {
         let mut form = self.0.lock();
         if let Form::Plain(bytes) = &*form

@@ -1,7 +1,7 @@
 //! Releases objects when their embargo ends, for formats that [wait for it](cresset_interop::Format::waits_for_embargo).
 //!
-//! Such an object is stored at this hub alone, and that stored version is what goes out. So a newer version or a withdrawal stops it,
-//! and there is no second copy to erase.
+//! An embargoed object is stored only at this hub, and that stored version is released later. A newer version or a withdrawal
+//! therefore cancels the release, and there is no second copy to erase.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +22,8 @@ use crate::catalog::{Cursor, Query};
 use crate::log::is_kept;
 use crate::order::PublishOrder;
 
-/// Pause between two looks at the clock and the catalog.
 const PERIOD: Duration = Duration::from_secs(2);
-/// An object's time of storage is taken this long, at most, before it is in the catalog.
+/// Maximum delay between an object's storage timestamp and its appearance in the catalog.
 const STORING_SECONDS_MAX: u64 = 60;
 
 /// The local objects that wait for the end of their embargo. After a restart they are found again in the catalog.
@@ -36,7 +35,7 @@ pub struct Embargoes {
     head: Option<Cursor>,
 }
 
-/// For a plan that releases nothing: stores the object if it waits for its embargo, and says so.
+/// If a plan releases nothing and its object awaits an embargo, marks the object to be stored locally and updates the reason.
 pub(super) fn keep(service: &Publisher, planned: &mut Planned) {
     let object = &planned.parsed.object;
     let end = object.marking.not_before.filter(|end| *end > service.log.now());
@@ -73,7 +72,7 @@ impl Embargoes {
                 Ok(false) => continue,
                 Err(error) if error.is_passing() => continue,
                 Err(error) => {
-                    tracing::error!(object = %uuid.hyphenated(), %error, "not released at the end of its embargo")
+                    tracing::error!(object = %uuid.hyphenated(), %error, "cannot release an object at the end of its embargo")
                 }
             }
             self.ends.remove(uuid);
@@ -81,7 +80,7 @@ impl Embargoes {
         Ok(())
     }
 
-    /// Reads nothing while the change feed stands still.
+    /// Finds newly stored objects under embargo. Skips the scan if the change feed has not advanced.
     fn note_stored(&mut self, service: &Publisher, now: UnixSeconds) -> Result<(), StoreError> {
         let head = Some(service.catalog.head()?);
         if head == self.head {
@@ -121,7 +120,7 @@ fn awaited(service: &Publisher, record: &ObjectRecord) -> Result<Option<Waiting>
     Ok(table.map(|table| Waiting { end, table, overrides: Overrides::of_record(&logged.audit) }))
 }
 
-/// Releases the current version as it was addressed. Returns whether that is settled, or must be tried again.
+/// Releases the current version with its original addressing. Returns `false` if it must be retried.
 fn release(service: &Publisher, uuid: &ObjectUuid) -> Result<bool, PublishError> {
     let record = service.catalog.current(uuid)?.live().filter(|record| record.origin == service.me);
     let Some(waiting) = record.map_or(Ok(None), |record| awaited(service, &record))? else { return Ok(true) };
@@ -135,13 +134,13 @@ fn release(service: &Publisher, uuid: &ObjectUuid) -> Result<bool, PublishError>
         Some(Outcome::Published(published)) => Ok(is_kept(&published.answer)),
         Some(Outcome::Refused(_, error)) => Err(error),
         Some(Outcome::Unreleased(_)) | None => {
-            tracing::warn!(object = %uuid.hyphenated(), "its embargo has ended, but policy releases it to no hub");
+            tracing::warn!(object = %uuid.hyphenated(), "an object's embargo has ended, but policy permits no recipient");
             Ok(true)
         }
     }
 }
 
-/// The object that a local version was made of, as it was marked then. `None` unless the view is complete.
+/// Rebuilds the object of a local version, with its original markings. `None` unless the view is complete.
 pub(crate) fn stored_object(service: &Publisher, view: &VerifiedView, table: &ReleaseAudit) -> Option<CtiObject> {
     let share = view.share();
     let schema = service.catalog.formats.schema(&share.media_type);

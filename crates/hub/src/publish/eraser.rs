@@ -1,5 +1,4 @@
-//! What becomes of each unit when a value is erased or corrected. Texts keep their other words. An indicator or a tag that is about the
-//! subject goes, and so does an attachment.
+//! Edits units to erase or correct a value. Free text is redacted; matching indicators, tags and attachments are removed.
 
 use std::collections::BTreeMap;
 
@@ -12,38 +11,35 @@ use cresset_protocol::object::units::Units;
 
 use crate::suppression::Needle;
 
-/// Stands in a text where the value was.
+/// Placeholder for an erased value in text.
 const ERASED: &str = "[erased]";
-/// The same in a rule file, where brackets are syntax. It is valid in a name, a string and a regular expression.
+/// Placeholder for rule files, where brackets are syntax. It is valid in a name, a string and a regular expression.
 const ERASED_IN_RULES: &str = "erased_on_request";
 
-/// What becomes of a unit.
 pub(crate) enum Edit {
     Keep,
-    /// It goes, with everything inside its element.
+    /// Remove the unit and everything nested in it.
     Remove,
-    /// It gets these fields.
+    /// Replace the unit's fields with these.
     Replace(Vec<Attribute>),
 }
 
-/// What is done about the value.
 #[derive(Clone, Copy)]
 pub(crate) enum Method<'a> {
-    /// A placeholder stands in its place in texts.
+    /// Replace the value with a placeholder in text.
     Blank,
-    /// Every unit with it goes: for a document that is invalid with the placeholder.
+    /// Remove every unit that contains the value. Used if the placeholder would make the document invalid.
     Remove,
-    /// This stands in its place everywhere.
+    /// Replace the value with this text everywhere.
     Replace(&'a str),
 }
 
-/// Edits the units of one object.
 pub(crate) struct Eraser<'a> {
     schema: &'a dyn Schema,
     needle: &'a Needle,
     method: Method<'a>,
     replacement: &'a str,
-    /// For each element that values are derived from, such as a STIX indicator: whether all of them are the subject's.
+    /// For each element with derived values, such as a STIX indicator: whether all its values match the data subject.
     sources: BTreeMap<[u8; 16], bool>,
 }
 
@@ -87,7 +83,7 @@ impl<'a> Eraser<'a> {
             let changed = needle.replace(&content, self.replacement);
             let can_change =
                 !needle.is_in_path(field) && !roles.has(FieldRoles::ATTACHMENT) && !needle.is_in_content(&changed);
-            // The prose of a rule is what it looks for.
+            // In a detection rule, the text is the search pattern, so treat it as a value.
             let is_about_subject = roles.has(FieldRoles::VALUE | FieldRoles::PROSE.when(is_rule(unit)));
             let must_go = match self.method {
                 Method::Blank => is_about_subject,

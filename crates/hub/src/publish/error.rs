@@ -1,4 +1,4 @@
-//! Why something was not published.
+//! Publish errors.
 
 use cresset_crypto::RandomnessError;
 use cresset_crypto::envelope::EncryptError;
@@ -31,46 +31,46 @@ use crate::suppression::Cause;
 #[derive(Debug, Error)]
 #[error("{}", self.problem())]
 pub enum PublishError {
-    /// The file.
+    /// The file cannot be imported.
     Intake(IntakeError),
-    /// The document.
+    /// The document cannot be parsed.
     #[error(transparent)]
     Parse(ParseError),
-    /// It contains something that this network does not carry.
+    /// A detector found content that must not be shared on this network.
     #[error(transparent)]
     Detector(#[from] DetectorError),
     /// A retention class that cannot be applied.
     #[error("{0}")]
     Retention(String),
-    /// No plan.
+    /// Planning failed.
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// The decision table.
+    /// The decision table is invalid.
     #[error(transparent)]
     Release(#[from] ReleaseError),
-    /// The attribute tree.
+    /// The attribute tree cannot be built.
     #[error(transparent)]
     Object(#[from] ObjectError),
-    /// A view.
+    /// A view cannot be built.
     #[error(transparent)]
     View(#[from] ViewError),
-    /// Audience keys.
+    /// An audience key is unavailable.
     #[error(transparent)]
     Audience(#[from] AudienceError),
-    /// Encryption.
+    /// Encryption failed.
     #[error(transparent)]
     Encrypt(EncryptError),
-    /// No randomness.
+    /// The random number generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
-    /// The database.
+    /// A database operation failed.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A view exceeds the object size limit.
     TooLarge(u64),
     /// A TLP:RED view exceeds the size limit of a direct delivery.
     DirectTooLarge(usize),
-    /// This hub releases nothing at the moment.
+    /// Releases from this hub are halted.
     Halted(Halt),
     /// The roster or a recipient's status changed between plan and execution.
     RosterChanged,
@@ -80,10 +80,10 @@ pub enum PublishError {
     SecondPerson {
         /// What is missing.
         fault: ApprovalError,
-        /// The text of those rules.
+        /// The text of the rules that require approval.
         rules: Vec<String>,
     },
-    /// It lacks something that this hub's operator requires.
+    /// The object fails a quality requirement of this hub.
     Incomplete(String),
     /// The plan is too large for a plan file.
     #[error(transparent)]
@@ -92,15 +92,15 @@ pub enum PublishError {
     Changed(Changed),
     /// Too many publishes are on hold.
     HoldsFull,
-    /// The writer refused the previous object.
+    /// The log writer rejected the previous object.
     WriterStuck,
     /// The required policy is not in force.
     #[error(transparent)]
     Policy(#[from] PolicyError),
-    /// This hub is in no roster.
+    /// The roster does not list this hub.
     #[error("the roster does not list this hub")]
     NotListed,
-    /// Somebody else's object.
+    /// The object belongs to another owner.
     ForeignObject {
         /// Its UUID.
         uuid: String,
@@ -112,14 +112,14 @@ pub enum PublishError {
         /// Its UUID.
         uuid: String,
     },
-    /// The same version with another content.
+    /// This version was already published with different content.
     OtherContent {
         /// Its UUID.
         uuid: String,
         /// The version.
         version: ObjectVersion,
     },
-    /// Some recipients already have this version number as a notice.
+    /// This version number was already used for a supersession notice to some recipients.
     Superseded {
         /// Its UUID.
         uuid: String,
@@ -133,30 +133,30 @@ pub enum PublishError {
         /// The version.
         version: ObjectVersion,
     },
-    /// It has something that was erased or withdrawn.
+    /// The object contains erased or withdrawn content.
     Suppressed {
-        /// What.
+        /// The reason for the suppression.
         cause: Cause,
-        /// In which unit, if in one.
+        /// The affected unit, if any.
         place: String,
     },
-    /// An input refuses a derived object.
+    /// An input of a derived object is invalid.
     Input(InputError),
     /// A request has too many inputs.
     TooManyInputs {
-        /// Of each object.
+        /// Number of inputs per object.
         inputs: usize,
-        /// In the document.
+        /// Number of objects in the document.
         objects: usize,
     },
-    /// A version below the newest.
+    /// The version is older than the newest stored one.
     #[error("object `{uuid}` has version {newest} already, {offered} is older")]
     OldVersion {
         /// Its UUID.
         uuid: String,
         /// The newest version here.
         newest: ObjectVersion,
-        /// The one offered.
+        /// The submitted version.
         offered: ObjectVersion,
     },
 }
@@ -168,13 +168,12 @@ impl Diagnostic for PublishError {
             Self::Audience(error) => error.problem(),
             Self::Store(error) => error.problem(),
             Self::TooLarge(bytes) => Problem::hinted(
-                format!("a view of it has {bytes} bytes, an envelope takes {OBJECT_BYTES_MAX}"),
+                format!("a view of the object has {bytes} bytes, but the limit is {OBJECT_BYTES_MAX}"),
                 "publish it in parts",
             ),
             Self::DirectTooLarge(bytes) => Problem::hinted(
                 format!(
-                    "a view with TLP:RED makes an envelope of {bytes} bytes, a delivery takes \
-                 {DELIVERY_BYTES_MAX}"
+                    "a TLP:RED envelope has {bytes} bytes, but the limit for direct delivery is {DELIVERY_BYTES_MAX}"
                 ),
                 "publish it in parts",
             ),
@@ -204,20 +203,20 @@ impl Diagnostic for PublishError {
                 "`cresset publish waiting` lists them; --hold 0 publishes at once",
             ),
             Self::WriterStuck => Problem::hinted(
-                "the log takes nothing more at the moment",
-                "publish the document again; what is out already is not repeated",
+                "the log is not accepting entries at the moment",
+                "publish the document again; objects that were already released are skipped",
             ),
             Self::Policy(error) => error.problem(),
             Self::ForeignObject { uuid, owner } => Problem::hinted(
                 format!("object `{uuid}` belongs to `{owner}`"),
-                "add a sighting or a note instead; only its owner versions it",
+                "add a sighting or a note instead; only the owner can publish a new version",
             ),
             Self::Imported { uuid } => Problem::hinted(
                 format!("object `{uuid}` came by transfer from another consortium"),
-                "add a sighting or a note instead; only its origin versions it",
+                "add a sighting or a note instead; only the origin can publish a new version",
             ),
             Self::OtherContent { uuid, version } => Problem::hinted(
-                format!("object `{uuid}` was published as version {version} with another content or other markings"),
+                format!("object `{uuid}` was published as version {version} with different content or markings"),
                 "save it again at its source, so that it gets the next version",
             ),
             Self::Superseded { version, uuid } => Problem::hinted(
@@ -234,7 +233,9 @@ impl Diagnostic for PublishError {
             Self::Suppressed { cause, place } => Problem::hinted(format!("{cause}{place}"), cause.remedy()),
             Self::Input(error) => error.problem(),
             Self::TooManyInputs { inputs, objects } => Problem::hinted(
-                format!("{inputs} inputs for each of {objects} objects are more than the {INPUTS_MAX} of one request"),
+                format!(
+                    "too many inputs: {inputs} for each of {objects} objects exceeds the limit of {INPUTS_MAX} per request"
+                ),
                 "publish each object with its own inputs, or derive it from fewer",
             ),
             Self::Parse(..)
@@ -275,7 +276,7 @@ impl From<Changed> for PublishError {
 }
 
 impl PublishError {
-    /// Whether a retry may succeed with the same document and order.
+    /// Whether the error is transient, so that the same request may succeed later.
     pub const fn is_passing(&self) -> bool {
         matches!(
             self,
@@ -300,7 +301,7 @@ impl From<PublishError> for ServiceError {
             PublishError::Randomness(_) | PublishError::Encrypt(_) => Self::internal(error.to_string()),
             PublishError::Intake(fault) => Self::usage(fault.to_string()).hint(fault.hint),
             PublishError::Parse(ParseError::Json(fault)) => Self::usage(format!("invalid JSON: {fault}")),
-            // A gateway must not report these as faults of the document.
+            // Gateways must not report transient errors as an invalid document.
             PublishError::HoldsFull => Self::with_hint_in_message(ErrorKind::Busy, &error),
             _ if error.is_passing() => Self::with_hint_in_message(ErrorKind::Busy, &error),
             _ => Self::with_hint_in_message(ErrorKind::Invalid, &error),
@@ -317,10 +318,10 @@ impl From<NoteError> for PublishError {
     }
 }
 
-/// Why an input refuses a derived object.
+/// An invalid input of a derived object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InputError {
-    /// `None` if it is inherited: whoever sends the new version may not be allowed to know of it.
+    /// The input; `None` if it is inherited, because the sender of the new version may not be allowed to know about it.
     pub input: Option<ObjectUuid>,
     /// What is wrong.
     pub fault: InputFault,
@@ -333,7 +334,7 @@ pub enum InputFault {
     Unknown,
     /// It was withdrawn or destroyed.
     Withdrawn,
-    /// It is the derived object.
+    /// The input is the derived object itself.
     Itself,
     /// It has this restriction, which the derived object lacks.
     Stricter(String),
@@ -345,12 +346,12 @@ impl InputError {
         let input = self.input.map_or_else(|| "one of its inputs".to_owned(), named);
         match &self.fault {
             InputFault::Unknown => Problem::hinted(
-                format!("{input} is not here, or not in that version"),
+                format!("{input} is unknown, or is not stored in that version"),
                 "`cresset list` shows what this hub serves; an object that waits for review cannot be an input",
             ),
             InputFault::Withdrawn => Problem::hinted(
                 format!("{input} was withdrawn or destroyed"),
-                "make the object again without it, and name its inputs with --derived-from",
+                "recreate the object without that input, and list its inputs with --derived-from",
             ),
             InputFault::Itself => Problem::hinted(
                 format!("{input} is the object itself"),
@@ -368,7 +369,7 @@ impl InputError {
 mod tests {
     use super::*;
 
-    /// Links and clients give an event up for good when the hub says that it is at fault.
+    /// Connectors and clients never retry an event that the hub reports as invalid.
     #[test]
     fn a_passing_fault_is_no_refusal() {
         for error in [PublishError::HoldsFull, PublishError::WriterStuck, PublishError::PolicyChanged] {

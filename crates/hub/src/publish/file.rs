@@ -18,15 +18,15 @@ use crate::config::UnreadText;
 use crate::error::ServiceError;
 use crate::inputs::Inputs;
 
-/// The warning about a list that is held for its text.
+/// The warning for an indicator list that is held for review because it contains unrecognised text.
 pub const UNREAD_TEXT_HELD: &str = "the list waits for review, because text that is not understood may restrict it";
 
-/// [`Formats::import`], which also refuses a list with a classification mark in a line that does not become part of its event.
+/// Like [`Formats::import`], but also rejects a list with a classification mark in a line that is not imported.
 pub fn import<'f>(formats: &'f Formats, file: Vec<u8>, about: About<'_>) -> Result<Imported<'f>, IntakeError> {
     import_with_options(formats, file, about, &ListOptions::default()).map(|(imported, _)| imported)
 }
 
-/// As [`import`], with what the publisher says about a list.
+/// Like [`import`], with options for indicator lists.
 pub fn import_with_options<'f>(
     formats: &'f Formats,
     file: Vec<u8>,
@@ -48,14 +48,14 @@ pub fn import_with_options<'f>(
 
 /// Gives the publisher's date to the values of an imported list that have none.
 pub fn apply_date(document: &[u8], layout: Option<&mut Layout>, seen: &str) -> Result<Vec<u8>, IntakeError> {
-    let layout = layout.ok_or_else(|| IntakeError::new("only a list takes a date", "leave out `--seen`"))?;
+    let layout =
+        layout.ok_or_else(|| IntakeError::new("a date can only be set for an indicator list", "leave out `--seen`"))?;
     layout.undated = 0;
     date_list(document, seen.parse()?)
 }
 
 impl Publisher {
-    /// As [`Publisher::publish`], for a file that is not known to be a MISP document. What of the file is left out is among the
-    /// warnings of its object.
+    /// Like [`Publisher::publish`], for a file in any format. Skipped parts of the file are reported as warnings.
     pub async fn publish_file(
         self: &Arc<Self>,
         user: Option<u32>,
@@ -75,7 +75,7 @@ impl Publisher {
         Ok(answer)
     }
 
-    /// Turns a file into a document and sets the query's media type, unless the query has one. Also gives what is left out.
+    /// Converts a file to a document and sets the query's media type, unless it has one. Also returns notes on skipped parts.
     pub async fn import(
         self: &Arc<Self>,
         file: Vec<u8>,
@@ -84,7 +84,7 @@ impl Publisher {
         self.import_with_layout(file, query).await.map(|(document, notes, _)| (document, notes))
     }
 
-    /// As [`Publisher::import`], and also gives what became of each column and line of a list.
+    /// Like [`Publisher::import`], and also returns how each column and line of a list was interpreted.
     pub async fn import_with_layout(
         self: &Arc<Self>,
         file: Vec<u8>,
@@ -122,12 +122,14 @@ impl Publisher {
         let encoding = query.encoding.take();
         match (&query.media_type, format.is_some() || title.is_some()) {
             (Some(_), _) if columns.is_some() => {
-                return Err(ServiceError::usage("`media_type` does not go with `columns`"));
+                return Err(ServiceError::usage("`media_type` cannot be combined with `columns`"));
             }
             (Some(_), _) if encoding.is_some() => {
-                return Err(ServiceError::usage("`media_type` does not go with `encoding`"));
+                return Err(ServiceError::usage("`media_type` cannot be combined with `encoding`"));
             }
-            (Some(_), true) => return Err(ServiceError::usage("`media_type` goes with neither `format` nor `title`")),
+            (Some(_), true) => {
+                return Err(ServiceError::usage("`media_type` cannot be combined with `format` or `title`"));
+            }
             (Some(_), false) => return Ok((file, Vec::new(), None)),
             (None, _) => {}
         }

@@ -1,4 +1,4 @@
-//! Publishes alerts and messages: at once, without a hold window or a review case, and no weaker than the object that they follow.
+//! Publishes alerts and messages without a hold window or review, marked at least as strictly as the object they refer to.
 
 use std::collections::BTreeMap;
 
@@ -39,8 +39,7 @@ impl Publisher {
         outcomes.try_for_each(|outcome| outcome_answer(self, outcome).map(drop).map_err(|(_, error)| error))
     }
 
-    /// The hubs that were given a unit of the newest version of an own object, by default its container; each with the strictest TLP
-    /// of all that it was given.
+    /// The recipients of `unit` (default: the container) in a local object's newest version, with the strictest TLP each got.
     pub fn holders(&self, id: &ObjectUuid, unit: Option<&ObjectUuid>) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
         let published = Published::find(self, id)?;
         let mut labels = Vec::new();
@@ -63,7 +62,7 @@ impl Publisher {
         Ok(holders)
     }
 
-    /// How the newest version of an own object was last addressed.
+    /// The addressing of the latest release of a local object.
     pub fn last_order(&self, id: &ObjectUuid) -> Result<PublishOrder, ServiceError> {
         Ok(Published::find(self, id)?.again()?.1)
     }

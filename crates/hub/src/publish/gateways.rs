@@ -1,4 +1,4 @@
-//! What gateways ask of the publisher, besides publishing. They have no access to the store.
+//! Publisher queries for gateways, which have no direct access to the store.
 
 use cresset_crypto::random_bytes;
 use cresset_protocol::ids::{GroupId, HubId, ObjectUuid, ObjectVersion};
@@ -42,7 +42,7 @@ impl KnownVersion {
 }
 
 impl Publisher {
-    /// Why nothing can be published at the moment, whatever the document.
+    /// Returns an error with the reason if the hub cannot publish anything at the moment.
     pub fn check_ready(&self) -> Result<(), String> {
         self.first_contact.check(self.log.now()).map_err(|error| error.message)?;
         self.log.leaving.check().map_err(|error| error.message)?;
@@ -58,7 +58,7 @@ impl Publisher {
         self.policy.for_release(&self.membership.snapshot()).is_ok() && self.log.leaving.check().is_ok()
     }
 
-    /// Identifiers of everything besides the document that a release decision depends on, for noticing a change.
+    /// Identifies all inputs to a release decision except the document, so that callers can detect changes.
     pub fn release_rules(&self) -> Vec<Vec<u8>> {
         let snapshot = self.membership.snapshot();
         let mut rules = vec![self.checks.demands_in_words().into_bytes(), snapshot.roster.digest().0.to_vec()];
@@ -82,12 +82,12 @@ impl Publisher {
         read_one(self, self.format(None), document)
     }
 
-    /// The same as a view, for a reader to filter.
+    /// Like [`Self::parse_one`], but returns a view that a reader can filter.
     pub fn draft_view(&self, document: &[u8]) -> Result<VerifiedView, PublishError> {
         Ok(VerifiedView::of_own(self.parse_one(document)?, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?)
     }
 
-    /// The same for each object of a document in any format.
+    /// Like [`Self::draft_view`], for each object of a document in any format.
     pub fn draft_views(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<VerifiedView>, PublishError> {
         let view = |object| Ok(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
         self.marked_objects(media_type, document)?.into_iter().map(view).collect()
@@ -108,7 +108,7 @@ impl Publisher {
         hold::list(self)
     }
 
-    /// Cancels one of them.
+    /// Cancels a publish that is on hold.
     pub fn cancel_hold(&self, number: QueueNumber) -> Result<HeldPublish, HoldError> {
         hold::undo(self, number)
     }
@@ -133,8 +133,8 @@ impl Publisher {
         self.catalog.current(id)?.live().map_or(Ok(None), |record| self.catalog.open_if_readable(&record.object))
     }
 
-    /// The newest version of an object that this hub published, unless it is withdrawn, with its content if all of that can be read. The
-    /// content is unfiltered: it is the base of the next version, never to be served. An imported object has no such version.
+    /// The live version of a local object, with its content if that is complete and readable; `None` for imported objects. The
+    /// content is unfiltered: use it as the base of the next version, and never serve it.
     pub fn local_version(&self, id: &ObjectUuid) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live().filter(|record| record.origin == self.me) else {
             return Ok(None);

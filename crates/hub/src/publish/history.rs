@@ -1,4 +1,4 @@
-//! The release history of an own object.
+//! The release history of a local object.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use crate::catalog::views::in_planned_order;
 use crate::error::ServiceError;
 use crate::order::PublishOrder;
 
-/// The newest version of an own object.
+/// The newest version of a local object.
 pub struct Published {
     /// All of its units.
     pub units: Units,
@@ -33,13 +33,13 @@ pub struct Published {
 pub struct Release {
     /// When it was logged.
     pub at: UnixSeconds,
-    /// Who got what.
+    /// The decision table, which records the units that each hub received.
     pub table: ReleaseAudit,
     pub(super) overrides: Option<Overrides>,
 }
 
 impl Published {
-    /// The newest version, with what its releases decided.
+    /// Loads the newest version and its release decisions.
     pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
         let own = |record: &ObjectRecord| record.standing == ObjectStatus::Own;
         let versions = service.store.catalog.object_records(uuid)?.into_iter().filter(own).map(|record| record.object);
@@ -58,7 +58,7 @@ impl Published {
         let native_digest = match view.share().origin_proof {
             Some(_) => None,
             None => {
-                Some(*view.native_digest().ok_or_else(|| ServiceError::integrity("the stored object is not whole"))?)
+                Some(*view.native_digest().ok_or_else(|| ServiceError::integrity("the stored object is incomplete"))?)
             }
         };
         Ok(Self {
@@ -89,18 +89,18 @@ impl Published {
 }
 
 fn no_record() -> ServiceError {
-    ServiceError::not_found("the record of its release").hint("`cresset recover` brings lost records back")
+    ServiceError::not_found("the record of its release").hint("`cresset recover` restores lost records")
 }
 
 impl Release {
-    /// Reads the decision at the leaf of an own copy. `None` if that record is lost.
+    /// Reads the release decision of a local copy. `None` if that record is lost.
     pub(crate) fn read(service: &Publisher, object: &ObjectRef) -> Result<Option<Self>, ServiceError> {
         let at = object.index.0;
         let entry = service.store.logs.entries(&object.log, at..at + 1)?.pop();
         let audit = service.store.logs.audit_part(&object.log, object.index)?;
         let overrides = audit.as_ref().and_then(|audit| Overrides::of_record(&audit.audit));
         let table = audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok());
-        // The object and its record are visible an instant before the log's size counts their leaf.
+        // The object and its record become visible just before their leaf does.
         let at = entry.map_or_else(|| service.log.now(), |entry| entry.leaf.time);
         Ok(table.map(|table| Self { at, table, overrides }))
     }
@@ -113,10 +113,10 @@ impl Release {
     }
 }
 
-/// The current version with its released markings, and an order to everybody whom any of its releases named.
+/// The current version with its released markings, and a request addressed to the recipients of all its releases.
 pub(super) fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, PublishOrder), ServiceError> {
     if service.catalog.current(uuid)?.live().is_none() {
-        return Err(ServiceError::usage("it is withdrawn"));
+        return Err(ServiceError::usage("the object is withdrawn"));
     }
     let published = Published::find(service, uuid)?;
     let (parsed, PublishOrder { mut addressing, urgent, .. }) = published.again()?;

@@ -1,7 +1,6 @@
 //! The hold window: a publish is released when it is due, unless it is cancelled or its plan is out of date.
 //!
-//! The document and its plan are stored, so they survive a restart. A publish that cannot be released as planned stays
-//! listed with the reason.
+//! Document and plan are persisted across restarts. A publish that cannot be released as planned stays listed with the reason.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,13 +25,12 @@ use crate::error::ServiceError;
 use crate::log::is_kept;
 use crate::review;
 
-/// An entry is smaller than its plan.
+/// Size limit for a queue entry, which is always smaller than its plan.
 const ENTRY_BYTES_MAX: usize = 32 << 20;
-/// Seconds after the due time in which a publish is still released; later it would be a surprise.
+/// Maximum delay after the due time. Operators would not expect a later release.
 const LATE_SECONDS_MAX: u64 = 3_600;
-/// Pause before a retry.
 const RETRY_SECONDS: u64 = 10;
-/// The longest sleep, since the wall clock may be set meanwhile.
+/// Maximum sleep, so that changes to the wall clock are noticed.
 const LOOK_PERIOD: Duration = Duration::from_secs(30);
 
 /// A publish on hold, as listed. Its plan and document are stored separately.
@@ -42,7 +40,7 @@ pub struct HeldPublish {
     /// The objects, in the document's order.
     #[n(0)]
     pub objects: Vec<(ObjectUuid, ObjectVersion)>,
-    /// Hubs that get something of it.
+    /// Hubs that will receive at least part of it.
     #[n(1)]
     pub hubs: BTreeSet<HubId>,
     /// When it was published.
@@ -113,12 +111,12 @@ pub fn list(service: &Publisher) -> Result<Vec<(QueueNumber, HeldPublish)>, Hold
     rows.into_iter().map(|(number, entry)| Ok((number, codec::decode(&entry, ENTRY_BYTES_MAX)?))).collect()
 }
 
-/// The unfiltered document of a publish on hold; `None` if it has left.
+/// The unfiltered document of a publish on hold; `None` if it is no longer on hold.
 pub fn document(service: &Publisher, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
     Ok(planned(service, number)?.map(|(_, document)| document))
 }
 
-/// The same with its plan.
+/// The plan and unfiltered document of a publish on hold.
 pub fn planned(service: &Publisher, number: QueueNumber) -> Result<Option<(PlanFile, Vec<u8>)>, StoreError> {
     let packed = service.store.queues.document(Queue::Hold, number)?;
     Ok(packed.and_then(|packed| unpack(&packed).map(|(plan, document)| (plan, document.to_vec()))))
@@ -142,15 +140,14 @@ pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, Hol
     Ok(held)
 }
 
-/// Keeps withdrawn objects from going out. A publish with other objects too is stopped rather than cancelled, so that the operator
-/// learns of it.
+/// Cancels held publishes of withdrawn objects. One that also has other objects is marked as failed, so the operator notices.
 pub(crate) fn withhold(
     service: &Publisher,
     is_withdrawn: impl Fn(&(ObjectUuid, ObjectVersion)) -> bool,
 ) -> Result<(), HoldError> {
     let affected =
         || Ok::<_, HoldError>(list(service)?.into_iter().filter(|(_, held)| held.objects.iter().any(&is_withdrawn)));
-    // Without a reason, a withdrawal does not wait for a release that is under way.
+    // Check before locking, so that an unrelated withdrawal does not wait for a release in progress.
     if affected()?.next().is_none() {
         return Ok(());
     }
@@ -166,10 +163,10 @@ pub(crate) fn withhold(
     Ok(())
 }
 
-/// Stops the publishes that came back with a backup: they may have been cancelled since.
+/// Stops held publishes that were restored from a backup, because they may have been cancelled since.
 pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), StoreError> {
     const REASON: &str =
-        "it came back with a backup and may have been cancelled since; publish it again if it is still wanted";
+        "it was restored from a backup and may have been cancelled since; publish it again if it is still wanted";
     for (number, entry) in store.queues.list(Queue::Hold, HOLDS_MAX)? {
         // A damaged entry is never released.
         let Ok(mut held) = codec::decode::<HeldPublish>(&entry, ENTRY_BYTES_MAX) else { continue };
@@ -211,20 +208,22 @@ pub fn pass(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
 fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
     let _turn: MutexGuard<'_, ()> = service.holds.turn.lock();
     if service.store.queues.entry(Queue::Hold, number)?.is_none() {
-        // It was cancelled meanwhile.
         return Ok(None);
     }
     match go_out(service, number, &held) {
-        Ok(()) => tracing::info!(number = number.0, "a publish on hold went out"),
+        Ok(()) => tracing::info!(number = number.0, "released a held publish"),
         Err(Fault::DealtWith) => {
-            tracing::warn!(number = number.0, "a publish on hold was dealt with before the database was restored")
+            tracing::warn!(
+                number = number.0,
+                "a held publish was already released or cancelled before the database was restored"
+            )
         }
         Err(Fault::ForNow(reason)) => {
-            tracing::warn!(number = number.0, %reason, "a publish on hold waits longer");
+            tracing::warn!(number = number.0, %reason, "cannot release a held publish yet; will retry");
             return Ok(Some(UnixSeconds(service.log.now().0.saturating_add(RETRY_SECONDS))));
         }
         Err(Fault::ForGood(reason)) => {
-            tracing::error!(number = number.0, %reason, "a publish on hold does not go out");
+            tracing::error!(number = number.0, %reason, "cannot release a held publish");
             let refused = HeldPublish { refused: Some(reason), ..held };
             service.store.queues.replace_entry(Queue::Hold, number, &codec::encode(&refused))?;
             return Ok(None);
@@ -235,17 +234,17 @@ fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Resul
 }
 
 enum Fault {
-    /// Already released or cancelled: the entry came back with an older database.
+    /// Already released or cancelled; the entry was restored from an older database.
     DealtWith,
     /// Temporary; it is retried.
     ForNow(String),
-    /// Permanent; an operator must look.
+    /// Permanent; needs an operator's attention.
     ForGood(String),
 }
 
 fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Result<(), Fault> {
     if service.log.now().0 > held.due.0.saturating_add(LATE_SECONDS_MAX) {
-        let reason = "its time was more than an hour ago: this hub was down, or could release nothing";
+        let reason = "it was due more than an hour ago, while this hub was down or unable to release";
         return Err(Fault::ForGood(reason.to_owned()));
     }
     service.first_contact.check(service.log.now()).map_err(|refusal| Fault::ForNow(refusal.message))?;
@@ -260,16 +259,18 @@ fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Resul
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
     let (mut plans, order) = plan_held(service, native, &approved).map_err(fault)?;
     super::returning::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
-    // Only now: a cancelled publish must neither open nor close a review case.
+    // Update review cases only at release, because a cancelled publish must not open or close any.
     let settled = review::note(&service.review, native, &super::decided(service, &plans), &order, held.publisher)
         .map_err(|error| fault(error.into()))?;
     for outcome in execute(service, plans, &order) {
         match outcome {
             Outcome::Published(published) if is_kept(&published.answer) => {}
             Outcome::Unreleased(_) => {}
-            Outcome::Published(_) => return Err(Fault::ForNow("the log takes nothing more at the moment".to_owned())),
+            Outcome::Published(_) => {
+                return Err(Fault::ForNow("the log is not accepting entries at the moment".to_owned()));
+            }
             Outcome::Refused(planned, error) => {
-                tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "one object of it is refused");
+                tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "an object in a held publish was rejected");
                 return Err(fault(error));
             }
         }
@@ -287,13 +288,13 @@ pub enum HoldError {
     /// No such publish is on hold.
     #[error("no publish {0} is on hold")]
     Gone(u64),
-    /// It may be being released right now.
-    #[error("it may be going out just now")]
+    /// The release may be in progress.
+    #[error("the release may already be in progress")]
     GoingOut,
     /// An entry is damaged.
     #[error("a publish on hold cannot be read")]
     Codec(#[from] CodecError),
-    /// The database.
+    /// A database operation failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -306,7 +307,7 @@ impl From<HoldError> for ServiceError {
                 Self::not_yet(error.to_string()).hint("look at `cresset publish waiting` in a moment")
             }
             HoldError::Gone(_) => Self::not_found_text(error.to_string())
-                .hint("`cresset publish waiting` lists them; what went out is not taken back by this"),
+                .hint("`cresset publish waiting` lists held publishes; a completed release cannot be cancelled"),
             HoldError::Codec(_) => Self::integrity(error.to_string()),
         }
     }

@@ -19,7 +19,7 @@ use crate::catalog::has_purpose;
 use crate::catalog::ownership::own_versions;
 use crate::order::{Amended, Amendments, is_matchable};
 
-/// Largest document, unpacked.
+/// Maximum document size after decompression.
 pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
 const SECRET_KEY: &str = "intake/secret";
 
@@ -30,7 +30,7 @@ pub struct Options {
     pub label: Option<Tlp>,
     /// The distribution level that replaces a narrower one.
     pub distribution: Option<u8>,
-    /// Whether the objects will be marked for private matching, which a version that is stored without that mark cannot be.
+    /// Whether to mark the objects for private matching. An object stored without that mark needs a new version.
     pub matchable: bool,
 }
 
@@ -46,7 +46,7 @@ impl Options {
     }
 }
 
-/// A file as it was saved becomes objects that all have a UUID and a version.
+/// Decodes and normalises a submitted file, applies the options, and gives every object a UUID and a version.
 pub fn take_in(
     service: &Publisher,
     format: &dyn Format,
@@ -138,7 +138,7 @@ fn unapplied(event: &Summary, options: Options) -> Option<Warning> {
     }
 }
 
-/// A version has one content. Where the stated one is published already with other overrides, or none, these get a later one.
+/// Returns the stated version, or a later one if it was already published with different overrides: versions are immutable.
 fn version_with(
     service: &Publisher,
     uuid: &ObjectUuid,
@@ -158,8 +158,8 @@ fn version_with(
     })
 }
 
-/// The version of an event without a timestamp is the time at which its content was first seen. It is remembered, so that the same
-/// file again is the same publish, and so that a plan still fits its file later.
+/// Versions an event without a timestamp by the time its content was first seen. The result is stored, so that resubmitting the
+/// file is idempotent and a saved plan still matches it.
 fn version_of_content(
     service: &Publisher,
     uuid: &ObjectUuid,
@@ -173,7 +173,7 @@ fn version_of_content(
     let newest = own_versions(&service.catalog, uuid)?.pop();
     let is_marked_otherwise = newest.as_ref().is_some_and(|it| matchable && !has_purpose(it, MATCHABLE_PURPOSE));
     let newest = newest.map(|record| record.object.version.0);
-    // A withdrawn version never goes out again, so content that an operator has allowed again needs another.
+    // A withdrawn version is never released again, so content that an operator has since allowed needs a new version.
     let is_usable = |version| {
         (Some(version) > newest || (Some(version) == newest && !is_marked_otherwise))
             && !service.suppressions.is_allowed(uuid, ObjectVersion(version))

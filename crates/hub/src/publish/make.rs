@@ -1,5 +1,4 @@
-//! The leaves of one object: the decision record, then for each view its envelope, its commitment and, where a new audience
-//! begins, the grant of its key.
+//! Builds an object's log leaves: the decision record, then each view's envelope and commitment, with a key grant per new audience.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -40,7 +39,7 @@ use crate::log::audiences::{named_keys, roster_terms};
 use crate::log::records::{LeafMaker, record};
 use crate::membership::Snapshot;
 
-/// From this many values on, a second thread indexes the object while the first hashes and encrypts it.
+/// With at least this many values, a second thread indexes the object while the first hashes and encrypts it.
 const TWO_THREADS_VALUES_MIN: usize = 1 << 13;
 
 /// The leaves of one object, ready for one append.
@@ -48,14 +47,13 @@ const TWO_THREADS_VALUES_MIN: usize = 1 << 13;
 pub(super) struct Made {
     /// RELEASE, then grants and views.
     pub(super) leaves: Vec<NewLeaf>,
-    /// The views among them.
     pub(super) views: Vec<PublishedViewLeaf>,
-    /// Audience keys whose grants are among them.
+    /// Audience keys that these leaves grant.
     pub(super) granted: Vec<Arc<AudienceKey>>,
 }
 
 impl Made {
-    /// Bytes of the envelopes and own copies that wait for the append.
+    /// Total size of the envelopes and local copies awaiting the append.
     pub(super) fn bytes(&self) -> u64 {
         let of = |leaf: &NewLeaf| {
             leaf.envelope.as_ref().map_or(0, Bulk::len) + leaf.object.as_ref().map_or(0, |object| object.payload.len())
@@ -64,11 +62,10 @@ impl Made {
     }
 }
 
-/// What the views of an object are cut from.
+/// The source from which an object's views are built.
 enum Content<'p> {
-    /// The tree over an own object.
+    /// The attribute tree of a local object.
     Tree(Box<AttributeTree<'p>>),
-    /// A view that came by transfer.
     Foreign(&'p ForeignView),
 }
 
@@ -89,8 +86,7 @@ impl Content<'_> {
     }
 }
 
-/// Makes the leaves of one object: views are encrypted, decisions recorded; nothing is logged yet. `has_versions` says whether the
-/// store has any record of its UUID.
+/// Builds and encrypts the leaves of one object without logging them. `has_versions` is true if the store already knows its UUID.
 pub(super) fn make(
     service: &Publisher,
     snapshot: &Snapshot,
@@ -108,7 +104,7 @@ pub(super) fn make(
         let indexed = || helper.map_or_else(index, |it| it.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
         let content = content_of(service, planned, has_versions)?;
         let mut made = leaves_of(service, snapshot, maker, planned, &content)?;
-        // Keys that were granted for this object never reach the log.
+        // On failure, the new key grants never reach the log, so discard their keys.
         let forget_keys = |_: &PublishError| made.granted.iter().for_each(|key| service.log.audiences.forget(key));
         let own_copy = own_object(service, object, &content, indexed).inspect_err(forget_keys)?;
         if let Some(release) = made.leaves.first_mut() {
@@ -145,7 +141,7 @@ fn tree_of<'p>(
     Ok(tree)
 }
 
-/// Adds the leaves of a notice. The own hub keeps no copy of it: here the real version counts.
+/// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.
 pub(super) fn add_notice(
     service: &Publisher,
     snapshot: &Snapshot,
@@ -172,7 +168,7 @@ fn leaves_of(
 ) -> Result<Made, PublishError> {
     let object = &planned.parsed.object;
     let strictest = object.strictest_marking();
-    // The RELEASE comes first: every PUBLISH names it, and a replay meets the decision before what it permits.
+    // The RELEASE leaf comes first, because every PUBLISH refers to it and a replay must see the decision before its effects.
     let release = release_leaf(maker, snapshot, planned)?;
     let release_commitment = release.entry.leaf.commitment;
     let mut leaves = vec![release];
@@ -202,7 +198,7 @@ fn leaves_of(
         leaves.push(NewLeaf { publish_key: Some(key), ..leaf });
         Ok::<(), PublishError>(())
     });
-    // Their grants never reach the log, and must not count against the hourly limit.
+    // On failure, the new key grants never reach the log and must not count against the hourly limit.
     added.inspect_err(|_| granted.iter().for_each(|key| service.log.audiences.forget(key)))?;
     Ok(Made { leaves, views, granted })
 }
@@ -213,7 +209,6 @@ struct ViewContent<'v> {
     payload: Sent<'v>,
 }
 
-/// A view as the payload of an envelope.
 enum Sent<'v> {
     View(View<'v>),
     Bytes(Cow<'v, [u8]>),
@@ -296,7 +291,7 @@ fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -
     Ok(maker.private(record(share.to_bytes(), audit)?, Binding(random_bytes()?)))
 }
 
-/// The own copy: complete, verifiable, found by search.
+/// Builds the complete, verifiable and indexed local copy.
 fn own_object(
     service: &Publisher,
     object: &CtiObject,
@@ -339,7 +334,7 @@ fn own_object(
     Ok(service.catalog.new_indexed_object(record, indexed()?, payload, verified))
 }
 
-/// The seed of this version: the same document published to further hubs has the same root everywhere.
+/// Reuses the seed of an already published version, so that releasing it to more hubs yields the same root.
 fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, PublishError> {
     let published = service.store.catalog.object_records(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
@@ -352,13 +347,13 @@ fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, Pub
             }
             // A fresh seed would make it look like different content.
             Err(StoredViewError::Store(error)) => return Err(error.into()),
-            Err(error) => tracing::warn!(%error, object = ?record.object, "an own copy cannot be read"),
+            Err(error) => tracing::warn!(%error, object = ?record.object, "cannot read a local copy"),
         }
     }
     Ok(AttributeSeed::new(random_bytes()?))
 }
 
-/// Only the owner versions an object: every recipient would hold another hub's UUID for review.
+/// Rejects an outdated version, or another hub's UUID, which every recipient would hold for review.
 fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(), PublishError> {
     let versions = versions_taken(&service.store, &object.uuid)?;
     match versions.iter().find(|record| record.origin != service.me) {
@@ -375,7 +370,7 @@ fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(),
     }
 }
 
-/// A version has one content and one set of markings: recipients would hold any other for review.
+/// Rejects different content or markings under an existing version, which recipients would hold for review.
 fn refuse_other_content(service: &Publisher, object: &CtiObject, root: ObjectRoot) -> Result<(), PublishError> {
     let versions = service.store.catalog.object_records(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;

@@ -7,7 +7,7 @@ use cresset_policy::detectors::Repeat;
 use super::{PublishError, Publisher};
 use crate::review::Remembered;
 
-/// Applies the default of its source, and its signs of restriction.
+/// Applies the source's default label, and any restrictions that the object's text indicates.
 pub(super) fn apply_labels(
     engine: &Engine,
     format: &dyn Format,

@@ -1,6 +1,6 @@
-//! The purpose that lets an own object's values into the offer for private matching (`protocol-spec/19-matching.md`).
+//! The marking purpose that opts a local object's values in to private matching (`protocol-spec/19-matching.md`).
 //!
-//! Other purposes limit content, and pass to whatever depends on it. This one is the publisher's consent, and must not pass on.
+//! Other purposes are restrictions, which dependent content inherits. This one is consent, and must not be inherited.
 
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_protocol::object::cti::CtiObject;
@@ -9,17 +9,15 @@ use cresset_protocol::object::marking::{Handling, Marking, MarkingError, Pap, Tl
 use super::PublishError;
 use crate::order::PublishOrder;
 
-/// Whether the publisher asked for it, now or in a saved plan.
+/// Whether the request or its saved plan opts in to private matching.
 pub(super) fn is_asked(object: &CtiObject, order: &PublishOrder) -> bool {
     order.matchable || order.amendments.get(&(object.uuid, object.version)).is_some_and(|amended| amended.matchable)
 }
 
-/// Whether any unit has it.
 pub(super) fn is_marked(object: &CtiObject) -> bool {
     object.units.markings().any(|marking| marking.purposes.contains(MATCHABLE_PURPOSE))
 }
 
-/// Gives it to every unit.
 pub(super) fn mark(object: &mut CtiObject) -> Result<(), PublishError> {
     let purposes = [MATCHABLE_PURPOSE.to_owned()].into();
     let purpose = Marking::stated(Handling { purposes, pap: Pap::Clear, ..Handling::new(Tlp::Clear) });
@@ -29,7 +27,6 @@ pub(super) fn mark(object: &mut CtiObject) -> Result<(), PublishError> {
     Ok(())
 }
 
-/// Takes it from every unit.
 pub(super) fn unmark(object: &mut CtiObject) -> Result<(), PublishError> {
     if !is_marked(object) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! UUIDs by which the hub can tell whom it made them for. A restore brings later objects back from other hubs, but not their owners.
+//! UUIDs with an embedded MAC of the owning organisation, so that ownership survives when objects are recovered from other hubs.
 
 use cresset_protocol::ids::ObjectUuid;
 

@@ -89,7 +89,6 @@ pub use under_way::{Passage, UnderWay};
 pub struct Publisher {
     /// This hub.
     pub me: HubId,
-    /// The database.
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
@@ -97,15 +96,14 @@ pub struct Publisher {
     pub log: Arc<LocalLog>,
     /// The policy in force.
     pub policy: Arc<Policy>,
-    /// The stored objects.
     pub(crate) catalog: Arc<Catalog>,
     /// The review queue.
     pub review: Arc<ReviewQueue>,
     /// What must not be published again.
     pub suppressions: Arc<Suppressions>,
-    /// Holds releases back until the first roster is confirmed.
+    /// Blocks releases until the first roster is confirmed.
     pub first_contact: FirstContact,
-    /// What is looked for in objects before they are decided on.
+    /// Content detectors that run before the policy decision.
     pub detectors: Detectors,
     /// Quality checks, and the hold windows that follow from them.
     pub checks: Checks,
@@ -119,7 +117,7 @@ pub struct Publisher {
     pub(crate) retention_classes: BTreeMap<String, Period>,
     /// Objects that are being published right now.
     pub(crate) under_way: UnderWay,
-    /// Opened STIX documents, and which ones have passed their markings on.
+    /// Caches and progress for propagating markings between STIX documents.
     pub(crate) related: related::Related,
 }
 
@@ -137,30 +135,27 @@ pub struct Planned {
     pub roster: RosterDigest,
     /// The object.
     pub parsed: Parsed,
-    /// Who gets what.
+    /// The units that each hub receives.
     pub plan: ReleasePlan,
-    /// What the operator overrode in its document.
     pub(crate) overrides: Option<Overrides>,
     /// Quality findings: missing fields and likely false positives.
     pub quality: Quality,
     /// The seed of its attribute tree, if this version was published before and is no longer stored.
     pub seed: Option<AttributeSeed>,
-    /// What its views are cut from, if it came by transfer.
+    /// The imported view, if the object came by transfer.
     pub(crate) foreign: Option<Arc<imported::ForeignView>>,
     /// Why it releases nothing, if it was planned from a document.
     pub(crate) obstacle: Option<Obstacle>,
-    /// Why it is refused, if it has something that was erased or withdrawn.
+    /// Set if the object must be rejected because it contains erased or withdrawn content.
     pub(crate) suppressed: Option<Suppressed>,
-    /// What it is derived from.
     pub(crate) derivation: Derivation,
-    /// Store it even if it releases nothing and follows no stored version.
+    /// Whether to store it locally even if nothing is released and no earlier version is stored.
     pub keep_at_home: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
     pub earlier: Vec<Holders>,
 }
 
 impl Planned {
-    /// What people did to the object, for its release record.
     fn interventions(&self) -> Option<Interventions> {
         let answered_signs = self.parsed.warnings.iter().find_map(|warning| match warning {
             Warning::AnsweredSigns(signs) => Some(*signs as u64),
@@ -173,11 +168,11 @@ impl Planned {
 /// Hubs whose newest version of an object is an earlier one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holders {
-    /// That version.
+    /// The version that they hold.
     pub version: ObjectVersion,
     /// The TLP of its container.
     pub tlp: Tlp,
-    /// Ascending.
+    /// The hubs, sorted.
     pub hubs: Vec<HubId>,
     /// Whether they are told that it is superseded.
     pub notified: bool,
@@ -185,11 +180,11 @@ pub struct Holders {
 
 /// The result for one object of a document.
 pub enum Outcome {
-    /// The writer has answered.
+    /// Submitted to the log writer, which has responded.
     Published(Box<Published>),
     /// It releases nothing and replaces nothing, so nothing was logged.
     Unreleased(Box<Planned>),
-    /// Nothing of it was released.
+    /// Rejected; nothing was released.
     Refused(Box<Planned>, PublishError),
 }
 
@@ -201,7 +196,6 @@ pub struct Published {
     pub views: Vec<PublishedViewLeaf>,
     /// Position of the RELEASE leaf in the append.
     pub release: usize,
-    /// Leaf hashes, by position.
     pub(crate) leaf_hashes: Vec<String>,
     /// The writer's response.
     pub answer: AppendAnswer,
@@ -252,12 +246,12 @@ fn read(
     marked.into_iter().map(restrict).collect()
 }
 
-/// The object of a document that holds one, marked as it would be for a release now.
+/// Parses a single-object document and marks it as a release would now.
 pub fn read_one(service: &Publisher, format: &(dyn Format + Sync), native: &[u8]) -> Result<CtiObject, PublishError> {
     Ok(read_with_warnings(service, format, native)?.object)
 }
 
-/// The same with its warnings.
+/// Like [`read_one`], and also returns the warnings.
 pub fn read_with_warnings(
     service: &Publisher,
     format: &(dyn Format + Sync),
@@ -277,7 +271,7 @@ pub fn plan(service: &Publisher, native: &[u8], order: &PublishOrder) -> Result<
     plan_document(service, &snapshot, &engine, native, order)
 }
 
-/// Plans a document under an engine. One that is not in force is for dry runs only.
+/// Plans a document with the given policy engine. Only dry runs may pass an engine other than the active one.
 fn plan_document(
     service: &Publisher,
     snapshot: &Snapshot,
@@ -289,7 +283,6 @@ fn plan_document(
     plan_objects(service, snapshot, engine, native, objects, order)
 }
 
-/// Plans the objects that were read from a document.
 fn plan_objects(
     service: &Publisher,
     snapshot: &Snapshot,
@@ -314,10 +307,10 @@ fn plan_objects(
         for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
             let obstacle = obstacle::of(planned, &event, order);
             let is_matchable = matchable::is_asked(&planned.parsed.object, order);
-            // What is meant to stay at home needs no reviewer to ask about its distribution.
+            // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
             planned.obstacle =
                 Some(Obstacle { distribution: obstacle.distribution.filter(|_| !is_matchable), ..obstacle });
-            // A STIX document may restrict others, or be released by them.
+            // Store unreleased STIX documents too: they may restrict other documents, or become releasable through them.
             planned.keep_at_home = is_matchable || related::applies_to(format);
         }
     }
@@ -345,7 +338,6 @@ fn plan_under(
     Ok(plans)
 }
 
-/// Plans objects under one roster and policy, at one time.
 struct Planner<'a> {
     service: &'a Publisher,
     engine: &'a Engine,
@@ -417,7 +409,6 @@ pub fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<Recipient> {
         .collect()
 }
 
-/// The plans as the review queue reads them.
 fn decided<'a>(service: &'a Publisher, plans: &'a [Planned]) -> Vec<Decided<'a>> {
     plans
         .iter()

@@ -1,4 +1,4 @@
-//! Finds the hubs whose copies a stricter version makes too wide, for the withdrawal and for dry runs alike.
+//! Finds the hubs that hold data which a stricter version withholds from them. Used by withdrawals and dry runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -15,8 +15,8 @@ use crate::catalog::Catalog;
 use crate::catalog::ownership::{release_table, was_kept_at_home};
 use crate::catalog::views::in_planned_order;
 
-/// The hubs that were given a unit of the last version in `earlier` which now has another marking, and is withheld from them. `units`
-/// reads those of the new version, in planned order.
+/// The hubs that received a unit of the last version in `earlier` whose marking has changed and now excludes them. `units` loads
+/// the new version's units in plan order.
 pub(crate) fn hubs(
     catalog: &Catalog,
     earlier: &[ObjectRecord],
@@ -69,7 +69,7 @@ fn of_release(
     Ok(given.into_iter().filter(is_too_wide).map(|(hub, _)| hub).collect())
 }
 
-/// Whether a version that no peer could give back puts a new restriction on a unit of one that went to nobody.
+/// Whether `new` further restricts a unit of the never-released `old`, and cannot be recovered from any peer after a restore.
 pub(crate) fn restricts_unshared(
     catalog: &Catalog,
     old: &ObjectRecord,
@@ -94,7 +94,7 @@ pub(crate) fn restricts_unshared(
     Ok(catalog.open_if_readable(&new.object)?.is_some_and(|view| view.units().iter().any(|unit| is_restricted(&unit))))
 }
 
-/// Giving a label to what had none restricts only if it is stricter than the default.
+/// Labelling an unlabelled unit adds a restriction only if the label is stricter than the default.
 fn adds_restriction(old: &Marking, new: &Marking) -> bool {
     if old.tlp_is_default && !new.tlp_is_default { new.tlp > old.tlp } else { !old.at_least_as_strict_as(new) }
 }
@@ -105,7 +105,7 @@ fn classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId, BTreeSet<u32>> {
     released.filter(|(_, classes)| !classes.is_empty()).collect()
 }
 
-/// What a unit is recognised by in another version: its UUID, or else its values. Paths shift when a marking changes.
+/// Identifies a unit across versions by its UUID or else its values. Paths are unsuitable, as they shift when a marking changes.
 fn identity(unit: &Unit) -> u64 {
     let mut hasher = DefaultHasher::new();
     match (unit.kind, unit.uuid) {

@@ -5,7 +5,7 @@ use cresset_provenance::StoreError;
 
 use super::Publisher;
 
-/// Between versions that the hub numbers itself: one number stays free for the notice to hubs that do not get the later one.
+/// Increment for hub-assigned versions. It leaves one number free for the supersession notice to hubs that miss the later version.
 pub(super) const VERSION_STEP: u64 = 2;
 
 /// Whether this hub gave an object its version, because the document had none.

@@ -1,4 +1,4 @@
-//! Why no other hub gets an event, in one sentence, and the command that would release it.
+//! Explains why an event is not released to any hub, and suggests a command that would release it.
 
 use std::collections::BTreeSet;
 
@@ -24,20 +24,20 @@ const HANDLING_RULES: [&str; 7] = [
 /// Why no other hub gets any part of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// A clause without a full stop.
+    /// The reason, as a clause without a full stop.
     pub reason: String,
-    /// `FILE`, `ID`, `HUB`, `COLOUR` and `TEXT` stand for what the publisher fills in.
+    /// A suggested command, with the placeholders `FILE`, `ID`, `HUB`, `COLOUR` and `TEXT`.
     pub command: Option<String>,
-    /// The MISP distribution that holds it, if the operator could override that.
+    /// The MISP distribution level that prevents the release, if the operator can override it.
     pub distribution: Option<u8>,
     /// The TLP of its tags.
     pub stated: Option<Tlp>,
 }
 
-/// For a plan that releases nothing.
+/// Explains a plan that releases nothing.
 pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Obstacle {
     let marking = &planned.parsed.object.marking;
-    // A colour inside another tag restricts too. Level 1 alone makes the marking TLP:AMBER+STRICT, and that is no label.
+    // A TLP colour inside another tag also counts. MISP distribution 1 implies TLP:AMBER+STRICT, but is not a label.
     let is_from_tags = !marking.tlp_is_default && (event.distribution != Some(1) || marking.tlp == Tlp::Red);
     let stated = match event.label {
         StatedLabel::Unreadable => None,
@@ -71,7 +71,7 @@ pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Ob
     }
     let addressing = &order.addressing;
     let is_addressed = !addressing.to.is_empty() || (!addressing.groups.is_empty() && stated != Some(Tlp::Red));
-    // Level 1 counts as TLP:AMBER+STRICT, which makes no difference beside a label that needs addressees anyway.
+    // MISP distribution 1 implies TLP:AMBER+STRICT, which is irrelevant if the label already requires named recipients.
     let distribution = event.distribution.filter(|level| match level {
         0 => true,
         1 => !is_addressed && stated <= Some(Tlp::Green),
@@ -120,12 +120,11 @@ pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Ob
     Obstacle { reason: reasons.join(", and "), command: Some(command), distribution, stated }
 }
 
-/// A colour as `--label` takes it.
 fn option_name(tlp: Tlp) -> String {
     tlp.label().trim_start_matches("TLP:").to_lowercase()
 }
 
-/// The words of the rules that would hold the event from every hub whatever its label, if there are such.
+/// The text of the rules, if any, that would withhold the event from every hub regardless of its label.
 fn policy_words(planned: &Planned) -> Option<String> {
     let mut words = BTreeSet::new();
     for hub in &planned.plan.hubs {

@@ -10,7 +10,7 @@ use super::hold::{self, HoldError};
 use crate::catalog::ownership::{Claimant, Owner, Replaced, Seniority, versions_taken};
 use crate::error::ServiceError;
 
-/// An organisation's wish to publish an object, or a new version of it.
+/// An organisation's claim to own an object that it is about to publish.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'c> {
     /// The organisation.
@@ -19,17 +19,17 @@ pub struct Claim<'c> {
     pub object: ObjectUuid,
     /// Its format.
     pub media_type: &'c str,
-    /// The version; may be left out if the hub has made the UUID up, so that nobody else can use it.
+    /// The version. May be omitted if the hub generated the UUID, since nobody else can then use it.
     pub version: Option<ObjectVersion>,
 }
 
 impl Publisher {
-    /// The owner of a stored object, whoever may see it.
+    /// The owner of a stored object, regardless of visibility.
     pub fn owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
         self.catalog.owner(object)
     }
 
-    /// Gives an organisation a stored object that has no other owner than the operators.
+    /// Assigns a stored object to an organisation, if the operators currently own it.
     pub fn adopt(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
         self.catalog.adopt(object, organisation)
     }
@@ -48,8 +48,8 @@ impl Publisher {
         self.catalog.replaced_stix(objects, except)
     }
 
-    /// Whether the object is stored for somebody else, or on hold for another organisation. An object in another format counts as
-    /// somebody else's: it has its own gateway, with its own roles.
+    /// Whether the object, stored or on hold, belongs to another owner. That includes objects in another format, since each format
+    /// has its own gateway and roles.
     pub fn is_of_others(&self, claim: &Claim<'_>) -> Result<bool, HoldError> {
         let versions = versions_taken(&self.store, &claim.object)?;
         if let Some(owner) = self.catalog.owner_of_versions(&versions)? {
@@ -60,8 +60,8 @@ impl Publisher {
         Ok(other.is_some() && self.is_on_hold(&claim.object)?)
     }
 
-    /// Records the owner of a new object before it is published, so that a crash leaves none without one. Fails if the object
-    /// [is somebody else's](Self::is_of_others), with a message that does not say whose.
+    /// Records the owner of a new object before it is published, so that a crash cannot leave it without one. Fails, without naming
+    /// the owner, if the object [belongs to somebody else](Self::is_of_others).
     pub fn claim(&self, claim: &Claim<'_>) -> Result<(), ServiceError> {
         if self.is_of_others(claim)? {
             return Err(ServiceError::usage("somebody else publishes this object already"));
@@ -76,7 +76,7 @@ impl Publisher {
         Ok(())
     }
 
-    /// Takes a claim back if nothing of the object was stored or put on hold.
+    /// Removes a claim, unless the object was stored or put on hold.
     pub fn disclaim(&self, claim: &Claim<'_>) -> Result<(), ServiceError> {
         let claimant = self.catalog.claimant(&claim.object)?;
         let is_own = claimant.is_some_and(|claimant| claimant.organisation == claim.organisation);

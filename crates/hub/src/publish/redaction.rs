@@ -1,4 +1,4 @@
-//! Takes erased values out of a view that another hub has signed. A view verifies with hashes in place of any of its fields.
+//! Removes erased values from a view signed by another hub. The view still verifies, with hashes in place of the removed fields.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -14,7 +14,6 @@ use super::eraser::{Edit, Eraser, Method, elements_around, is_about};
 use crate::catalog::{Catalog, stored_view};
 use crate::suppression::Needle;
 
-/// What is left of a view.
 pub(crate) struct Redacted {
     pub(crate) payload: Vec<u8>,
     pub(crate) view: VerifiedView,
@@ -54,7 +53,7 @@ impl Redacted {
         let mut stored = catalog.store.objects.payload_writer(&record.object)?;
         let front = stored_view::write_front(&view.share().to_bytes(), payload.len() as u64, &mut stored);
         front.and_then(|()| stored.write_all(payload)).map_err(StoreError::of_stream)?;
-        // No envelope has this copy, which is what `ownership::is_redacted_here` knows it by.
+        // No envelope matches this copy. `ownership::is_redacted_here` detects that by the missing header.
         let record = ObjectRecord { header: None, data_key: None, units: view.units().len() as u64, ..record.clone() };
         catalog.new_object(record, view.units(), stored.finish()?, None)
     }

@@ -25,7 +25,6 @@ use crate::publish::response::{
 use crate::publish::{Outcome, Planned, Published};
 use crate::review;
 
-/// The response for a fresh plan and its leaves.
 pub(crate) fn planned_answer(
     service: &Publisher,
     planned: &Planned,
@@ -42,7 +41,7 @@ pub(crate) fn planned_answer(
     answer
 }
 
-/// The response for a plan of any engine.
+/// The response for a plan made with the given policy engine.
 pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
     let plan = &planned.plan;
     let label = |index: u32| {
@@ -121,7 +120,7 @@ fn second_person(table: &ReleaseAudit, engine: &Engine) -> Vec<RuleWords> {
     rules.iter().map(|rule| RuleWords { rule: rule.id.clone(), words: rule.words.clone() }).collect()
 }
 
-/// Hubs that share their lists in the plan share them here: there is a line for each unit, and an event can have 200,000.
+/// Reuses unit lists between hubs with identical plans, because an event can have 200,000 units.
 fn hub_releases(
     hubs: &[HubPlan],
     carriage: &dyn Fn(&HubPlan) -> Option<Carriage>,
@@ -168,7 +167,6 @@ fn unknown(index: u32) -> UnitLabel {
     UnitLabel { position: index as usize, label: SmolStr::default(), tlp: SmolStr::default() }
 }
 
-/// The response for one object, or its plan and the error.
 pub(crate) fn outcome_answer(
     service: &Publisher,
     outcome: Outcome,
@@ -192,14 +190,13 @@ fn published_answer(service: &Publisher, published: &Published) -> Result<Publis
         AppendAnswer::Repeated { first } => (first, None, LeafState::Repeated),
         AppendAnswer::Busy => return Err(ServiceError::busy()),
         AppendAnswer::TooLarge => {
-            return Err(
-                ServiceError::usage("the document makes more leaves than one flush takes").hint("publish it in parts")
-            );
+            return Err(ServiceError::usage("the document needs more log entries than fit in one write")
+                .hint("publish it in parts"));
         }
         AppendAnswer::Unavailable => {
             let unknown = || {
-                ServiceError::internal("the log takes no entry now")
-                    .hint("the hub's log file says why: look at the disk")
+                ServiceError::internal("the log is not accepting entries")
+                    .hint("check the disk; the hub's log file has the cause")
             };
             // The writer timed out; the disk may show why.
             return Err(service.store.try_writing().err().map_or_else(unknown, ServiceError::from));

@@ -40,15 +40,15 @@ pub struct PublishQuery {
     pub hold_s: Option<u64>,
     /// When every holder has to destroy it: an RFC 3339 time, or a date.
     pub destroy_by: Option<String>,
-    /// The same by a retention class: a name in `[publish.retention]`, or a period such as `90d`.
+    /// Sets the destroy-by time from a retention class: a name in `[publish.retention]`, or a period such as `90d`.
     pub retention: Option<String>,
-    /// Let the values into this hub's offer for private matching, and store the objects even if no other hub gets them.
+    /// Include the values in this hub's offer for private matching, and store the objects even if no other hub gets them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub matchable: bool,
     /// For `publish_file`: what happens to a list with text that the hub does not understand. If absent, as configured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread_text: Option<UnreadText>,
-    /// For `publish_file`: the date of a list's values that have none.
+    /// For `publish_file`: the date for undated values in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seen: Option<String>,
     /// What each object of the document is derived from; this hub withdraws it when one of them is withdrawn. If absent, a new version
@@ -58,7 +58,7 @@ pub struct PublishQuery {
     /// For `publish_file`: the body starts with this many bytes of further inputs, ahead of policies. A URL has no room for a long list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub derived_from_bytes: Option<u64>,
-    /// Withdraw the copies of other objects that it makes too wide at once, however many there are.
+    /// Confirm in advance all withdrawals that this publish causes by restricting other objects.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub confirm_withdrawals: bool,
     /// Decide and explain, release nothing.
@@ -78,7 +78,7 @@ impl PublishQuery {
     }
 }
 
-/// The two lanes of the writer.
+/// The priority of a publish.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Lane {

@@ -1,4 +1,4 @@
-//! Puts what is left of a waiting document in the place of the original.
+//! Replaces a document on hold or in review with its redacted version.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::inputs::Inputs;
 use crate::order::{PublishOrder, destroy_by_of};
 use crate::review::{self, OwnCase};
 
-/// Puts a document on hold under the terms of a publish that it replaces.
+/// Puts a document on hold with the options of the publish that it replaces.
 pub(crate) fn hold(
     service: &Publisher,
     held: &HeldPublish,
@@ -42,7 +42,7 @@ pub(crate) fn hold(
     dispatch::release(service, &request).map(drop)
 }
 
-/// Replaces a review case by one for a document under the same terms. Nothing is released.
+/// Replaces a review case with one for `document`, keeping its options. Nothing is released.
 pub(crate) fn review_case(
     service: &Publisher,
     number: QueueNumber,
@@ -59,9 +59,9 @@ pub(crate) fn review_case(
     let (native, amendments) = intake::take_in(service, format, document, options, overrides.user)?;
     let order = PublishOrder { amendments, ..case.order.clone() };
     let plans = plan(service, &native, &order)?;
-    // Only an operator's file is asked about its distribution; who that was does not matter.
+    // Distribution questions are raised only for files from an operator; the user id is irrelevant.
     let operator = case.asks_distribution().then(|| overrides.user.unwrap_or_default());
-    // After all that may refuse the document, and before `note` can take the new case for a repetition of this one.
+    // Remove the old case after all checks, but before `note`, which would treat the new case as a duplicate.
     service.store.queues.remove(Queue::Review, &[number])?;
     let settled = review::note(&service.review, &native, &decided(service, &plans), &order, operator)?;
     Ok(settled.clear(&service.review, &BTreeSet::new())?)

@@ -1,4 +1,4 @@
-//! A version that is published again from a file that was saved differently.
+//! Recognises a resubmitted version whose file differs only in formatting.
 
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::units::Units;
@@ -7,11 +7,11 @@ use super::{PublishError, Publisher, intake, read_one};
 use crate::catalog::ownership::own_versions;
 use crate::catalog::stored_view;
 
-/// Units up to which a stored copy is rebuilt for the comparison, which takes many times its size in memory.
+/// Maximum units for rebuilding a stored copy for comparison, which takes many times its size in memory.
 const REBUILT_UNITS_MAX: usize = 20_000;
 
-/// Gives an object the digest of its stored copy if the two differ only in layout, or in what the intake normalises and an older
-/// release stored as it came. Returns whether the digest changed. Otherwise the version would be refused for having two contents.
+/// Reuses the stored copy's digest if the object differs only in formatting or normalisation, so that it is not rejected as
+/// different content. Returns whether the digest changed.
 pub(super) fn adopt_stored_digest(service: &Publisher, object: &mut CtiObject) -> Result<bool, PublishError> {
     let stored = own_versions(&service.catalog, &object.uuid)?
         .into_iter()

@@ -13,7 +13,7 @@ use crate::review::quality::report::Quality;
 pub struct PublishAnswer {
     /// Per object of the document.
     pub objects: Vec<PublishedObject>,
-    /// The plan, where a dry run was asked for it.
+    /// The plan file, if a dry run requested it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<PlanOut>,
     /// Present if the publish is on hold.
@@ -35,7 +35,7 @@ pub struct PlanOut {
 pub struct RuleWords {
     /// Its id.
     pub rule: String,
-    /// Its words.
+    /// The rule's text.
     pub words: String,
 }
 
@@ -44,7 +44,7 @@ pub struct RuleWords {
 pub struct UnclearUnits {
     /// Id of the rule.
     pub rule: String,
-    /// Its words.
+    /// The rule's text.
     pub words: String,
     /// Positions of the units.
     pub units: Vec<u32>,
@@ -125,7 +125,7 @@ impl AffectedObject {
             Effect::Restricted => "is published again with less in it or stricter markings",
             Effect::Released => "is published again with wider markings",
             Effect::Changed => "is published again with some markings stricter and some wider",
-            Effect::Recalled => "is recalled whole, because its next version cannot be released now",
+            Effect::Recalled => "is withdrawn from all hubs, because its next version cannot be released now",
             Effect::Replaced => "is replaced by this version",
         };
         let mut clauses = vec![format!("Stored object {} {effect}", self.uuid)];
@@ -145,9 +145,9 @@ crate::states! {
     Effect {
         /// Something is restricted, or an indicator loses its values.
         Restricted = "restricted",
-        /// Something may go further.
+        /// Some content may be shared more widely.
         Released = "released",
-        /// Both.
+        /// Some markings are stricter and some are wider.
         Changed = "changed",
         /// It goes to no hub, because it needs a second person or releases are stopped.
         Recalled = "recalled",
@@ -163,7 +163,7 @@ pub struct Reassessment {
     pub dry_run: bool,
     /// The number of objects that were examined.
     pub examined: usize,
-    /// Those of which more may be shared.
+    /// The objects whose restrictions are relaxed.
     pub affected: Vec<AffectedObject>,
     /// Why others could not be published again, by hyphenated UUID.
     pub failed: BTreeMap<String, String>,
@@ -172,7 +172,7 @@ pub struct Reassessment {
 /// Why no other hub gets any part of an object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NotReleased {
-    /// One clause.
+    /// The reason, as one clause.
     pub reason: String,
     /// The command that would release it, or explain the policy that holds it.
     pub command: Option<String>,
@@ -194,7 +194,7 @@ pub struct EarlierVersion {
 /// What one hub gets of an object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HubRelease {
-    /// Two letters.
+    /// Two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
@@ -202,7 +202,7 @@ pub struct HubRelease {
     pub released: Arc<[UnitLabel]>,
     /// Units held back.
     pub held: Arc<[HeldUnit]>,
-    /// How they travel.
+    /// How the released units are delivered.
     pub carrier: Carrier,
 }
 
@@ -239,14 +239,14 @@ pub struct PublishedView {
     pub bytes: u64,
     /// Whether it goes by direct delivery.
     pub direct: bool,
-    /// Where it stands.
+    /// Its position in the log.
     pub leaf: LeafPosition,
 }
 
 crate::states! {
-    /// How far a leaf is.
+    /// The signing state of a leaf.
     LeafState {
-        /// Under a signed head.
+        /// Covered by a signed checkpoint.
         Signed = "signed",
         /// Durable, and not signed yet.
         Pending = "pending",

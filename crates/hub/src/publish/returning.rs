@@ -10,7 +10,7 @@ use cresset_provenance::StoreError;
 use super::{Planned, PublishError, Publisher, numbering};
 use crate::suppression::{Arrival, Suppressed};
 
-/// Prefix of the rows that name an own object whose served version is wider than one that was refused.
+/// Key prefix for local objects whose served version is less restricted than a rejected newer one.
 pub(crate) const OUTDATED: &str = "suppression/outdated/";
 
 /// Notes in each plan whether its object is on the suppression list. `user` is the operator who publishes, if any.
@@ -49,7 +49,7 @@ pub(super) fn screen_except(
     Ok(())
 }
 
-/// [`screen`] for a release. A refusal must not keep a stricter label from being obeyed, so it has the served version withdrawn then.
+/// [`screen`] for a release. If a rejected version has a stricter label, the served version is withdrawn to honour it.
 pub(super) fn screen_release(
     service: &Publisher,
     plans: &mut [Planned],
@@ -59,7 +59,7 @@ pub(super) fn screen_release(
     note_outdated(service, plans)
 }
 
-/// Has the served versions withdrawn that are wider than a refused one.
+/// Schedules the withdrawal of served versions that are less restricted than a rejected newer one.
 pub(super) fn note_outdated(service: &Publisher, plans: &[Planned]) -> Result<(), PublishError> {
     for object in plans.iter().filter(|planned| planned.suppressed.is_some()).map(|planned| &planned.parsed.object) {
         if let Some(served) = wider_version(service, object)? {
@@ -71,7 +71,7 @@ pub(super) fn note_outdated(service: &Publisher, plans: &[Planned]) -> Result<()
     Ok(())
 }
 
-/// Fails if [`screen`] found anything, or an input refuses the object.
+/// Fails if [`screen`] found suppressed content, or an input is invalid.
 pub(super) fn check(planned: &Planned) -> Result<(), PublishError> {
     planned.derivation.check()?;
     let Some(Suppressed { cause, unit }) = &planned.suppressed else { return Ok(()) };
@@ -79,7 +79,7 @@ pub(super) fn check(planned: &Planned) -> Result<(), PublishError> {
     Err(PublishError::Suppressed { cause: *cause, place: place.unwrap_or_default() })
 }
 
-/// The served version of an own object, if a later one states a stricter TLP for any of its elements.
+/// The served version of a local object, if `later` states a stricter TLP for any of its elements.
 fn wider_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, StoreError> {
     let served = service.catalog.current(&later.uuid)?.live();
     let Some(served) = served.filter(|record| record.origin == service.me && record.object.version < later.version)
@@ -98,7 +98,7 @@ fn wider_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, 
     let is_stricter = later.units.iter().any(|unit| {
         let before = unit.uuid.and_then(|uuid| labels.get(&(uuid, unit.type_name.clone())));
         let is_stated = !unit.marking.tlp_is_default && unit.marking.held.is_none();
-        // A unit may be restricted just for the value that its served version has lost.
+        // Ignore units with an erased value: it may be the only reason for the restriction, and the served version lacks it.
         is_stated && before.is_some_and(|before| *before < unit.marking.tlp) && !erased.is_in_unit(&unit)
     });
     Ok(is_stricter.then_some(served.object.version.0))

@@ -1,5 +1,5 @@
-//! The next version of an own object, made by the hub itself with some units changed or removed. It works on any format through its
-//! schema, and goes to the hubs and groups that the current version was addressed to.
+//! Generates the next version of a local object with some units changed or removed. It works on any format through its schema, and
+//! keeps the current version's recipients.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
@@ -30,23 +30,20 @@ use crate::error::ServiceError;
 use crate::inputs::{Input, Inputs};
 use crate::order::PublishOrder;
 
-/// A document that is ready to be published.
 pub(crate) struct Revised {
     pub(crate) document: Vec<u8>,
     order: PublishOrder,
 }
 
-/// What was done to an object's units.
 #[derive(Default)]
 struct Edited {
     changed: BTreeSet<usize>,
     removed: BTreeSet<usize>,
-    /// Elements that go with all that is in them.
+    /// Elements that are removed with all their contents.
     elements: BTreeSet<[u8; 16]>,
     has_lost_tag: bool,
 }
 
-/// How modification times advance.
 #[derive(Clone, Copy)]
 struct NextVersion {
     now: UnixSeconds,
@@ -82,7 +79,7 @@ pub(crate) fn prepare(
     revised.map_or_else(|| checked(service, (uuid, version), document, order, &floors), Ok)
 }
 
-/// Passes the document that follows a version through the intake, and checks its plan.
+/// Runs the revised document through intake, and checks its plan.
 fn checked(
     service: &Publisher,
     (uuid, version): (&ObjectUuid, ObjectVersion),
@@ -131,7 +128,7 @@ pub(crate) fn draft(
 fn rebuild(format: &dyn Format, object: CtiObject, edited: &Edited) -> Result<(Vec<u8>, Floors), ServiceError> {
     let mut floors = Floors { hasher: RandomState::new(), markings: HashMap::new() };
     for (number, unit) in object.units.iter().enumerate() {
-        // A unit that was restricted for the text that it no longer has may be released. One that lost a label may not.
+        // An edited unit may become less restricted, since the text that restricted it may be gone, unless a tag was also lost.
         if edited.has_lost_tag || !edited.changed.contains(&number) {
             let field = format.schema().value(&unit).or(unit.attributes.first());
             let key = field.map(|field| floors.key(&unit, field));
@@ -148,7 +145,7 @@ fn rebuild(format: &dyn Format, object: CtiObject, edited: &Edited) -> Result<(V
 }
 
 impl Floors {
-    /// With the value, because elements that are numbered by their position move up when one goes.
+    /// The key includes the value, because positional paths shift when an element is removed.
     fn key(&self, unit: &Unit, field: &Attribute) -> u64 {
         self.hasher.hash_one((&field.path, (unit.kind != UnitKind::Container).then_some(&field.value)))
     }
@@ -177,14 +174,13 @@ impl Revised {
     }
 }
 
-/// What the operator overrode in the newest version of an own object.
 fn own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, ServiceError> {
     let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(Overrides::default()) };
     Ok(Release::read(service, &newest.object)?.and_then(|release| release.overrides).unwrap_or_default())
 }
 
-/// Changes units in place, and notes those to be removed: a format rebuilds a valid document from an excerpt, not from any units.
-/// With `next`, their modification times advance.
+/// Edits units in place. Removals are only recorded, because formats rebuild valid documents from redacted views, not from
+/// arbitrary units. With `next`, modification times advance.
 fn apply(
     schema: &dyn Schema,
     object: &mut CtiObject,

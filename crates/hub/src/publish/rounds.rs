@@ -22,25 +22,24 @@ use crate::membership::Snapshot;
 use crate::order::PublishOrder;
 use crate::parallel;
 
-/// Leaves per batch. An alert waits until every hub has mirrored the flush before it.
+/// Leaves per batch. Kept small, because an alert must wait until every hub has mirrored the preceding flush.
 const ROUND_LEAVES: usize = 512;
-/// Bytes per batch; a larger object goes alone.
+/// Bytes per batch; a larger object gets its own batch.
 const ROUND_BYTES: u64 = 8 << 20;
-/// Batches in flight: more leaves than one flush takes, fewer than the writer's limit.
+/// Maximum batches in flight: enough to fill a flush, but below the writer's queue limit.
 const ROUNDS_UNDER_WAY: usize = 8;
-/// Objects that are prepared in parallel.
 const BATCH_OBJECTS: usize = 256;
-/// Memory of their units; a larger object is prepared alone.
+/// Memory limit for objects prepared in parallel; a larger object is prepared alone.
 const BATCH_BYTES: u64 = 4 << 20;
 
 /// Executes plans in order and waits for the writer. A refused object does not block the others.
 pub fn execute(service: &Publisher, plans: Vec<Planned>, order: &PublishOrder) -> Vec<Outcome> {
-    // Lock the objects until the log responds, so that no version gets two contents.
+    // Lock the objects until the log responds, so that one version cannot be published with different contents.
     let _passage = service.under_way.enter(plans.iter().map(|planned| planned.plan.object).collect());
     let mut rounds = Rounds::new(service, lane(order.urgent, plans.len(), service.log.writer.status().outstanding));
     for batch in batches(plans) {
         if batch.iter().any(|(_, planned)| rounds.uuids.contains(&planned.plan.object)) {
-            // The seed of its attribute tree comes from the version before.
+            // Wait for the object's pending append, because the seed of its attribute tree may come from the stored copy.
             rounds.wait_for_all();
         }
         let is_stuck = rounds.is_stuck;
@@ -63,7 +62,7 @@ fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
     if is_alert || (objects == 1 && has_room) { Lane::Urgent } else { Lane::Normal }
 }
 
-/// Cuts a document into runs of objects that can be prepared side by side: each object once, and little memory together.
+/// Splits plans into batches that can be prepared in parallel: no UUID twice, and within the memory limit.
 fn batches(plans: Vec<Planned>) -> impl Iterator<Item = Vec<(usize, Planned)>> {
     let mut plans = plans.into_iter().enumerate().peekable();
     std::iter::from_fn(move || {
@@ -81,14 +80,13 @@ fn batches(plans: Vec<Planned>) -> impl Iterator<Item = Vec<(usize, Planned)>> {
     })
 }
 
-/// What [`prepare`] reads of every object.
 fn prefetch(service: &Publisher, batch: &[(usize, Planned)]) -> Prefetch {
     let plans = batch.iter().map(|(_, planned)| planned);
     let keys = plans.clone().flat_map(|it| it.plan.views.iter().map(|view| publish_key(&it.parsed.object, view)));
     service.store.prefetch_publish_states(keys).and(service.store.prefetch_records(plans.map(|it| it.plan.object)))
 }
 
-/// Hands a prepared object to the writer, or notes why not. `granting` is the lock under which it was prepared, if any.
+/// Submits a prepared object to the log writer, or records its outcome. `granting` is the key grant lock, if held.
 fn submit<'a>(
     rounds: &mut Rounds<'a>,
     (place, mut planned): (usize, Planned),
@@ -125,20 +123,17 @@ fn submit<'a>(
     rounds.done.insert(place, outcome);
 }
 
-/// An object that may be published.
 enum Prepared {
-    /// There is nothing to log.
     Nothing,
     /// It was published before, at this index.
     Before(Option<LeafIndex>),
-    /// Its leaves.
     Now(Made),
     /// An audience has no key yet, and the caller did not allow a grant.
     NeedsGrant,
 }
 
-/// Keys are granted only with `granting`, which then gets a lock to hold until the writer has answered: nobody else may use a key
-/// whose grant is not durable yet.
+/// Checks a plan and builds its leaves. Audience keys are granted only if `granting` is set. It then receives a lock to hold until
+/// the writer responds, so that nobody uses a key whose grant is not yet durable.
 fn prepare<'a>(
     service: &'a Publisher,
     is_stuck: bool,
@@ -155,7 +150,7 @@ fn prepare<'a>(
     super::returning::check(planned)?;
     let mut before = published_before(service, planned)?;
     let releases_nothing = planned.plan.releases_nothing();
-    // Most objects of a feed are new, and each look at earlier versions is a seek in the store.
+    // Read the records once: most objects of a feed are new, and each lookup costs a seek.
     let uuid = planned.plan.object;
     let version = planned.plan.version;
     let records = service.store.catalog.object_records(&uuid)?;
@@ -203,7 +198,7 @@ fn prepare<'a>(
         match add_notice(service, &snapshot, &maker, notice, &mut made) {
             Ok(()) => {}
             Err(error) if made.leaves.is_empty() => return Err(error),
-            // The version itself must not wait for that. Publishing it again sends the notice.
+            // A failed notice must not block the version. Publishing it again retries the notice.
             Err(error) => {
                 tracing::warn!(%error, "holders of an earlier version cannot be notified");
                 let missed = planned.earlier.iter_mut().filter(|holders| holders.version == notice.held);
@@ -211,7 +206,7 @@ fn prepare<'a>(
             }
         }
     }
-    // Encrypting a large object takes a while.
+    // Check again, because the membership may have changed while a large object was encrypted.
     let is_allowed = check_membership(service, &service.membership.snapshot(), planned);
     if let Err(error) = is_allowed.and_then(|()| derived::record(service, planned)) {
         made.granted.iter().for_each(|key| audiences.forget(key));
@@ -220,7 +215,7 @@ fn prepare<'a>(
     Ok(Prepared::Now(made))
 }
 
-/// Only imports continue an imported object, and they continue no other that this hub has published.
+/// Only an import may update an imported object, and an import may not update a locally authored one.
 fn check_author(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
     let uuid = planned.plan.object;
     match (service.catalog.is_imported(&uuid)?, planned.foreign.is_some()) {
@@ -240,14 +235,12 @@ pub(crate) fn check_second_person(service: &Publisher, planned: &Planned) -> Res
     })
 }
 
-/// Fails if the object lacks something that the operator requires.
 pub(crate) fn check_quality(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
     service.checks.refusal(&planned.quality).map_or(Ok(()), |lacks| Err(PublishError::Incomplete(lacks)))
 }
 
-/// Fails if the membership no longer allows the plan.
 fn check_membership(service: &Publisher, snapshot: &Snapshot, planned: &Planned) -> Result<(), PublishError> {
-    // A stop must not keep this hub from obeying a stricter label itself.
+    // An emergency stop must not prevent this hub from applying a stricter label locally.
     if !planned.plan.releases_nothing() {
         service.log.may_log_release().map_err(PublishError::Halted)?;
     }
@@ -328,14 +321,14 @@ impl<'a> Rounds<'a> {
             let leaf_hashes = leaves.iter().map(|leaf| leaf.entry.leaf.hash().to_string()).collect();
             // The receiver may be gone.
             appends.push(Append { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
-            // `Unavailable` until the writer responds, and for good if it stops.
+            // Stays `Unavailable` if the writer stops without responding.
             let published = Published { planned, views, release: 0, leaf_hashes, answer: AppendAnswer::Unavailable };
             round.push((place, published, answer));
         }
         self.service.log.writer.append_all(appends, self.lane);
         drop(turn);
         if self.lane == Lane::Normal {
-            // Flushes stay small, and grow by themselves while the token is slow.
+            // Flush early to keep flushes small. They grow naturally while the signing token is slow.
             self.service.log.writer.flush_soon();
         }
         self.under_way.push_back(round);
@@ -353,7 +346,7 @@ impl<'a> Rounds<'a> {
     }
 
     fn wait_for_oldest(&mut self) {
-        // The last answer first, so that this thread is woken once.
+        // Wait for the last response first, so that this thread is woken only once.
         for (place, published, answer) in self.under_way.pop_front().into_iter().flatten().rev() {
             let answer = answer.recv().unwrap_or(AppendAnswer::Unavailable);
             self.is_stuck |=

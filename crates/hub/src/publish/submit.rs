@@ -34,7 +34,7 @@ impl Publisher {
         let options = options(query.label.as_deref(), query.distribution.as_deref())?;
         if let Some(length) = query.policy_bytes {
             if !query.dry_run || query.plan_out || query.plan_bytes.is_some() {
-                return Err(ServiceError::usage("under policies that are not in force there is only a dry run"));
+                return Err(ServiceError::usage("trial policies can only be used in a dry run, without a plan file"));
             }
             let policies = String::from_utf8(take_front(&mut body, length)?)
                 .map_err(|_| ServiceError::usage("the policies are not UTF-8 text"))?;
@@ -47,13 +47,21 @@ impl Publisher {
                 (native, Terms::Order(order))
             }
             Some(_) if query.is_addressed() || query.dry_run || options != Options::default() => {
-                return Err(ServiceError::usage("a plan says itself to whom and how urgently it is released"));
+                return Err(ServiceError::usage(
+                    "a saved plan cannot be combined with recipients, a lane, a label, a distribution or a dry run",
+                ));
             }
             Some(_) if query.destroy_by.is_some() || query.retention.is_some() => {
-                return Err(ServiceError::usage("a plan has its own destroy-by time"));
+                return Err(ServiceError::usage(
+                    "a saved plan cannot be combined with a destroy-by time or retention class",
+                ));
             }
-            Some(_) if query.matchable => return Err(ServiceError::usage("a plan says itself what is matchable")),
-            Some(_) if query.derived_from.is_some() => return Err(ServiceError::usage("a plan has its own inputs")),
+            Some(_) if query.matchable => {
+                return Err(ServiceError::usage("a saved plan cannot be combined with `matchable`"));
+            }
+            Some(_) if query.derived_from.is_some() => {
+                return Err(ServiceError::usage("a saved plan cannot be combined with a list of inputs"));
+            }
             Some(length) => {
                 let plan = self.approved(user, &take_front(&mut body, length)?)?;
                 let options = Options::of_plan(&plan.file);
@@ -73,14 +81,13 @@ impl Publisher {
         }
     }
 
-    /// Publishes a gateway's document unchanged. There is no Unix user, so nothing can be approved. What no other hub
-    /// may get is stored at this one.
+    /// Publishes a gateway's document unchanged, without a user or approvals. Objects without a recipient are still stored locally.
     pub async fn publish_handed_in(self: &Arc<Self>, native: Document) -> Result<PublishAnswer, ServiceError> {
         let terms = Terms::Order(PublishOrder::default());
         self.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
     }
 
-    /// Passes a file through the intake, and notes in the order what the options did to it.
+    /// Runs a file through intake, and records the resulting amendments in `order`.
     pub async fn take_in(
         self: &Arc<Self>,
         bytes: Vec<u8>,
@@ -204,7 +211,6 @@ impl Publisher {
         }
     }
 
-    /// Runs a step of publishing on a thread that may block.
     pub(super) async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, ServiceError> + Send + 'static,
@@ -221,7 +227,7 @@ pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<Option
     let distribution = distribution.map(|name| match name.trim().to_lowercase().as_str() {
         "connected" | "2" => Ok(2),
         "all" | "3" => Ok(3),
-        _ => Err(ServiceError::usage("a distribution is `connected` (2) or `all` (3)")),
+        _ => Err(ServiceError::usage("invalid distribution: expected `connected` (2) or `all` (3)")),
     });
     Ok(Options { label: label.map(colour).transpose()?, distribution: distribution.transpose()?, matchable: false })
 }
@@ -230,7 +236,7 @@ fn colour(text: &str) -> Result<Tlp, ServiceError> {
     let name = text.to_uppercase().replace(' ', "").replace("WHITE", "CLEAR");
     let name = format!("TLP:{}", name.trim_start_matches("TLP:"));
     let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label() == name);
-    tlp.ok_or_else(|| ServiceError::usage("a label is clear, green, amber, amber+strict or red"))
+    tlp.ok_or_else(|| ServiceError::usage("invalid label: expected clear, green, amber, amber+strict or red"))
 }
 
 /// Splits off the bytes that precede the document.
@@ -240,7 +246,8 @@ pub(super) fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, Ser
         return Ok(Vec::new());
     }
     let length = usize::try_from(length).ok().filter(|length| *length <= body.len());
-    let document = body.split_off(length.ok_or_else(|| ServiceError::usage("the body is shorter than it says"))?);
+    let document = body
+        .split_off(length.ok_or_else(|| ServiceError::usage("the request body is shorter than its declared prefix"))?);
     Ok(std::mem::replace(body, document))
 }
 

@@ -1,8 +1,8 @@
-//! What a new version does to the earlier ones.
+//! Supersession of earlier versions by a new one.
 //!
-//! The own hub stores it even if nobody else may get it, and so stops serving the earlier one. A hub that holds an earlier version and
-//! gets nothing of this one is sent a notice: an empty version of the event, marked like the one that it holds. The notice is an ordinary
-//! object with a decision of its own, so every release reads it and the auditor replays it.
+//! This hub stores a new version even if it has no recipient, and so stops serving the earlier one. A hub that holds an earlier
+//! version but may not receive the new one gets a notice: an empty version with the marking of the one that it holds. A notice is
+//! an ordinary object with its own decision, so all software releases understand it and auditors can replay it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +22,9 @@ use crate::catalog::has_purpose;
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::order::PublishOrder;
 
-/// What publishing a version needs besides its views.
 #[derive(Default)]
 pub(super) struct Succession {
-    /// It releases nothing, and is stored all the same.
+    /// Whether to store the version locally although nothing is released.
     pub(super) keep: bool,
     /// Hubs that are left with an earlier version.
     pub(super) holders: Vec<Holders>,
@@ -40,12 +39,12 @@ pub(super) struct Notice {
     pub(super) planned: Planned,
 }
 
-/// Says in a plan that is not executed yet which hubs would be left with an earlier version.
+/// Records in a plan which hubs would be left with an earlier version, without executing it.
 pub(crate) fn preview(service: &Publisher, planned: &mut Planned, order: &PublishOrder) -> Result<(), PublishError> {
     planned.earlier = match examine(service, planned, order) {
         Ok(succession) => succession.holders,
         Err(error) if error.is_passing() => return Err(error),
-        // It is refused when it is published.
+        // Permanent errors are reported when the plan is executed.
         Err(_) => Vec::new(),
     };
     Ok(())
@@ -57,7 +56,7 @@ pub(super) fn examine(
     order: &PublishOrder,
 ) -> Result<Succession, PublishError> {
     if let Some(foreign) = &planned.foreign {
-        // A notice is a version, and only the origin makes those.
+        // A notice is a new version, which only the origin can create.
         return Ok(Succession { keep: planned.plan.releases_nothing() && !foreign.is_stored, ..Succession::default() });
     }
     let uuid = planned.plan.object;
@@ -76,7 +75,7 @@ pub(super) fn examine(
     let recipients: BTreeSet<HubId> = recipients.iter().map(|hub| hub.hub).collect();
     if is_stored {
         refuse_stricter_label(service, planned, &records)?;
-        // It would pass as stored, and never be offered.
+        // Otherwise the publish would succeed as a repeat, without making the object matchable.
         if order.matchable && !records.last().is_some_and(|record| has_purpose(record, MATCHABLE_PURPOSE)) {
             return Err(PublishError::OtherContent { uuid: uuid.hyphenated(), version });
         }
@@ -86,7 +85,7 @@ pub(super) fn examine(
         if held == version {
             continue;
         }
-        // The notice takes the number just below the new version, so that its recipients can still be given that one.
+        // Number the notice just below the new version, so that its recipients can still receive that version later.
         let before = ObjectVersion(version.0 - 1);
         let notice_version = if before > held { before } else { version };
         let has_taken_version = notice_version == version && !hubs.is_disjoint(&recipients);
@@ -116,7 +115,7 @@ impl Succession {
         for view in &plan.views {
             is_sent &= was_sent(service, &plan.object, notice.held, &view.hubs)?;
         }
-        // Nobody is there to approve a notice, and an emergency stop covers it like any release.
+        // Notices are sent unattended, so they cannot be approved. An emergency stop blocks them like any release.
         let may_go = !plan.audit.needs_second_person() && service.log.may_log_release().is_ok();
         let is_reached = |hub: &HubId| (is_sent || may_go) && plan.views.iter().any(|view| view.hubs.contains(hub));
         let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
@@ -136,7 +135,7 @@ fn newest_held(
     mut hubs: BTreeSet<HubId>,
 ) -> Result<BTreeMap<ObjectVersion, (MarkingClass, BTreeSet<HubId>)>, PublishError> {
     let mut held = BTreeMap::new();
-    // The holders of a withdrawn version serve nothing already.
+    // Holders of a withdrawn version have already stopped serving it.
     for record in records.iter().rev().filter(|record| record.standing != ObjectStatus::Withdrawn) {
         if hubs.is_empty() {
             break;
@@ -150,7 +149,7 @@ fn newest_held(
     Ok(held)
 }
 
-/// A stricter label under the version that is stored cannot be obeyed, and must not pass as "nothing to release".
+/// Rejects a stricter label on an already stored version. It cannot be applied, and must not look like "nothing to release".
 fn refuse_stricter_label(service: &Publisher, planned: &Planned, records: &[ObjectRecord]) -> Result<(), PublishError> {
     let stated = planned.obstacle.as_ref().and_then(|obstacle| obstacle.stated);
     let (Some(stated), Some(record)) = (stated, records.last()) else { return Ok(()) };
@@ -174,7 +173,7 @@ fn plan_notice(
 ) -> Result<Planned, PublishError> {
     let marking = marking_of(class).map_err(|error| PublishError::Parse(error.into()))?;
     let object = format.superseded(uuid, version, &marking).map_err(PublishError::Parse)?;
-    // A notice has no secrets. With a fixed seed one that is sent twice has one root, and is no contradiction.
+    // A notice has no secret content. A fixed seed gives a repeated notice the same root, so recipients see no conflict.
     let seed = AttributeSeed::new(object.native_digest);
     let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
     let order = PublishOrder { addressing, urgent, ..PublishOrder::default() };
@@ -182,7 +181,7 @@ fn plan_notice(
     Ok(Planned { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })
 }
 
-/// Whoever could read the earlier version learns that it is superseded, and nobody else learns that it existed.
+/// The marking of a notice, which makes it visible to exactly those who could read the earlier version.
 fn marking_of(class: &MarkingClass) -> Result<Marking, cresset_protocol::object::marking::MarkingError> {
     let class = class.clone();
     Marking::stated(Handling {
@@ -207,7 +206,7 @@ fn was_sent(service: &Publisher, uuid: &ObjectUuid, held: ObjectVersion, hubs: &
     Ok(service.store.publish_state(&notice_key(uuid, held, hubs))?.is_some())
 }
 
-/// The holders of a version are told once, however many versions follow that they do not get.
+/// The idempotency key of a notice. Holders of a version are notified once, however many later versions they miss.
 pub(super) fn notice_key(uuid: &ObjectUuid, held: ObjectVersion, hubs: &[HubId]) -> PublishKey {
     PublishKey(domain::NATIVE.digest(&[b"superseded", &codec::encode(&(uuid, held, hubs))]))
 }

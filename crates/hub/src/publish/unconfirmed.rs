@@ -1,7 +1,7 @@
-//! Withdrawals that wait for a person, because one publish causes many (`protocol-spec/13-withdrawal.md`, 13.1).
+//! Withdrawals that need confirmation because one publish causes many of them (`protocol-spec/13-withdrawal.md`, 13.1).
 //!
-//! The publish is not refused: a script would go on without its restriction. The stricter versions go out at once and replace the
-//! earlier ones. Only the withdrawal waits, which has copies destroyed and cannot be undone.
+//! Rejecting the publish would let a script continue with the restriction unapplied, so the stricter versions are released at once.
+//! Only the withdrawal waits, because it destroys copies irreversibly.
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -11,11 +11,11 @@ use minicbor::{Decode, Encode};
 use super::response::AffectedObject;
 use super::{Planned, Publisher};
 
-/// Other objects of which one request withdraws versions without a confirmation.
+/// Maximum number of other objects whose versions one request may withdraw without confirmation.
 pub const WITHDRAWALS_MAX: usize = 5;
 const ROWS: &str = "withdrawal/unconfirmed/";
 
-/// A version that does not withdraw the earlier ones until a person confirms it. It is noted before its cause is published.
+/// A version whose predecessors are withdrawn only after confirmation. It is recorded before its cause is published.
 #[derive(Encode, Decode)]
 pub(crate) struct Unconfirmed {
     #[n(0)]
@@ -30,12 +30,12 @@ pub(crate) struct Unconfirmed {
 pub(super) fn flag(affected: &mut [Vec<AffectedObject>]) {
     let withdrawn = Vec::from_iter(affected.iter_mut().flatten().filter(|object| !object.withdrawn_from.is_empty()));
     if withdrawn.len() > WITHDRAWALS_MAX {
-        // A hub that the next version does not reach goes on serving the earlier one until it is withdrawn.
+        // Do not delay a withdrawal if some holder misses the next version, as it would keep serving the earlier one.
         withdrawn.into_iter().for_each(|object| object.needs_confirmation = object.reaches_all_holders);
     }
 }
 
-/// Notes the flagged ones, and forgets what an earlier attempt has noted for the others.
+/// Records the flagged withdrawals, and clears stale rows from earlier attempts for the others.
 pub(super) fn note(service: &Publisher, plans: &[Planned], affected: &[Vec<AffectedObject>]) -> Result<(), StoreError> {
     let mut rows = Vec::new();
     for (planned, objects) in plans.iter().zip(affected) {
@@ -43,7 +43,7 @@ pub(super) fn note(service: &Publisher, plans: &[Planned], affected: &[Vec<Affec
             let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
             let cause = (planned.plan.object, planned.plan.version);
             let row = Unconfirmed { uuid, version: ObjectVersion(object.version), cause };
-            // One that is waiting already knows which version the other hubs still have.
+            // Keep an existing row, because it records which version the other hubs still hold.
             if Unconfirmed::of(service, &uuid)?.is_none() {
                 rows.push((row_name(&uuid), object.needs_confirmation.then(|| codec::encode(&row))));
             }
@@ -53,7 +53,7 @@ pub(super) fn note(service: &Publisher, plans: &[Planned], affected: &[Vec<Affec
 }
 
 impl Unconfirmed {
-    /// The one of an object. It counts once that version and its cause are stored: a publish can fail or be cancelled.
+    /// Loads an object's unconfirmed withdrawal. `None` until both its version and its cause are stored, as a publish can fail.
     pub(crate) fn of(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let row = service.store.cursors.cursor(&row_name(uuid))?;
         let Some(row) = row.and_then(|row| minicbor::decode::<Self>(&row).ok()) else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! Locks on single objects. Publishing takes them so that no version gets two contents.
+//! Per-object locks, which prevent concurrent publishes of one version with different contents.
 
 use std::collections::BTreeSet;
 

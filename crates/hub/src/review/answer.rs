@@ -1,5 +1,5 @@
-//! An analyst's answer about an own object. Where its format has a place for it, it becomes a tag in the document, as if it had been
-//! set at the source. The hub [remembers](super::remembered) any other.
+//! Applies a reviewer's answer to a local object. If the format allows, the answer becomes a tag in the document, as if set at the
+//! source. Otherwise the hub [remembers](super::remembered) it.
 
 use std::collections::BTreeSet;
 
@@ -17,32 +17,32 @@ use super::{OwnCase, ReviewQueue};
 use crate::catalog::ownership::versions_taken;
 use crate::error::ServiceError;
 
-/// One number stays free for the notice to hubs that do not get the later version.
+/// Leaves one version number free for the supersession notice to hubs that do not receive the later version.
 const VERSION_STEP: u64 = 2;
 
 /// The analyst's answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// How the object is marked, where no label says so, one cannot be read, or a sign of restriction is unclear.
+    /// The TLP level for an object whose label is missing or unreadable, or whose text may indicate a restriction.
     Label(Tlp),
-    /// The signs of restriction that hold it restrict nothing.
+    /// The suspected restrictions are false positives.
     FalseAlarm,
-    /// Whose identifiers these units hold; without positions, all that are asked about.
+    /// Assigns an identifier role to these units or, if none are listed, to all units in question.
     Role {
         /// Positions in the document.
         units: BTreeSet<u32>,
-        /// Whose.
+        /// Whom the values identify, such as an attacker or a victim.
         role: IdentifierRole,
     },
 }
 
-/// What an answer makes of a case.
+/// The result of applying an answer to a review case.
 pub struct Answered {
     /// The document to publish. There is nothing to change at the source if the hub remembers all of the answer.
     pub corrected: Corrected,
     /// The version that it will have.
     pub version: ObjectVersion,
-    /// The remembered answers of the object without and with this one, if they differ. Save the latter before publishing.
+    /// The object's remembered answers before and after this one, if they differ. Save the latter before publishing.
     pub remembered: Option<(Remembered, Remembered)>,
 }
 
@@ -108,7 +108,7 @@ fn stated_version(format: &dyn Format, native: &[u8]) -> Option<u64> {
     format.summarise(native).ok()?.first()?.timestamp
 }
 
-/// The document with the label in it; `None` if the label only answers signs.
+/// Adds the label to the document; `None` if it cannot be added and only resolves suspected restrictions.
 fn label(format: &dyn Format, native: &[u8], tlp: Tlp, has_signs: bool) -> Result<Option<Corrected>, AnswerError> {
     let error = match format.correct(native, &Correction::Label(tlp)) {
         Ok(corrected) => return Ok(Some(corrected)),
@@ -124,7 +124,7 @@ fn label(format: &dyn Format, native: &[u8], tlp: Tlp, has_signs: bool) -> Resul
     if has_signs { Ok(None) } else { Err(error.into()) }
 }
 
-/// The document with the role on the elements of these units. Units that can take no tag are noted in `entry` instead.
+/// Tags the units' elements with the role. Units that cannot be tagged are recorded in `entry` instead.
 fn roles(
     format: &dyn Format,
     native: &[u8],
@@ -164,12 +164,12 @@ pub enum AnswerError {
     #[error("the object has no unit #{0}")]
     NoUnit(u32),
     /// No unit has an unknown identifier role.
-    #[error("nothing of this object waits to hear whose it is")]
+    #[error("no unit of this object needs an identifier role")]
     NotAsked,
-    /// No sign of restriction holds it.
+    /// The object is not held for a suspected restriction.
     #[error("no sign of restriction holds this object; `cresset review show` says which answer it needs")]
     NoSign,
-    /// The correction.
+    /// The document cannot be corrected.
     #[error(transparent)]
     Correct(#[from] CorrectError),
 }

@@ -1,5 +1,4 @@
-//! The review queue: held objects of other hubs, and own units that wait for a label or an identifier role. Each case
-//! has a deadline.
+//! The review queue: held objects from other hubs, and local units that need a label or identifier role. Each case has a deadline.
 
 mod answer;
 pub mod not_taken;
@@ -27,29 +26,25 @@ pub(crate) use own::{is_settled, open_number};
 pub use remembered::Remembered;
 pub use report::{HeldByRule, HeldSource, by_source};
 
-/// The most cases in the queue.
 pub(crate) const CASES_MAX: usize = 10_000;
 /// The most cases from one log, so that no hub can fill another's queue.
 pub const CASES_PER_LOG_MAX: usize = 500;
-/// Encoded case.
 const CASE_BYTES_MAX: usize = 16 << 20;
 
 /// The queue of objects that wait for a person.
 pub struct ReviewQueue {
     /// This hub.
     pub me: HubId,
-    /// The database.
     pub(crate) store: Arc<Store>,
     /// The local log.
     pub log: Arc<LocalLog>,
     /// Deadline and size limit.
     pub terms: ReviewTerms,
-    /// What accounts are still working on.
+    /// Drafts of gateway accounts.
     pub drafts: Arc<dyn Drafts>,
 }
 
 impl ReviewQueue {
-    /// Builds the service from its dependencies.
     pub(crate) fn new(log: Arc<LocalLog>, terms: ReviewTerms, drafts: Arc<dyn Drafts>) -> Self {
         Self { me: log.me, store: log.store.clone(), log, terms, drafts }
     }
@@ -61,7 +56,7 @@ pub enum Case {
     /// Another hub's object.
     #[n(0)]
     Received(#[n(0)] ReceivedCase),
-    /// An own object.
+    /// A local object.
     #[n(1)]
     Own(#[n(0)] OwnCase),
 }
@@ -136,12 +131,12 @@ pub fn received_by_log(queue: &ReviewQueue) -> Result<BTreeMap<LogId, usize>, St
     Ok(counts)
 }
 
-/// How much waits.
+/// Numbers of open review cases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Waiting {
     /// Objects of other hubs.
     pub received: u64,
-    /// Own objects.
+    /// Local objects.
     pub own: u64,
     /// Overdue cases of both kinds.
     pub overdue: u64,
@@ -149,7 +144,7 @@ pub struct Waiting {
     pub oldest: Option<UnixSeconds>,
 }
 
-/// Counts what waits.
+/// Counts the open cases.
 pub fn waiting(queue: &ReviewQueue) -> Result<Waiting, StoreError> {
     let now = queue.log.now();
     let count = |mut all: Waiting, (_, case): (QueueNumber, Case)| {
@@ -178,7 +173,7 @@ pub struct ReviewTerms {
     pub units_max: u64,
 }
 
-/// Objects that accounts of a gateway are working on. Their distribution is the choice of their authors, not a question for review.
+/// Objects that gateway accounts are editing. Their authors choose the distribution, so it raises no review question.
 pub trait Drafts: Send + Sync {
     /// Whether an account has, or may have, a contribution to this object.
     fn may_have(&self, object: &ObjectUuid) -> bool;

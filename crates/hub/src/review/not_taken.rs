@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $number:literal $name:ident = $code:literal, $remedy:expr;)*) => {
-        /// A reason. A refused object leaves no copy; a held one waits for review.
+        /// Why a received object was not accepted. A rejected object leaves no copy; a held one waits for review.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
         #[cbor(index_only)]
         pub enum NotTaken { $($(#[$doc])* #[n($number)] $name),* }
@@ -36,18 +36,18 @@ reasons! {
     /// It decrypts, but does not match its record.
     1 NotVerified = "not-verified", Some("its owner publishes it again");
     /// No roster in force lists the hub of its log.
-    2 UnknownOrigin = "unknown-origin", Some("the next roster lists the hub, or does not");
-    /// A rule of the policy in force.
+    2 UnknownOrigin = "unknown-origin", Some("wait for a roster that lists the hub");
+    /// A policy rule denies it.
     3 Policy = "policy", None;
     /// A marking that contradicts itself, or with which its hub should not have released it.
     4 Marking = "marking", None;
     /// Another hub published this UUID first.
     5 OtherOwner = "other-owner", Some("its hub publishes it under a UUID of its own");
-    /// The same version came with another content before.
+    /// The same version was received earlier with different content.
     6 OtherContent = "other-content", Some("its owner publishes the next version, which replaces both");
     /// Its log forked, and it is in only one branch.
     7 Fork = "fork", Some("its hub continues in the next generation of its log and publishes it again");
-    /// This version cannot rebuild it in its native form.
+    /// This software version cannot rebuild its native format.
     8 Format = "format", None;
     /// More units than `[review] units_max`.
     9 Size = "size", None;

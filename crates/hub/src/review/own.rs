@@ -1,4 +1,4 @@
-//! Review cases for own objects, whose units are held until a person answers.
+//! Review cases for local objects, whose units are held until a person answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,11 @@ use crate::catalog::ownership::versions_taken;
 use crate::catalog::{source_name, title};
 use crate::order::{PublishOrder, distribution_words};
 
-/// Names the question about a MISP distribution, where others name a rule.
+/// Pseudo rule id for the question about a MISP distribution level.
 const DISTRIBUTION: &str = "misp-distribution";
-/// Objects whose marks are read at a time.
 const PREFETCHED: usize = 1_024;
 
-/// An own object with open questions. Its document is stored separately.
+/// A local object with open questions. Its document is stored separately.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct OwnCase {
@@ -35,10 +34,10 @@ pub struct OwnCase {
     /// Its title.
     #[n(2)]
     pub title: String,
-    /// The organisation that made it: who can answer. Empty if the document does not say.
+    /// The organisation that created the object and can answer. Empty if the document does not say.
     #[n(3)]
     pub source: String,
-    /// What is open.
+    /// The open questions.
     #[n(4)]
     pub questions: Vec<Question>,
     /// To whom it was published.
@@ -52,14 +51,14 @@ pub struct OwnCase {
     pub overrides: Option<Overrides>,
 }
 
-/// One rule that asks about some units.
+/// A review question that a policy rule raises about some units.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Question {
-    /// Its id.
+    /// The rule's id.
     #[n(0)]
     pub rule: String,
-    /// Its words.
+    /// The rule's text.
     #[n(1)]
     pub words: String,
     /// Indices of the units.
@@ -68,12 +67,12 @@ pub struct Question {
 }
 
 impl OwnCase {
-    /// Whether it is the operator's own file, held by its distribution.
+    /// Whether the case is an operator's file that is held because of its MISP distribution.
     pub fn asks_distribution(&self) -> bool {
         self.questions.iter().any(|question| question.rule == DISTRIBUTION)
     }
 
-    /// Every unit that somebody asks about, once.
+    /// The units that any question refers to.
     pub fn units(&self) -> BTreeSet<u32> {
         self.questions.iter().flat_map(|question| &question.units).copied().collect()
     }
@@ -89,7 +88,7 @@ impl OwnCase {
     }
 }
 
-/// Records that a version is settled, since a feed may bring it again.
+/// Records that a version has been reviewed, since a feed may deliver it again.
 pub fn settle(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
     queue.store.cursors.set_cursor(&settled_key(uuid), &version.0.to_be_bytes())
 }
@@ -109,7 +108,6 @@ fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumb
     })
 }
 
-/// The number of an object's open case.
 pub(crate) fn open_number(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<QueueNumber>, StoreError> {
     Ok(open_case(queue, uuid)?.map(|(number, _)| number))
 }
@@ -131,7 +129,7 @@ pub struct Settled(Vec<Answered>);
 struct Answered {
     uuid: ObjectUuid,
     number: QueueNumber,
-    /// The earlier version, where a later one answers for it.
+    /// The case's version, if a later version resolves it.
     version: Option<ObjectVersion>,
 }
 
@@ -157,7 +155,7 @@ pub fn note(
     order: &PublishOrder,
     publisher: Option<u32>,
 ) -> Result<Settled, NoteError> {
-    // By object: of two versions in one document the later one counts.
+    // Keyed by UUID, so that the later of two versions in one document wins.
     let mut new = BTreeMap::new();
     let mut settled = Settled::default();
     let mut _prefetch;
@@ -172,12 +170,12 @@ pub fn note(
             continue;
         }
         let before = open_case(queue, &uuid)?;
-        // The same file without the options that released it asks nothing new.
+        // Resubmitting a released file without its original options must not open a new case.
         let is_out = |record: &ObjectRecord| record.origin == queue.me && record.object.version >= version;
         if planned.plan.releases_nothing() && versions_taken(&queue.store, &uuid)?.iter().any(is_out) {
             continue;
         }
-        // A member's distribution is the member's decision, and a MISP server has many such events.
+        // Ask about the distribution only for operators' files. Accounts choose their own, and MISP servers have many such events.
         let distribution = planned.distribution.filter(|_| publisher.is_some() && !queue.drafts.may_have(&uuid));
         let case = case(queue, planned, order, distribution, before.as_ref().map(|(_, case)| case.since));
         if let Some((number, before)) = before {
@@ -205,10 +203,10 @@ fn put(
     let max = CASES_MAX + leaving;
     if queue.store.queues.count(Queue::Review, max)? >= max {
         let objects = new.len();
-        tracing::error!(objects, "the review queue is full: what waits for an answer stands in the publisher's alone");
+        tracing::error!(objects, "the review queue is full: open questions are reported only in the publish response");
         return Ok(());
     }
-    // The publisher's document may hold other objects beside each.
+    // Each case stores only its own object, although the document may contain several.
     let texts = format.split(native).map_err(NoteError::Parse)?;
     let mut uuids = Vec::new();
     let mut entries = Vec::new();
@@ -259,7 +257,7 @@ fn case(
     })
 }
 
-/// An object with the decision on it.
+/// An object with its release plan.
 pub struct Decided<'a> {
     /// The format of its document.
     pub format: &'a dyn Format,

@@ -1,5 +1,5 @@
-//! Answers that a document has no place for. The hub keeps them by object and by the content of each unit, so they work in every
-//! format, and hold for later versions as long as the unit does not change.
+//! Review answers that cannot be written into the document. They are keyed by object and unit content, so they work in every format
+//! and apply to later versions while the unit is unchanged.
 
 use std::collections::BTreeMap;
 
@@ -11,27 +11,25 @@ use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
-/// Objects whose answers are read at a time.
 const PREFETCHED: usize = 1_024;
 
 /// The answers about one object, oldest first.
 #[derive(Clone, Debug, Default, Encode, Decode)]
 pub struct Remembered(#[n(0)] pub(super) Vec<Entry>);
 
-/// One answer.
 #[derive(Clone, Debug, Default, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Entry {
-    /// The first version that it applies to. A version has one content, so earlier ones stay as they were published.
+    /// The first version that it applies to. Earlier versions are immutable.
     #[n(0)]
     pub(super) version: u64,
     /// The version that the document states instead, if its format cannot be given a new one.
     #[n(1)]
     pub(super) stated_version: Option<u64>,
-    /// The signs that it answers.
+    /// The suspected restrictions that it resolves.
     #[n(2)]
     pub(super) signs: Vec<Fingerprint>,
-    /// What the signs mean; `None` for a false alarm.
+    /// The TLP level that they imply; `None` for a false positive.
     #[n(3)]
     pub(super) label: Option<Tlp>,
     /// Units whose identifiers had no role.
@@ -45,12 +43,12 @@ impl Remembered {
         minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "review answers" })
     }
 
-    /// Stores them in place of the earlier ones.
+    /// Replaces the object's stored answers.
     pub fn save(&self, store: &Store, uuid: &ObjectUuid) -> Result<(), StoreError> {
         store.cursors.set_cursor(&key(uuid), &cresset_protocol::codec::encode(self))
     }
 
-    /// Each object with the answers that apply to it, and with the version that they gave it.
+    /// Pairs each object with the answers that apply to it, and sets the version that they assigned.
     pub(crate) fn beside(store: &Store, mut objects: Vec<Parsed>) -> Result<Vec<(Parsed, Self)>, StoreError> {
         let mut all = Vec::with_capacity(objects.len());
         for chunk in objects.chunks_mut(PREFETCHED) {
@@ -67,14 +65,14 @@ impl Remembered {
         Ok(objects.into_iter().zip(all).collect())
     }
 
-    /// Applies the signs of restriction in an object, as far as no answer lifts them.
+    /// Applies the restrictions indicated in an object's text, unless an answer dismisses them.
     pub(crate) fn apply_signs(&self, format: &dyn Format, parsed: &mut Parsed) -> Result<(), ParseError> {
         let verdict = |entry: &Entry| entry.label.map_or(Verdict::FalseAlarm, Verdict::Label);
         let verdicts = self.0.iter().flat_map(|entry| entry.signs.iter().map(move |unit| (*unit, verdict(entry))));
         signs::restrict(format, parsed, &verdicts.collect())
     }
 
-    /// Gives the units whose role is unknown the one that was answered.
+    /// Assigns the reviewed identifier roles to units whose role is unknown.
     pub(crate) fn apply_roles(&self, format: &dyn Format, object: &mut CtiObject) {
         let roles: BTreeMap<_, _> = self.0.iter().flat_map(|entry| &entry.roles).collect();
         if roles.is_empty() {
@@ -95,7 +93,7 @@ fn key(uuid: &ObjectUuid) -> String {
     format!("review-answers/{}", uuid.hyphenated())
 }
 
-/// A merge can only tighten a role, so the owner states the marking anew.
+/// Builds a new marking with the role, because merging could only make the role stricter.
 fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
     let handling = Handling {
         identifier_role: Some(role).filter(|role| *role != IdentifierRole::Attacker),

@@ -69,33 +69,33 @@ fn request(source: &str, cases: &[&OwnCase]) -> String {
     text
 }
 
-/// What one organisation could clear up.
+/// The open review cases of one source organisation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldSource {
     /// Its name; empty where documents do not say.
     pub source: String,
-    /// Objects.
+    /// Number of held objects.
     pub objects: u64,
-    /// Units.
+    /// Number of held units.
     pub units: u64,
-    /// POSIX seconds since when the oldest waits.
+    /// When the oldest case was opened, in POSIX seconds.
     pub oldest: u64,
-    /// By rule.
+    /// The counts per rule.
     pub rules: Vec<HeldByRule>,
-    /// A request that can be sent to it as it is.
+    /// A ready-to-send message that asks the organisation for labels.
     pub request: String,
 }
 
-/// What one rule holds of it.
+/// The objects and units of one source that one rule holds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldByRule {
-    /// Its id.
+    /// The rule's id.
     pub rule: String,
-    /// Its words.
+    /// The rule's text.
     pub words: String,
-    /// Objects.
+    /// Number of held objects.
     pub objects: u64,
-    /// Units.
+    /// Number of held units.
     pub units: u64,
 }
 

@@ -1,6 +1,6 @@
 //! Names withdrawn publications for a transfer that has lost the record of what it sent.
 //!
-//! A restored hub never gets an object back that was withdrawn meanwhile, so it cannot learn its UUID. It does get the withdrawn leaf.
+//! A restored hub cannot recover an object that was withdrawn meanwhile, so it knows the withdrawn leaf but not the UUID.
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
@@ -13,12 +13,12 @@ use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 use super::{Case, Withdrawals};
 
 impl Withdrawals {
-    /// A number that changes whenever a withdrawal is applied. It starts again with the process.
+    /// A counter that changes whenever a withdrawal is applied. It resets on restart.
     pub fn revision(&self) -> u64 {
         self.revision.load(Ordering::SeqCst)
     }
 
-    /// The withdrawals since one time of what was published until another, newest first, without the copies that are tracked.
+    /// Withdrawals since `withdrawn_since` of objects published by `published_until`, newest first. Skips tracked copies.
     pub fn blind_withdrawals(
         &self,
         withdrawn_since: UnixSeconds,
@@ -50,7 +50,7 @@ impl Withdrawals {
         if case.origin != self.log.me {
             return Ok(Some(PublicationDigest::of_leaf(&leaf.hash())));
         }
-        // An imported version that has come back has the same root as its dropped copy.
+        // Skip dropped copies: a re-imported version has the same root and must not be withdrawn.
         let copy = case.object.map_or(Ok(None), |object| self.store.objects.object(&object))?;
         let copy = copy.filter(|copy| copy.standing == ObjectStatus::Withdrawn);
         Ok(copy.map(|copy| PublicationDigest::of_root(&copy.object_root)))

@@ -1,7 +1,6 @@
-//! Withdraws own derived objects with their inputs (`protocol-spec/13-withdrawal.md`, 13.7).
+//! Withdraws local derived objects when an input is withdrawn (`protocol-spec/13-withdrawal.md`, 13.7).
 //!
-//! The batch that applies a withdrawal also queues it here, so a restart loses none. Withdrawing a derived object queues that one in
-//! turn, which is how chains follow.
+//! A withdrawal is queued in the write batch that applies it, so none is lost on restart. Withdrawn dependents are queued in turn.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,14 +19,14 @@ use crate::catalog::{ChangeKind, Cursor, Follower};
 use crate::error::ServiceError;
 use crate::publish::derived::{container_class, lacking};
 
-/// Withdrawn objects whose dependents have not followed yet. The name has the class, so that a stronger one is not lost meanwhile.
+/// Key prefix for withdrawn objects with unprocessed dependents. The key includes the class, so a stronger one is not lost.
 const QUEUED: &str = "withdrawal/cascade/";
 /// The position in the change feed up to which new versions were examined.
 const FEED: &str = "withdrawal/cascade-feed";
 /// Lets changes gather, so that a bulk import is examined in pages.
 const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(10);
-/// The reasons name no input: whoever reads them may not be allowed to know of it.
+/// These reasons do not name the input, because their readers may not be allowed to know about it.
 const INPUT_WITHDRAWN: &str = "an input was withdrawn";
 const INPUT_RESTRICTED: &str = "an input has a stricter marking now";
 
@@ -39,7 +38,7 @@ pub async fn withdraw_derived(service: Arc<Withdrawals>) {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
                 tokio::select! {
-                    // The catalog, which sends, lives as long as this service.
+                    // Cannot fail: the catalog owns the sender and lives as long as this service.
                     _ = changes.changed() => {}
                     () = service.cascading.notified() => {}
                 }
@@ -53,15 +52,14 @@ pub async fn withdraw_derived(service: Arc<Withdrawals>) {
     }
 }
 
-/// Notes that a version is withdrawn, and queues it.
 pub(super) fn queue(source: &Source, class: Class, update: &mut Update) {
     let name = format!("{QUEUED}{}/{}/{}", source.uuid, source.version, class_name(class));
     update.cursors.extend([lineage::withdrawal_row(source, class), rows::put(name, &source.uuid)]);
 }
 
 impl Withdrawals {
-    /// Queues the copy of a case. A mass withdrawal by another hub or a partner is passed on as an error until a person confirms it, so
-    /// that a stolen key cannot have copies destroyed in this hub's name.
+    /// Queues a case's copy. An unconfirmed mass withdrawal by another hub or a partner cascades as `Class::Error`, so that a
+    /// stolen key cannot have copies destroyed in this hub's name.
     pub(super) fn queue_case(&self, case: &Case, update: &mut Update) {
         let Some(object) = case.object else { return };
         let is_own = || case.origin == self.log.me && matches!(self.partner_of(case.origin, case.object), Ok(None));
@@ -71,7 +69,7 @@ impl Withdrawals {
 
     /// One round; returns whether there may be more to do.
     pub(super) fn cascade(&self) -> Result<bool, ServiceError> {
-        // Neither keeps the other waiting.
+        // Run both steps even if one fails.
         let stored = self.examine_stored();
         let withdrawn = self.examine_queued();
         Ok(stored? | withdrawn?)

@@ -1,4 +1,4 @@
-//! What this hub has to do about one withdrawn leaf, and what it tells the owner.
+//! This hub's obligations for one withdrawn leaf, and the receipt that it gives the owner.
 
 use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
@@ -12,7 +12,7 @@ use super::{Class, Withdrawals, rows};
 use crate::log::erasures::version_at;
 
 const CASE: &str = "withdrawal/case/";
-/// Names the cases in which something is still to be destroyed.
+/// Key prefix for the cases with data still to be destroyed.
 const OPEN: &str = "withdrawal/open/";
 
 /// A withdrawn view, or this hub's own copy of a withdrawn version.
@@ -34,10 +34,10 @@ pub struct Case {
     /// Why it was withdrawn.
     #[n(4)]
     pub class: WithdrawCode,
-    /// When. The owner's time stamp, so that a hub that was away or restored keeps the same deadline.
+    /// The time of the withdrawal by the owner's clock, so that an offline or restored hub keeps the same deadline.
     #[n(5)]
     pub since: UnixSeconds,
-    /// It waits for a person: it is part of a mass withdrawal, or an own copy whose order was lost with the disk.
+    /// Whether destruction needs confirmation: in a mass withdrawal, or for a local copy whose withdrawal request was lost.
     #[n(6)]
     pub is_mass: bool,
     /// A person here confirmed the destruction.
@@ -92,7 +92,7 @@ impl Withdrawals {
         Ok(self.cases_of(uuid)?.pop().map(|case| case.class.0))
     }
 
-    /// What this hub tells the owner of a leaf.
+    /// The receipt that this hub gives the owner of a leaf.
     pub(crate) fn receipt(&self, log: &LogId, index: LeafIndex) -> Result<Receipt, StoreError> {
         if let Some(case) = Case::get(&self.store, log, index)? {
             return self.state(&case);
@@ -102,7 +102,7 @@ impl Withdrawals {
         Ok(if is_direct && self.copy_at(log, index)?.is_none() { Receipt::NoCopy } else { Receipt::Unaware })
     }
 
-    /// What has become of the copy in a case.
+    /// The status of the copy in a case.
     pub fn state(&self, case: &Case) -> Result<Receipt, StoreError> {
         let Some(object) = &case.object else { return Ok(Receipt::NoCopy) };
         if let Some(at) = case.destroyed {
@@ -120,7 +120,7 @@ impl Withdrawals {
         })
     }
 
-    /// The object that came out of another hub's leaf.
+    /// The stored copy of the object that another hub's leaf published.
     pub(super) fn copy_at(&self, log: &LogId, index: LeafIndex) -> Result<Option<ObjectRecord>, StoreError> {
         let Some((uuid, version)) = version_at(&self.store, log, index)? else { return Ok(None) };
         self.store.objects.object(&ObjectRef { uuid, version, log: *log, index })

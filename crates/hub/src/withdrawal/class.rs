@@ -5,7 +5,7 @@ pub use cresset_protocol::log::leaf::WithdrawReason as Class;
 /// The names of the classes.
 pub const CLASSES: [&str; 4] = ["error", "personal-data", "source-protection", "legal-order"];
 
-/// The name of a class in commands and answers.
+/// The name of a class in commands and responses.
 pub const fn class_name(class: Class) -> &'static str {
     match class {
         Class::Error => "error",
@@ -21,7 +21,7 @@ pub fn parse_class(name: &str) -> Result<Class, String> {
     class.ok_or_else(|| format!("unknown class of withdrawal; use one of {}", CLASSES.join(", ")))
 }
 
-/// Whether a second withdrawal of a view asks more of its holders than the first. Otherwise it changes nothing.
+/// Whether `second` is a stronger class than `first`. A repeated withdrawal has no effect unless it is stronger.
 pub fn asks_more(second: Class, first: Class) -> bool {
     let rank = |class| match class {
         Class::Error => 0,

@@ -1,4 +1,4 @@
-//! Destroying copies, with the log entry that states it.
+//! Destroys copies and logs the destruction.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,15 +20,15 @@ use super::order::LEAVES_PER_APPEND;
 use super::{Case, Class, Withdrawals, rows};
 use crate::error::ServiceError;
 
-/// The ground that was last stated for a copy under a legal hold.
+/// Key prefix for the last logged legal ground of a copy under a legal hold.
 const STATED_GROUND: &str = "private/withdrawal/kept/";
 /// How often deadlines are checked.
 const PERIOD: Duration = Duration::from_secs(60);
 
-/// What became of a copy.
+/// The result of trying to destroy a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destruction {
-    /// It is gone.
+    /// The copy is destroyed.
     Destroyed,
     /// It is kept on this legal ground, and not served.
     Held(String),
@@ -37,9 +37,9 @@ pub enum Destruction {
 /// The withdrawn copies whose destruction a person confirms.
 #[derive(Clone, Copy, Debug)]
 pub enum Selection {
-    /// Those of one object, whatever the class.
+    /// All withdrawn copies of one object, whatever the class.
     Object(ObjectUuid),
-    /// All that one hub has asked to be destroyed.
+    /// All copies whose destruction one hub has requested.
     From(HubId),
 }
 
@@ -60,7 +60,7 @@ pub async fn destroy_when_due(service: Arc<Withdrawals>) {
 }
 
 impl Withdrawals {
-    /// Destroys stored versions, own or received, unless a legal hold keeps them. Repeat the call for those once the hold has ended.
+    /// Destroys local or received versions, except those under a legal hold. Call it again for those once the hold ends.
     pub fn destroy(&self, records: &[ObjectRecord], cause: EraseCause) -> Result<Vec<Destruction>, ServiceError> {
         let mut outcomes = Vec::with_capacity(records.len());
         for records in records.chunks(LEAVES_PER_APPEND) {
@@ -69,7 +69,7 @@ impl Withdrawals {
         Ok(outcomes)
     }
 
-    /// Unless `is_due`, it only states legal holds: one may end at any moment, and that alone makes nothing due.
+    /// If `is_due` is false, only logs legal holds. A hold may end concurrently, which alone must not trigger destruction.
     fn destroy_some(
         &self,
         records: &[ObjectRecord],
@@ -112,12 +112,12 @@ impl Withdrawals {
             envelopes.extend(record.header);
             own.extend((record.origin == self.log.me).then_some(record));
         }
-        // Logged first: the leaves make a restored hub destroy its copy again.
+        // Log the ERASE leaves first, so that a hub restored from a backup destroys its copy again.
         let mut targets = Vec::new();
         for record in &own {
             let views = self.publisher.catalog.views_of(record)?;
             envelopes.extend(views.iter().filter_map(|view| view.envelope));
-            // An ERASE is public, and must not point out a direct view.
+            // An ERASE leaf is public, and must not reveal a direct delivery.
             let announced: Vec<LeafRef> = views.iter().filter(|view| !view.is_direct).map(|view| view.leaf).collect();
             targets.extend(if announced.is_empty() { vec![self.leaf_of(record)?] } else { announced });
         }
@@ -146,7 +146,7 @@ impl Withdrawals {
         Ok(NewLeaf { publish_key: Some(PublishKey(domain::LOG.digest(&[b"erase", &target.leaf.0]))), ..leaf })
     }
 
-    /// Destroys withdrawn copies now, on a person's word; a legal hold still wins. Returns their cases as they are afterwards.
+    /// Confirms and performs the destruction of withdrawn copies, except under a legal hold. Returns the updated cases.
     pub fn confirm(&self, selection: Selection) -> Result<Vec<Case>, ServiceError> {
         let cases = {
             let _cases = self.cases.lock();
@@ -172,7 +172,7 @@ impl Withdrawals {
         Ok(current.collect::<Result<_, _>>()?)
     }
 
-    /// Does what is due in these cases, and returns the next deadline.
+    /// Destroys the copies and envelopes that are due, and returns the next deadline.
     pub(super) fn settle(&self, cases: Vec<Case>) -> Result<Option<UnixSeconds>, ServiceError> {
         let now = self.log.now();
         let mut held = Vec::new();
@@ -199,7 +199,7 @@ impl Withdrawals {
             }
         }
         self.store.envelopes.erase_envelopes(&envelopes)?;
-        // Own copies apart, since they need the log's writer and the others do not.
+        // Handle local copies separately, because only they need the log writer.
         let (own, received): (Vec<_>, Vec<_>) = due.into_iter().partition(|(case, _)| case.origin == self.log.me);
         self.close(closed)?;
         self.destroy_some(&held, EraseCause::Withdrawn, false)?;
@@ -212,13 +212,13 @@ impl Withdrawals {
         Ok(deadlines.pop_first())
     }
 
-    /// The envelope of a withdrawn leaf. An own copy stands at its RELEASE leaf, which has none.
+    /// The envelope of a withdrawn leaf. A local copy is stored at its RELEASE leaf, which has none.
     fn envelope_of(&self, case: &Case) -> Result<Option<HeaderDigest>, StoreError> {
         let entry = self.store.logs.entry(&case.log, case.index)?;
         Ok(entry.header.is_some().then_some(HeaderDigest(entry.leaf.binding.0)))
     }
 
-    /// Closes cases, each with the time of destruction if that is news.
+    /// Closes cases, and records the time of destruction where one is given.
     fn close(&self, cases: Vec<(Case, Option<UnixSeconds>)>) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
         let mut update = Update::default();

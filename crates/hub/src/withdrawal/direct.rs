@@ -1,4 +1,4 @@
-//! Recognising the withdrawal of a direct view. Its leaf is PRIVATE, and its X is derived from the view's opening.
+//! Detects the withdrawal of a directly delivered view. Its leaf is PRIVATE, with a binding derived from the view's opening.
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Binding, LeafIndex, LogId};
@@ -12,15 +12,15 @@ use cresset_provenance::{Store, StoreError};
 use super::{Class, Withdrawals, rows};
 use crate::catalog::{ChangeKind, Cursor, Follower};
 
-/// For each X that would withdraw a direct view: that view, and the class.
+/// Key prefix that maps each possible withdrawal binding to its direct view and class.
 const BINDING: &str = "withdrawal/binding/";
-/// Direct views that have arrived, and have no such rows yet.
+/// Key prefix for received direct views whose bindings are not yet indexed.
 const EXPECTED: &str = "withdrawal/expected/";
 /// The position in the change feed up to which direct views are known.
 const FEED: &str = "withdrawal/direct-feed";
 const FEED_PAGE: usize = 4_096;
 
-/// Announces a delivered view before it is stored. One that is held for review never appears in the change feed.
+/// Registers a direct view before it is stored, because a view held for review never appears in the change feed.
 pub(crate) fn expect_direct(store: &Store, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
     store.cursors.set_cursor(&rows::of_leaf(EXPECTED, log, index), &codec::encode(&(log, index)))
 }
@@ -31,8 +31,7 @@ pub(super) fn target(store: &Store, binding: &Binding) -> Result<Option<(LogId, 
 }
 
 impl Withdrawals {
-    /// Learns the direct views that were stored since the last call, own ones and those of earlier releases included. Returns whether
-    /// there may be more.
+    /// Indexes the withdrawal bindings of local and received direct views stored since the last call. Returns whether more remain.
     pub(super) fn learn_direct_views(&self) -> Result<bool, StoreError> {
         let catalog = &self.publisher.catalog;
         let mut update = Update::default();
@@ -57,7 +56,7 @@ impl Withdrawals {
                 update.cursors.push(rows::put(name, &(log, index, WithdrawCode(class))));
             }
             update.cursors.push((rows::of_leaf(EXPECTED, &log, index), None));
-            // A delivery may be slower than its withdrawal.
+            // Rescan the log, because the withdrawal may have arrived before the delivery.
             self.follow_again_from(&log, index)?;
         }
         if !update.cursors.is_empty() {

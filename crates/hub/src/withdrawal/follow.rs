@@ -1,4 +1,4 @@
-//! Reads every log for withdrawals, and stops serving what they name.
+//! Scans every log for withdrawals, and stops serving the withdrawn objects.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -21,10 +21,8 @@ use crate::counted_lock::CountedLock;
 use crate::log::erasures::FOLLOWED;
 use crate::{review, suppression};
 
-/// Leaves of one log in a round.
 const LEAVES_PER_ROUND: u64 = 8_192;
 
-/// A withdrawal as a log states it.
 #[derive(Clone, Copy)]
 pub(super) struct Found {
     /// The withdrawn leaf.
@@ -42,14 +40,14 @@ pub(super) fn followed(store: &Store, log: &LogId) -> Result<u64, StoreError> {
 }
 
 impl Withdrawals {
-    /// One round over the new leaves of all logs; returns whether there are more. `intake` is the lock of ingest, so that no object
-    /// is stored between the look for it and the note that it is withdrawn.
+    /// Scans one batch of new leaves from each log; returns whether more remain. `intake` is the ingest lock, which prevents an
+    /// object from being stored between its lookup and the recording of its withdrawal.
     pub(crate) fn follow(&self, intake: &CountedLock) -> Result<bool, StoreError> {
         let _following = self.following.lock();
         let mut more = false;
         let mut fault = None;
         let snapshot = self.log.membership.snapshot();
-        // One damaged log must not keep the others from being obeyed.
+        // One damaged log must not block withdrawals from the others.
         let mut note = |round: Result<bool, StoreError>| match round {
             Ok(has_more) => more |= has_more,
             Err(StoreError::Gap { .. }) => {}
@@ -115,7 +113,7 @@ impl Withdrawals {
             (LeafKind::Withdraw, Some(class)) => {
                 for log in origin.logs.iter().rev().map(|log| log.id) {
                     match self.store.logs.index_of(&log, &NodeHash(leaf.binding.0)) {
-                        // Withdrawing a grant would take every other object of its audience along.
+                        // Only PUBLISH leaves can be withdrawn: a key grant is shared by all objects of its audience.
                         Ok(Some(index)) if self.store.logs.entry(&log, index)?.leaf.kind == LeafKind::Publish => {
                             return Ok(Some(Found { log, index, class, at, needs_person: false }));
                         }
@@ -146,7 +144,7 @@ impl Withdrawals {
         let _cases = self.cases.lock();
         let now = self.log.now();
         let mut update = Update::default();
-        // Own copies come one object at a time. All that a partner withdraws counts together, and apart from this hub's own objects.
+        // Local copies are passed one object at a time. The mass withdrawal limit counts each partner separately from this hub.
         let first = withdrawn.first().and_then(|(_, copy)| copy.as_ref()).map(|copy| copy.object);
         let partner = self.partner_of(origin, first)?;
         let counted = partner.map_or_else(|| origin.to_string(), |partner| partner.to_string());
@@ -241,7 +239,7 @@ impl Withdrawals {
             ObjectStatus::Own | ObjectStatus::Admitted => {
                 update.standings.push((record.object, ObjectStatus::Withdrawn));
             }
-            // It was never served, and its UUID may be another hub's.
+            // Drop it instead of marking it withdrawn: it was never served, and its UUID may belong to another hub.
             ObjectStatus::Held => {
                 let is_its =
                     |case: &review::Case| matches!(case, review::Case::Received(held) if held.object == record.object);

@@ -1,7 +1,7 @@
 //! Withdrawals of objects that came by transfer.
 //!
-//! The sender withdraws what its policy only hides, and may send the same version again. So unlike any other, such a version can follow
-//! its own withdrawal. The withdrawn copy is then dropped: it no longer decides what is served, and its case goes on.
+//! A sender also withdraws versions that its policy hides temporarily, and may resend them. An imported version can therefore
+//! return after its withdrawal. The withdrawn copy is then dropped: it no longer affects what is served, but its case continues.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +15,9 @@ use super::{Case, Class, Order, Withdrawals};
 use crate::catalog::ownership::{own_versions, versions_taken};
 use crate::error::ServiceError;
 
-/// Who gives the orders that follow from a partner's files.
+/// The requester recorded for withdrawals caused by a partner's transfer files.
 const BY_TRANSFER: &str = "a transfer";
 
-/// Whether a version may come back after a withdrawal of this class.
 const fn can_be_taken_back(class: Class) -> bool {
     matches!(class, Class::Error | Class::SourceProtection)
 }
@@ -28,13 +27,13 @@ fn order(uuid: &ObjectUuid, class: Class, reason: &str) -> Order {
 }
 
 impl Withdrawals {
-    /// Whether a withdrawn object is an import whose last withdrawal is not known to have been ordered at this hub.
+    /// Whether a withdrawn object is an import whose last withdrawal is not known to have been requested locally.
     pub(crate) fn is_withdrawn_by_partner(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
         Ok(self.publisher.catalog.is_imported(uuid)?
             && self.recall(uuid)?.is_none_or(|recall| recall.by.is_empty() || recall.by == BY_TRANSFER))
     }
 
-    /// Withdraws the imported versions up to `last` because of what the partner has sent. Returns whether that was news.
+    /// Withdraws the imported versions up to `last` on the partner's behalf. Returns `false` if they were already withdrawn.
     pub(crate) fn withdraw_imported(
         &self,
         uuid: &ObjectUuid,
@@ -45,8 +44,7 @@ impl Withdrawals {
         Ok(!self.withdraw_copies(&order(uuid, class, reason), last, can_be_taken_back(class))?.is_repeated)
     }
 
-    /// Withdraws the views of earlier versions from the hubs that get nothing of a new one. An owner sends them an empty version
-    /// instead, which an importer cannot make.
+    /// Withdraws earlier versions from the hubs that miss the new one, since an importer cannot create a supersession notice.
     pub(crate) fn withdraw_superseded(
         &self,
         uuid: &ObjectUuid,
@@ -65,8 +63,8 @@ impl Withdrawals {
     }
 }
 
-/// Drops the withdrawn copies that another hub's imported view replaces. Returns `false`, and changes nothing, while a withdrawal that
-/// precedes one of its views may not be applied yet. The caller holds the lock of ingest.
+/// Drops the withdrawn copies that another hub's re-imported view replaces. Returns `false` without changes if an earlier
+/// withdrawal in the log may still be unapplied. The caller must hold the ingest lock.
 pub(crate) fn make_way(store: &Store, new: &ObjectRecord) -> Result<bool, StoreError> {
     let (new, origin) = (new.object, new.origin);
     let mut others = versions_taken(store, &new.uuid)?;

@@ -1,5 +1,5 @@
-//! Own withdrawals as rows that the [journal](crate::state::journal) covers. A restored hub so hides the objects without any peer, and
-//! logs a withdrawal again that was lost before it was signed.
+//! Records local withdrawals in the [journal](crate::state::journal). A restored hub can then hide the objects without contacting a
+//! peer, and log again any withdrawal that was lost before it was signed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use super::{Order, Withdrawals, is_withdrawn, rows};
 use crate::catalog::views::View;
 use crate::error::ServiceError;
 
-/// Encrypted, because of the reason.
+/// Key prefix for withdrawal requests. The rows are encrypted, because they contain the reason.
 const ORDER: &str = "private/withdrawal/order/";
-/// Names the orders that this database has carried out. The journal does not cover these rows, so they go back with a restore.
+/// Key prefix for requests applied to this database. These rows are not journaled, so a restore rolls them back.
 const APPLIED: &str = "withdrawal/applied/";
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
@@ -39,7 +39,7 @@ struct StoredOrder {
     at: UnixSeconds,
     #[n(5)]
     views: Vec<View>,
-    /// The own copies that it hides; none if a later version replaces them.
+    /// The local copies to hide; empty if a later version replaces them.
     #[n(6)]
     copies: Vec<ObjectRef>,
 }
@@ -50,7 +50,7 @@ impl StoredOrder {
     }
 }
 
-/// Finishes the orders that [`Withdrawals::hide_unapplied`] has named, once the own log is complete.
+/// Completes the requests that [`Withdrawals::hide_unapplied`] returned, once the local log is up to date.
 pub(crate) async fn finish_unapplied(service: Arc<Withdrawals>, mut names: Vec<String>) {
     while !names.is_empty() {
         tokio::time::sleep(RETRY_PERIOD).await;
@@ -64,7 +64,7 @@ pub(crate) async fn finish_unapplied(service: Arc<Withdrawals>, mut names: Vec<S
 }
 
 impl Withdrawals {
-    /// Stores an order whose leaves are durable, and returns its name.
+    /// Stores a request whose leaves are durable, and returns its row name.
     pub(super) fn store_order(
         &self,
         order: &Order,
@@ -84,7 +84,7 @@ impl Withdrawals {
         self.store.cursors.set_cursor(&format!("{APPLIED}{name}"), &[])
     }
 
-    /// Hides the copies of the orders that a restore or a crash has left undone, and returns the names of those orders.
+    /// Hides the copies covered by requests that a restore or crash left unapplied, and returns those requests' row names.
     pub(crate) fn hide_unapplied(&self) -> Result<Vec<String>, StoreError> {
         let applied = self.store.cursors.cursor_names(APPLIED)?;
         let mut names = self.store.cursors.cursor_names(ORDER)?;
@@ -113,7 +113,7 @@ impl Withdrawals {
         Ok(self.log.writer.status().gate_open && followed(&self.store, log)? >= self.store.logs.log_size(log)?.0)
     }
 
-    /// Logs the leaves of an order that did not come back with the log, and enters it in the register.
+    /// Appends any of a request's leaves that are missing from the recovered log, and adds it to the withdrawal register.
     fn finish(&self, name: &str) -> Result<(), ServiceError> {
         let _ordering = self.ordering.read();
         let Some(stored) = self.hide_copies(name)? else { return Ok(()) };
@@ -128,7 +128,7 @@ impl Withdrawals {
             let LeafRef { log, index, .. } = view.leaf;
             let needs_leaf = match view.is_direct {
                 true => self.store.logs.opening(&log, index)?.is_some(),
-                // The log's withdrawal of a view that this hub no longer has leaves a case, and no entry in the register.
+                // If this hub no longer has the view, a logged withdrawal creates a case but no register entry.
                 false => !is_withdrawn(&self.store, &log, index)?,
             };
             unlogged.extend(needs_leaf.then(|| view.clone()));

@@ -1,4 +1,4 @@
-//! Legal holds: a held object is never destroyed, whoever asks. It is not served after a withdrawal all the same.
+//! Legal holds. A held object is never destroyed, but a withdrawal still stops it from being served.
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::REASON_BYTES_MAX;
@@ -54,7 +54,7 @@ impl Withdrawals {
         Ok(hold)
     }
 
-    /// Ends a hold. What was due meanwhile is destroyed.
+    /// Ends a hold. Copies that became due meanwhile are destroyed.
     pub fn release_hold(&self, uuid: &ObjectUuid) -> Result<LegalHold, ServiceError> {
         let hold = self.legal_hold(uuid)?.ok_or_else(|| {
             ServiceError::not_found_text(format!("object {} has no legal hold", uuid.hyphenated()))

@@ -13,7 +13,7 @@ const WINDOW_S: u64 = 86_400;
 const LIMIT_MIN: u64 = 10;
 const LIMIT_MAX: u64 = 100;
 
-/// What one origin, a hub or a partner, has had deleted within the window, by this hub's clock: a thief could backdate the leaves.
+/// Deletions that one hub or partner requested within the window. Uses the local clock, as an attacker could backdate leaves.
 #[derive(Default, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Recent {
@@ -50,8 +50,7 @@ impl Recent {
         self.objects.len() as u64 > limit(log_size)
     }
 
-    /// Whether a case waits for a person. Relayed envelopes count apart: they expire anyway, and routine corrections must not
-    /// delay an erasure.
+    /// Whether a case needs confirmation. Relayed envelopes count separately, so that routine corrections never delay an erasure.
     pub(super) fn stops(&self, case: &Case, log_size: u64) -> bool {
         match case.object {
             Some(_) => case.class.0 != Class::Error && self.is_mass(log_size),
@@ -68,7 +67,7 @@ fn limit(log_size: u64) -> u64 {
     (log_size / 100).clamp(LIMIT_MIN, LIMIT_MAX)
 }
 
-/// Keeps no more than it takes to see that the limit is passed.
+/// Appends an item, keeping only as many as are needed to detect that the limit is exceeded.
 fn push<T>(list: &mut Vec<T>, item: T) {
     if list.len() as u64 > LIMIT_MAX {
         list.remove(0);

@@ -1,8 +1,7 @@
-//! Withdrawals: taking an own object back, obeying the withdrawals of others, destroying copies, and legal holds
-//! (`protocol-spec/13-withdrawal.md`).
+//! Local and received withdrawals, destruction of copies, and legal holds (`protocol-spec/13-withdrawal.md`).
 //!
-//! The logs are the source of truth. Everything here can be derived from them again, which is how a hub that was away or
-//! restored from a backup complies. Own withdrawals are also in the journal, which needs no peer.
+//! The logs are the source of truth: a hub that was offline or restored from a backup rebuilds this state from them. Local
+//! withdrawals are also in the journal, which works without a peer.
 
 mod blind;
 mod cascade;
@@ -60,11 +59,11 @@ pub struct Withdrawals {
     destroy_after_s: u64,
     /// Held while the logs are followed.
     following: Mutex<()>,
-    /// Read while an order is carried out. The own log is not followed meanwhile, or the order would look like one from before a crash.
+    /// Read-locked during a withdrawal, so that the scan of the local log does not mistake it for one interrupted by a crash.
     ordering: RwLock<()>,
     /// Held while a [`Case`] is read and written back.
     cases: Mutex<()>,
-    /// The same for a [`Recall`].
+    /// Held while a [`Recall`] is read and written back.
     recalls: Mutex<()>,
     /// Held from the check for a legal hold to the destruction, so that a hold is never placed in between.
     destroying: Mutex<()>,
@@ -74,14 +73,12 @@ pub struct Withdrawals {
     pub(crate) recalled: Notify,
     /// Notified when a copy may be due for destruction.
     due: Notify,
-    /// Notified when derived objects may have to follow an input.
+    /// Notified when derived objects may have to be withdrawn with an input.
     cascading: Notify,
-    /// See [`Self::revision`].
     revision: AtomicU64,
 }
 
 impl Withdrawals {
-    /// Builds the service from its dependencies.
     pub(crate) fn new(publisher: Arc<Publisher>, review: Arc<ReviewQueue>, destroy_after_s: u64) -> Self {
         Self {
             log: publisher.log.clone(),
@@ -102,7 +99,7 @@ impl Withdrawals {
         }
     }
 
-    /// Has the logs read at once if one of these new leaves may be a withdrawal.
+    /// Triggers an immediate log scan if one of these new leaves may be a withdrawal.
     pub(crate) fn notice<'l>(&self, mut leaves: impl Iterator<Item = &'l Leaf>) {
         if leaves.any(|leaf| leaf.kind == LeafKind::Withdraw || leaf.kind == LeafKind::Private && leaf.flags.urgent) {
             self.arrived.notify_one();

@@ -1,4 +1,4 @@
-//! Withdrawing an own object.
+//! Withdraws a local object.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,31 +24,30 @@ use crate::log::is_kept;
 use crate::log::records::record;
 use crate::publish::hold;
 
-/// Leaves in one append.
 pub(super) const LEAVES_PER_APPEND: usize = 512;
-/// A bulk import fills the writer's queue, and is just when a withdrawal may be needed.
+/// Retry while the writer's queue is full, as in a bulk import, which is when a withdrawal is likely to be needed.
 const TRIES_WHILE_BUSY: u32 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
-/// An order to withdraw an object.
+/// A request to withdraw an object.
 #[derive(Clone, Debug)]
 pub struct Order {
     /// The object.
     pub uuid: ObjectUuid,
     /// What the holders are asked to do.
     pub class: Class,
-    /// Why. Only this hub and its auditor read it, and it cannot be erased.
+    /// The reason. Only this hub and its auditor can read it, and it cannot be erased.
     pub reason: String,
-    /// Who orders it: a user, an account or a connector.
+    /// The requester: a user, an account or a connector.
     pub by: String,
 }
 
-/// What a withdrawal covers.
+/// The result of a withdrawal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Withdrawn {
     /// The number of versions.
     pub versions: usize,
-    /// The hubs that were given one of them.
+    /// The hubs that received a withdrawn version.
     pub hubs: BTreeSet<HubId>,
     /// The record of a release was lost with the disk, so there may be more hubs.
     pub may_lack_hubs: bool,
@@ -59,19 +58,19 @@ pub struct Withdrawn {
 }
 
 impl Withdrawals {
-    /// Runs work while no order is carried out, so that what it logs about an object that it finds live precedes any withdrawal.
+    /// Runs `work` with withdrawals locked out, so that its log entries about a live object precede any withdrawal of that object.
     pub fn between_orders<T>(&self, work: impl FnOnce() -> T) -> T {
         let _ordering = self.ordering.write();
         work()
     }
 
-    /// The hubs that were given any version of an own object.
+    /// The hubs that received any version of a local object.
     pub fn recipients(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
         let versions = own_versions(&self.publisher.catalog, uuid)?;
         Ok(self.publisher.catalog.views_of_all(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
     }
 
-    /// Withdraws every version of an own object, and keeps its publishes on hold from going out. Only a newer version can be published afterwards.
+    /// Withdraws all versions of a local object and cancels its held publishes. Only a newer version can be published afterwards.
     pub fn withdraw(&self, order: &Order) -> Result<Withdrawn, ServiceError> {
         self.withdraw_up_to(order, ObjectVersion(u64::MAX))
     }
@@ -99,7 +98,7 @@ impl Withdrawals {
             return Err(self.not_withdrawable(&order.uuid)?);
         }
         hold::withhold(&self.publisher, |(uuid, version)| *uuid == order.uuid && *version <= last)?;
-        // One of those may have gone out just now.
+        // Reload, because a held publish may just have been released.
         let records = covered()?;
         if self.publisher.catalog.is_imported(&order.uuid)? {
             self.note_returnable(&records, may_return)?;
@@ -113,7 +112,7 @@ impl Withdrawals {
         Ok(Withdrawn { versions, hubs, may_lack_hubs, is_repeated: signed.is_none(), is_signed })
     }
 
-    /// Says of imported copies that are about to be withdrawn whether their version may come back. What is gone for good stays so.
+    /// Records whether these imported copies may be imported again after the withdrawal. A permanent withdrawal stays permanent.
     fn note_returnable(&self, copies: &[ObjectRecord], may_return: bool) -> Result<(), StoreError> {
         let mut rows = Vec::new();
         for copy in copies.iter().filter(|copy| !may_return || copy.standing == ObjectStatus::Own) {
@@ -124,8 +123,7 @@ impl Withdrawals {
         if rows.is_empty() { Ok(()) } else { self.store.cursors.change_cursors(rows) }
     }
 
-    /// Logs the withdrawal of those views that are not withdrawn yet, and stops serving `own`. Returns whether it is signed; `None` if
-    /// there were no such views.
+    /// Logs the withdrawal of any remaining views, and stops serving `own`. Returns whether it is signed; `None` if none remained.
     pub(super) fn withdraw_views(
         &self,
         order: &Order,
@@ -136,7 +134,7 @@ impl Withdrawals {
         let views = self.not_yet_recalled(order, views.to_vec())?;
         let is_signed = self.log_withdrawal(order, &views)?;
         let stored = is_signed.map(|_| self.store_order(order, &views, own)).transpose()?;
-        // The register comes last: what it has, a replay of the log leaves alone.
+        // Update the register last, because a replay of the log skips withdrawals that are already in it.
         self.hide_own(own, order.class, self.log.now(), false)?;
         self.note_recall(order, &views, self.log.now())?;
         stored.map_or(Ok(()), |name| self.mark_applied(&name))?;
@@ -172,7 +170,7 @@ impl Withdrawals {
         let record = record(share.to_bytes(), order.reason.clone().into_bytes()).map_err(ServiceError::internal)?;
         let leaf = if view.is_direct {
             let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(|| {
-                ServiceError::not_found("the record of its release").hint("`cresset recover` brings lost records back")
+                ServiceError::not_found("the record of its release").hint("`cresset recover` restores lost records")
             })?;
             self.log.maker(true).private(record, withdrawal_binding(&opening.r, order.class))
         } else {
@@ -197,7 +195,7 @@ impl Withdrawals {
             .hint("`cresset status` says why; then repeat the command"))
     }
 
-    /// Applies withdrawals in the own log, each with its reason: normally done already, but not after a crash or a restore.
+    /// Applies withdrawals found in the local log, with their reasons. This has an effect only after a crash or restore.
     pub(super) fn apply_own(&self, found: Vec<(Found, String)>) -> Result<(), StoreError> {
         let mut orders = BTreeMap::new();
         let mut unknown = Vec::new();
@@ -223,12 +221,12 @@ impl Withdrawals {
         self.open_cases_for(self.log.me, 0, unknown)
     }
 
-    /// Hides the own copies up to the newest version of these withdrawn views.
+    /// Hides the local copies up to the newest version of these withdrawn views.
     pub(super) fn hide_covered(&self, order: &Order, views: &[View], at: UnixSeconds) -> Result<(), StoreError> {
         let Some(last) = views.iter().map(|view| view.version).max() else { return Ok(()) };
         let records = own_versions(&self.publisher.catalog, &order.uuid)?;
         let (covered, later): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.object.version <= last);
-        // A stricter version withdraws with this class too, and then the own copies stay. The log does not say which it was.
+        // Publishing a stricter version also uses this class, but keeps the local copies. The log does not distinguish the two.
         let is_doubtful = order.class == Class::SourceProtection;
         if !is_doubtful || later.iter().all(|record| record.standing != ObjectStatus::Own) {
             self.hide_own(&covered, order.class, at, is_doubtful)?;
@@ -251,7 +249,6 @@ impl Withdrawals {
         self.open_cases_for(self.log.me, size, records.iter().map(withdrawn).collect())
     }
 
-    /// Why there is nothing to withdraw.
     fn not_withdrawable(&self, uuid: &ObjectUuid) -> Result<ServiceError, ServiceError> {
         let id = uuid.hyphenated();
         if let Some(record) = versions_taken(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me) {

@@ -1,4 +1,4 @@
-//! The owner's register: what it has withdrawn, and what each hub has said about its copy.
+//! The withdrawal register: the objects that this hub has withdrawn, and each hub's receipt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,38 +15,37 @@ use super::class::asks_more;
 use super::{Class, Order, Withdrawals, rows};
 use crate::catalog::views::View;
 
-/// Encrypted, because of the reason.
+/// Key prefix for the register. The rows are encrypted, because they contain the reason.
 const RECALL: &str = "private/withdrawal/recall/";
-/// Names the recalls for which some hub has not given its last receipt.
+/// Key prefix for withdrawals that still lack a final receipt from some hub.
 const PENDING: &str = "withdrawal/pending/";
 
-/// Seconds after a withdrawal from which a hub that has neither complied nor named a legal ground is overdue: 72 hours, and one for
-/// its receipt to arrive.
+/// Deadline for a hub to comply with a withdrawal or state a legal ground: 72 hours, plus one for its receipt to arrive.
 const DESTRUCTION_DEADLINE_S: u64 = 73 * 3_600;
 
-/// The withdrawal of an own object.
+/// The record of a local object's withdrawal.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Recall {
     /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
-    /// The class of the latest order.
+    /// The class of the latest request.
     #[n(1)]
     pub class: WithdrawCode,
     /// Its reason.
     #[n(2)]
     pub reason: String,
-    /// Who gave it; empty if that was lost with the disk.
+    /// The requester; empty if that record was lost.
     #[n(3)]
     pub by: String,
-    /// When.
+    /// When it was requested.
     #[n(4)]
     pub at: UnixSeconds,
     /// The withdrawn views by leaf hash, each with its class.
     #[n(5)]
     views: BTreeMap<NodeHash, (View, WithdrawCode)>,
-    /// What each hub said last.
+    /// The latest report from each hub.
     #[n(6)]
     pub reports: BTreeMap<HubId, Report>,
 }
@@ -55,7 +54,7 @@ pub struct Recall {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Report {
-    /// The least reassuring of its receipts; `None` if it runs a release that does not know withdrawals.
+    /// The least compliant of its receipts; `None` if its software release does not support withdrawals.
     #[n(0)]
     pub receipt: Option<Receipt>,
     /// When it was asked.
@@ -63,16 +62,16 @@ pub struct Report {
     pub at: UnixSeconds,
 }
 
-/// Where a hub stands with a withdrawal.
+/// A hub's compliance with a withdrawal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HubOutcome {
     /// It has complied, or still has time.
     Reported(Receipt),
-    /// It has answered, and has neither complied in time nor named a ground.
+    /// It has responded, but has neither complied in time nor stated a legal ground.
     Overdue,
     /// It runs a release that ignores withdrawals.
     Unsupported,
-    /// It has not answered.
+    /// It has not responded.
     Unreachable,
 }
 
@@ -102,14 +101,14 @@ impl Recall {
         views.map(|(view, _)| (view.leaf.log, view.leaf.index)).collect()
     }
 
-    /// Where a hub stands.
+    /// The compliance status of a hub.
     pub fn outcome(&self, hub: &HubId, now: UnixSeconds) -> HubOutcome {
         let Some(report) = self.reports.get(hub) else { return HubOutcome::Unreachable };
         let Some(receipt) = report.receipt.clone() else { return HubOutcome::Unsupported };
         if self.is_overdue_at(hub, now) { HubOutcome::Overdue } else { HubOutcome::Reported(receipt) }
     }
 
-    /// Whether a recipient has let the deadline pass without complying or naming a ground, perhaps by being away.
+    /// Whether a recipient, even an offline one, has missed the deadline without stating a legal ground.
     pub fn is_overdue_at(&self, hub: &HubId, now: UnixSeconds) -> bool {
         let is_held = matches!(self.reports.get(hub), Some(Report { receipt: Some(Receipt::Held(_)), .. }));
         let is_late = now.0 > self.at.0.saturating_add(DESTRUCTION_DEADLINE_S);
@@ -124,17 +123,17 @@ impl Recall {
 }
 
 impl Withdrawals {
-    /// The withdrawal of an own object, if there is one.
+    /// The withdrawal record of a local object, if any.
     pub fn recall(&self, uuid: &ObjectUuid) -> Result<Option<Recall>, StoreError> {
         rows::get(&self.store, &format!("{RECALL}{uuid}"))
     }
 
-    /// All withdrawals of own objects.
+    /// All withdrawal records of local objects.
     pub fn recalls(&self) -> Result<Vec<Recall>, StoreError> {
         rows::all(&self.store, RECALL)
     }
 
-    /// Those for which some active or suspended hub has not given its last receipt.
+    /// The withdrawals that still lack a final receipt from an active or suspended hub.
     pub fn pending_recalls(&self) -> Result<Vec<Recall>, StoreError> {
         let names = self.store.cursors.cursor_names(PENDING)?;
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{RECALL}{name}")).transpose()).collect()
@@ -159,7 +158,7 @@ impl Withdrawals {
         Ok(())
     }
 
-    /// Records what a hub said about these recalls. A report is dropped if more was withdrawn since it was asked for.
+    /// Records a hub's reports. A report is discarded if more views were withdrawn since it was requested.
     pub(crate) fn note_reports(&self, hub: HubId, reports: Vec<(&Recall, Report)>) -> Result<(), StoreError> {
         let _recalls = self.recalls.lock();
         let mut changed = Vec::new();

@@ -5,13 +5,11 @@ use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
-/// Reads a row.
 pub(super) fn get<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
     let decode = |bytes: Vec<u8>| minicbor::decode(&bytes);
     store.cursors.cursor(name)?.map(decode).transpose().map_err(|_| StoreError::Inconsistent { what: "withdrawal" })
 }
 
-/// Reads every row under a prefix.
 pub(super) fn all<T: for<'b> Decode<'b, ()>>(store: &Store, prefix: &str) -> Result<Vec<T>, StoreError> {
     let names = store.cursors.cursor_names(prefix)?;
     names.iter().filter_map(|name| get(store, &format!("{prefix}{name}")).transpose()).collect()
@@ -22,7 +20,6 @@ pub(super) fn put(name: String, value: &impl Encode<()>) -> (String, Option<Vec<
     (name, Some(codec::encode(value)))
 }
 
-/// The name of a row about a leaf.
 pub(super) fn of_leaf(prefix: &str, log: &LogId, index: LeafIndex) -> String {
     format!("{prefix}{log}/{:016x}", index.0)
 }

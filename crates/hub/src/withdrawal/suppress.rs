@@ -7,18 +7,18 @@ use cresset_provenance::{Reception, StoreError};
 use super::{Withdrawals, is_withdrawn};
 use crate::suppression::pending_rows;
 
-/// Is there once the withdrawals from before the suppression list are on it.
+/// Key of a row that exists once withdrawals from earlier releases have been added to the suppression list.
 const BACKFILLED: &str = "suppression/backfilled";
 
 impl Withdrawals {
-    /// Lets the content of a withdrawn object be published again; `false` if the hub remembers none.
+    /// Allows a withdrawn object's content to be published again; `false` if it is not on the suppression list.
     pub fn allow(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
         self.publisher.suppressions.allow_object(uuid)
     }
 
     /// Stores a new copy of a received version, and returns whether it did.
     pub(crate) fn store_unless_withdrawn(&self, copy: NewObject) -> Result<bool, StoreError> {
-        // No withdrawal is applied between the look and the write.
+        // Prevent a withdrawal from being applied between the check and the write.
         let _following = self.following.lock();
         let log = copy.record.object.log;
         let index = copy.record.object.index;
@@ -28,7 +28,7 @@ impl Withdrawals {
         self.store.receive(vec![Reception { object: Some(copy), ..Reception::nothing(log, index) }]).map(|()| true)
     }
 
-    /// Puts the copies on the suppression list that an earlier release left withdrawn and not destroyed.
+    /// Backfills the suppression list with copies that an earlier release withdrew but did not destroy.
     pub(super) fn suppress_earlier_withdrawals(&self) -> Result<(), StoreError> {
         if self.store.cursors.cursor(BACKFILLED)?.is_some() {
             return Ok(());

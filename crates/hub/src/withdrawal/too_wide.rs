@@ -1,4 +1,4 @@
-//! A new version with a stricter marking withdraws the copies of earlier versions that are now too wide.
+//! When a new version has a stricter marking, withdraws earlier versions from the hubs that it excludes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +22,14 @@ const FEED: &str = "withdrawal/stricter-feed";
 const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(10);
 
-/// Examines each own version as it is stored, for as long as the node runs.
+/// Examines each local version as it is stored, for as long as the node runs.
 pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
     let mut changes = service.publisher.catalog.subscribe();
     loop {
         match tokio::task::block_in_place(|| service.examine_new_versions()) {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
-                // The catalog, which sends, lives as long as this service.
+                // Cannot fail: the catalog owns the sender and lives as long as this service.
                 let _ = changes.changed().await;
                 tokio::time::sleep(PAUSE).await;
             }
@@ -42,11 +42,11 @@ pub async fn withdraw_too_wide(service: Arc<Withdrawals>) {
 }
 
 impl Withdrawals {
-    /// Returns whether there are more.
+    /// Processes one page of the change feed, and returns whether more remain.
     pub(crate) fn examine_new_versions(&self) -> Result<bool, ServiceError> {
         let catalog = &self.publisher.catalog;
         let follower = Follower::with_key(catalog.clone(), FEED);
-        // What was published before the upgrade is not withdrawn behind the operator's back.
+        // Versions published before the upgrade must not be withdrawn without the operator's knowledge.
         if follower.position()?.is_none() {
             follower.set_position(catalog.head()?)?;
             return Ok(false);
@@ -84,7 +84,7 @@ impl Withdrawals {
         let units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| in_planned_order(view.units())));
         let mut hubs = narrowing::hubs(catalog, &earlier, &table, units)?;
         let unconfirmed = Unconfirmed::of(&self.publisher, &uuid)?.filter(|waiting| waiting.version <= version);
-        // A further version settles a withdrawal that waits: it either gives the units back, or they are withdrawn now.
+        // A later version resolves an unconfirmed withdrawal: it either releases the units again, or they are withdrawn now.
         if let Some(waiting) = unconfirmed.as_ref().filter(|waiting| waiting.version < version) {
             let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
             hubs.extend(narrowing::hubs(catalog, &before, &table, units)?);
@@ -97,9 +97,9 @@ impl Withdrawals {
             return settle();
         }
         let mut views = self.publisher.catalog.views_of_all(&earlier)?;
-        // Nobody else holds an unshared version, but a restore that loses the new one would serve it again.
+        // Also withdraw unreleased versions, because a restore that loses the new version would serve them again.
         views.retain(|view| !view.hubs.is_disjoint(&hubs) || view.envelope.is_none());
-        // The own copies stay and get no case, but what is derived from them may be too wide as well.
+        // The local copies are kept, but objects derived from them may also have been shared too widely.
         let mut update = Update::default();
         for view in views.iter().filter(|view| view.envelope.is_some()) {
             let source = Source { uuid, version: view.version, origin: self.log.me };

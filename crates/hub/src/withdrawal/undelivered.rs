@@ -40,11 +40,11 @@ impl Exclusion {
 /// A hub that was given an object, and is not sent its withdrawal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undelivered {
-    /// Two letters.
+    /// Two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
-    /// Why.
+    /// Why the withdrawal is not sent.
     pub reason: Exclusion,
 }
 

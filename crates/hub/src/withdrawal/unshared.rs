@@ -1,4 +1,4 @@
-//! Recognises, in the own log, the withdrawal of a version that went to no other hub.
+//! Detects, in the local log, the withdrawal of a version that was never released to another hub.
 //!
 //! Its leaf is PRIVATE, with a binding that is derived from the opening of the version's RELEASE. A backup that has the version also has
 //! that opening, so the leaf can be matched even if its own opening is lost.
@@ -14,11 +14,10 @@ use super::Class;
 
 const OPENINGS_PER_READ: usize = 4_096;
 
-/// The log and index of a withdrawn leaf, and the class.
 pub(super) type Target = (LogId, LeafIndex, Class);
 
-/// What these PRIVATE leaves of an own log withdraw, by their binding. The openings of `generations` are scanned only if a leaf has lost
-/// its own, which takes a restore.
+/// Maps the bindings of these local PRIVATE leaves to the leaves that they withdraw. The openings of `generations` are scanned only
+/// if a leaf's own opening was lost in a restore.
 pub(super) fn targets<'l>(
     store: &Store,
     log: &LogId,

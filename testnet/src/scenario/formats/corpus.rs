@@ -29,7 +29,7 @@ const REFUSALS: [(&str, &str); 5] = [
     ("invalid STIX", "refused: invalid STIX"),
     ("invalid JSON", "refused: it is not JSON"),
     ("it is XML", "refused: it is not JSON"),
-    ("with another content", "refused: another file has its id and version"),
+    ("with different content", "refused: another file has its id and version"),
 ];
 /// The rules of the baseline that may keep units of a file at the publisher.
 const HOLDS: [(&str, &str); 4] = [

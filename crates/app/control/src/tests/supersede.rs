@@ -105,7 +105,7 @@ async fn a_stricter_label_without_a_new_timestamp_is_refused_not_ignored() {
     let hub = &alone.control;
     publish(hub, event(100, "tlp:green", 3), "").await;
     let refused = hub.publishing.publish(ALICE, event(100, "tlp:red", 3), options("")).await.unwrap_err();
-    assert!(refused.message.contains("other markings"), "{refused}");
+    assert!(refused.message.contains("different content or markings"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,7 @@ fn a_bad_setting_is_named() {
         (with(MAIL, "tls = 'none'"), "`tls`: `none` is for loopback only"),
         (with(MAIL, "user = 'hub'"), "`user`: set both"),
         (with(MAIL, "ceiling = 'red'"), "`ceiling`: TLP:RED is never sent"),
-        (with(MAIL, "ceiling = 'blue'"), "a label is clear"),
+        (with(MAIL, "ceiling = 'blue'"), "invalid label: expected clear"),
         (with(MAIL, "sectors = ['enrgy']"), "unknown sector `enrgy`"),
         (with(MAIL, "subscribe = ['alert']"), "unknown variant `alert`"),
         (with(MAIL, "subscribe = ['early-warning', 'overdue']"), "a channel of its own"),

@@ -1,6 +1,6 @@
-//! Which visible objects have each of many features. Every object is opened once, and no more of them than shows a feature to be common.
+//! Finds the visible objects that have each feature. Each object is opened once, and a lookup stops once the feature is common.
 //!
-//! The index also lists hidden objects, so its numbers only choose how a feature is looked up. The result is the same either way.
+//! The index also counts hidden objects, so its counts select only the lookup strategy and never affect the result.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -15,11 +15,9 @@ use crate::access::list::Listed;
 use crate::access::reader::{AuthorisedView, Reader};
 use crate::catalog::{Query, Term};
 
-/// Objects that are opened together, at least and at most.
 const BATCH_MIN: usize = 8;
 const BATCH_MAX: usize = 256;
 
-/// An object with any of the features.
 pub(super) struct Holder {
     pub(super) object: Listed,
     pub(super) counts: Counts,
@@ -30,7 +28,7 @@ pub(super) struct Holder {
 #[derive(Clone, Default)]
 struct Tally {
     others: usize,
-    /// Numbers of the holders that it relates.
+    /// Indexes into `holders` of the objects related through this feature.
     related: Vec<usize>,
 }
 
@@ -69,7 +67,7 @@ impl Holders {
         Ok(found)
     }
 
-    /// For each feature, how many objects have it, the subject included, and the holders that it relates. `None` if it is common.
+    /// Per feature, the number of objects that have it (including the subject) and the related holders; `None` if common.
     pub(super) fn of_rare_features(&self) -> impl Iterator<Item = Option<(usize, &[usize])>> {
         self.tallies.iter().map(|it| (it.others < COMMON_ABOVE).then_some((it.others + 1, it.related.as_slice())))
     }
@@ -78,7 +76,7 @@ impl Holders {
         self.holders.get(number)
     }
 
-    /// Further objects that would make a feature common.
+    /// How many more objects must have a feature before it counts as common.
     fn missing(&self, number: usize) -> usize {
         self.tallies.get(number).map_or(0, |tally| COMMON_ABOVE.saturating_sub(tally.others))
     }

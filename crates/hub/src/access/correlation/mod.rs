@@ -1,4 +1,4 @@
-//! Which objects are related to one, and why. It is computed on request from what the reader sees, and no pair is stored.
+//! Finds related objects. Correlations are computed on request from what the reader may see, and are never stored.
 //!
 //! Two objects are related by the values and techniques that they share, unless those are benign or common. A feature that `n` objects
 //! have weighs log₅₀(100 / n): 1 if only these two have it. The weights of each kind are summed and divided by the geometric mean of
@@ -18,51 +18,50 @@ use self::signature::{Counts, Key, Signature};
 use super::list::Listed;
 use super::reader::{AuthorisedView, Reader};
 
-/// Related objects that are returned.
+/// Maximum number of related objects returned.
 pub const RELATED_MAX: usize = 20;
-/// Features of an object that are looked up.
+/// Maximum number of features looked up per object.
 pub const FEATURES_MAX: usize = 1_000;
-/// A feature that more visible objects have relates none of them.
+/// A feature that occurs in more visible objects than this is ignored as common.
 pub const COMMON_ABOVE: usize = 50;
 
-/// The objects that are related to one.
+/// The result of a search for related objects.
 #[derive(Default)]
 pub struct Correlation {
     /// The best [`RELATED_MAX`], best first.
     pub hits: Vec<Hit>,
-    /// How many are related.
+    /// Total number of related objects.
     pub total: usize,
-    /// The distinct features of the object.
+    /// Number of distinct features in the object.
     pub features: usize,
-    /// Those that were looked up: techniques first, then values in the order of the object, without benign ones.
+    /// Number of features looked up: techniques first, then values in document order, skipping benign values.
     pub looked_up: usize,
-    /// Of those, the ones that more than [`COMMON_ABOVE`] objects have.
+    /// Number of looked-up features that occur in more than [`COMMON_ABOVE`] objects.
     pub common: usize,
-    /// Whether [`FEATURES_MAX`] left any out.
+    /// Whether features beyond [`FEATURES_MAX`] were skipped.
     pub is_cut: bool,
-    /// Whether features were left out because the hub is still indexing its objects, so that each look-up would read all of them.
+    /// Whether features were skipped because indexing is still running, and each lookup would read every object.
     pub is_indexing: bool,
 }
 
 /// A related object.
 pub struct Hit {
-    /// Which one.
+    /// The related object.
     pub object: Listed,
     /// Above 0, and 2 for objects with the same values and techniques that no other object has.
     pub score: f64,
-    /// What both have, the rarest first.
+    /// The features that both objects have, rarest first.
     pub shared: Vec<Shared>,
 }
 
 /// A feature of both objects.
 pub struct Shared {
-    /// Which one.
+    /// The shared value or technique.
     pub feature: Feature,
-    /// The visible objects that have it, both of these included.
+    /// Number of visible objects with this feature, including these two.
     pub objects: usize,
 }
 
-/// The features that are looked up.
 #[derive(Default)]
 struct Selection {
     techniques: Vec<(Key, Feature)>,
@@ -87,8 +86,7 @@ impl Selection {
 }
 
 impl Reader<'_> {
-    /// The objects of any format that are related to one. TLP:RED in other objects never counts, and exercises are related only to
-    /// each other.
+    /// Finds objects of any format related to `subject`. Ignores their TLP:RED units, and relates exercises only to exercises.
     pub fn related(&self, subject: &AuthorisedView, guard: &Guard) -> Result<Correlation, StoreError> {
         let catalog = &self.access.catalog;
         let mut selection = Selection::default();

@@ -13,14 +13,14 @@ use crate::access::cache::Memo;
 /// Secret, so that nobody can make two features collide.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
-/// Stands for a feature until the process ends.
+/// The hash of a feature, valid only within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Key {
     hash: u64,
     is_value: bool,
 }
 
-/// The distinct features that relate an object to others.
+/// Numbers of distinct features that can relate an object to others.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Counts {
     pub(super) values: usize,
@@ -41,7 +41,7 @@ impl Memo for Signature {
 }
 
 impl Signature {
-    /// `visit` gets each occurrence of a feature that relates.
+    /// Calls `visit` for each occurrence of a feature that can relate objects.
     pub(super) fn of(schema: &dyn Schema, view: &VerifiedView, mut visit: impl FnMut(Key, Feature)) -> Self {
         let container = view.units().of_kind(UnitKind::Container).next();
         let (is_muted, is_exercise) = container.map_or((false, false), |it| (is_exempt(&it), it.marking.exercise));
@@ -54,7 +54,7 @@ impl Signature {
                 visit(key, feature);
             }
         }
-        // Of equal keys, one that relates comes first and stays.
+        // `Bearing::Relates` sorts first, so it survives deduplication.
         keys.sort_unstable();
         keys.dedup_by_key(|(key, _)| *key);
         let count = |is_value: bool| {
@@ -64,7 +64,7 @@ impl Signature {
         Self { keys: keys.into(), counts, is_exercise }
     }
 
-    /// The entries of a sorted list whose keys it has. The cost follows the shorter of the two.
+    /// Returns the entries of the sorted list `sought` whose keys are in this signature. Iterates over the shorter list.
     pub(super) fn among<T: Copy>(&self, sought: &[(Key, T)]) -> Vec<(T, Bearing)> {
         if self.keys.len() < sought.len() {
             self.keys.iter().filter_map(|(key, bearing)| Some((find(sought, key)?, *bearing))).collect()

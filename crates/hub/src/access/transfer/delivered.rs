@@ -1,4 +1,4 @@
-//! What a receiver was given of one object. A transfer stores it, and it holds no content.
+//! Records which versions and parts of an object a transfer has delivered. The record holds no content.
 
 use cresset_policy::Obligation;
 use cresset_protocol::domain;
@@ -8,10 +8,9 @@ use minicbor::{Decode, Encode};
 use crate::access::decision::Grant;
 use crate::access::handle::ObjectHandle;
 
-/// Versions of one object that are remembered one by one.
 const VERSIONS_MAX: usize = 32;
 
-/// How much of a version crosses. Equal disclosures have equal content.
+/// Describes which parts of a version are transferred. Equal disclosures have equal content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Disclosure {
@@ -21,25 +20,25 @@ pub struct Disclosure {
     /// The digest of each class that is shown, with one bit for each of its obligations. Ascending.
     #[n(1)]
     classes: Vec<(u64, u32)>,
-    /// The digest of what the account's assets leave of the victims, unless they leave all.
+    /// The digest of the victims within the account's assets; `None` if no victim is filtered out.
     #[n(2)]
     victims: Option<u64>,
-    /// Tells apart the copies that erasures have made of the version.
+    /// Distinguishes the copies of the version that partial erasures have created.
     #[n(3)]
     pub(super) redaction: Option<u64>,
-    /// Units of this hub's copy. A fuller one may arrive later.
+    /// Number of units in this hub's copy. A more complete copy may arrive later.
     #[n(4)]
     units: u64,
 }
 
-/// The versions of an object that crossed.
+/// The versions of an object that have been transferred.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Delivered {
-    /// The newest ones, ascending.
+    /// The most recent versions, ascending.
     #[n(0)]
     versions: Vec<ObjectVersion>,
-    /// What crossed last, unless it was withdrawn since.
+    /// The last transferred disclosure, unless it has been withdrawn.
     #[n(1)]
     pub live: Option<Disclosure>,
 }
@@ -61,7 +60,7 @@ impl Disclosure {
         }
     }
 
-    /// Of a version of which only the log still knows that it crossed. It equals no offer.
+    /// A placeholder for a version whose transfer is recorded only in the log. It never equals the disclosure of an offer.
     pub fn unknown(version: ObjectVersion) -> Self {
         Self { version, ..Self::default() }
     }
@@ -78,7 +77,7 @@ impl Disclosure {
 }
 
 impl Delivered {
-    /// Notes that a version crosses.
+    /// Records the transfer of a version.
     pub fn add(&mut self, disclosure: Disclosure) {
         if let Err(position) = self.versions.binary_search(&disclosure.version) {
             self.versions.insert(position, disclosure.version);
@@ -89,17 +88,16 @@ impl Delivered {
         self.live = Some(disclosure);
     }
 
-    /// Whether nothing ever crossed.
+    /// Whether no version has been transferred.
     pub fn is_empty(&self) -> bool {
         self.versions.is_empty()
     }
 
-    /// The highest version that crossed.
     pub(super) fn newest(&self) -> Option<ObjectVersion> {
         self.versions.last().copied()
     }
 
-    /// Whether a version crossed. One that is too old to be remembered counts.
+    /// Whether a version was transferred. Returns `true` for versions that are too old to be tracked.
     pub fn includes(&self, version: ObjectVersion) -> bool {
         let is_forgotten = self.versions.len() == VERSIONS_MAX && self.versions.first() > Some(&version);
         is_forgotten || self.versions.contains(&version)

@@ -1,4 +1,4 @@
-//! Reads for a transfer out of the consortium: what may cross, in a form that the receiver can verify, and what has to be taken back.
+//! Reads for transfers out of the consortium: selects what may be sent, in verifiable form, and what must be withdrawn.
 
 mod delivered;
 mod retraction;
@@ -19,37 +19,37 @@ use crate::withdrawal::Class;
 pub use delivered::{Delivered, Disclosure};
 pub use verifiable::{Opened, Publication, VerifiableView};
 
-/// For so long after its arrival an object is examined again, if rules read its anchoring or the clock.
+/// How long after its arrival an object is re-evaluated, if policy rules depend on anchoring or the clock.
 const YOUNG_S: u64 = 3_600;
 
-/// Reads what one principal may take across one boundary. Every call blocks.
+/// Reads what a principal may transfer across a boundary. Every call blocks.
 pub struct TransferReader<'a> {
     reader: Reader<'a>,
     boundary: Boundary,
 }
 
-/// The current version of an object, as far as its summary lets it cross.
+/// The current version of an object that, judging by its summary, may be transferred.
 pub struct Offer {
     /// The version.
     pub handle: ObjectHandle,
-    /// How much of it.
+    /// The parts that may be transferred.
     pub disclosure: Disclosure,
     grant: Grant,
 }
 
-/// What a receiver should have of an object now. It tells about hidden objects too, so only the offer may be passed on.
+/// What to send to a receiver and what to withdraw, for one object. It also covers hidden objects, so disclose only the offer.
 #[derive(Default)]
 pub struct Examined {
-    /// What may cross.
+    /// The version that may be transferred.
     pub offer: Option<Offer>,
-    /// What the receiver was given and must give up: the versions up to this one, with this class. Earlier answers are repeated.
+    /// For each withdrawal class, the highest delivered version to withdraw. Includes withdrawals returned by earlier calls.
     pub withdrawals: Vec<(ObjectVersion, Class)>,
-    /// When the answer may turn without a change in the feed, as at the end of an embargo.
+    /// When the result may change without an entry in the change feed, as at the end of an embargo.
     pub again_at: Option<UnixSeconds>,
 }
 
 impl<'a> Reader<'a> {
-    /// Reads only what may also cross a boundary, whatever policy says.
+    /// Applies the limits of a transfer boundary in addition to policy.
     pub fn across(mut self, boundary: Boundary) -> TransferReader<'a> {
         self.decider.boundary = Some(boundary);
         TransferReader { reader: self, boundary }
@@ -57,7 +57,7 @@ impl<'a> Reader<'a> {
 }
 
 impl TransferReader<'_> {
-    /// Compares an object with what the receiver was given of it.
+    /// Compares an object with what has already been delivered.
     pub fn examine(&self, uuid: &ObjectUuid, delivered: &Delivered) -> Result<Examined, StoreError> {
         let mut examined = Examined::default();
         let mut is_hidden = false;
@@ -72,8 +72,8 @@ impl TransferReader<'_> {
         Ok(examined)
     }
 
-    /// The newest replaced version that was published until a time and may cross, if it is newer than all that are known to have
-    /// crossed. After a restore the receiver may have it, and must give it up if the current version is stricter.
+    /// The newest superseded, transferable version published by `until`, if it is newer than all known deliveries. A restore may
+    /// have lost the record of its delivery, and it must be withdrawn if the current version is stricter.
     pub fn possibly_delivered(
         &self,
         uuid: &ObjectUuid,
@@ -103,26 +103,26 @@ impl TransferReader<'_> {
         Ok(None)
     }
 
-    /// Changes with everything that answers depend on, other than the object and the time.
+    /// A digest of all inputs to transfer decisions, except the object and the time.
     pub fn basis(&self) -> Result<[u8; 32], StoreError> {
         let checkpoint = self.reader.checkpoint()?;
         let boundary = codec::encode(&self.boundary);
         Ok(domain::NATIVE.digest(&[&checkpoint.basis, &boundary]))
     }
 
-    /// Whether rules can decide otherwise at any moment.
+    /// Whether policy decisions can change at any moment, because rules depend on the clock or on anchoring.
     pub fn is_volatile(&self) -> bool {
         let engine = &self.reader.decider.engine;
         engine.reads_clock() || engine.reads_anchoring()
     }
 
-    /// A time to try a version again. The pause grows with its age, so that one which never gets ready costs little.
+    /// When to retry a version. The delay grows with its age, so a version that never becomes ready costs little.
     pub fn retry_at(&self, handle: &ObjectHandle) -> UnixSeconds {
         let now = self.reader.access.log.now().0;
         UnixSeconds(now.saturating_add(now.saturating_sub(handle.stored.0).clamp(1, YOUNG_S)))
     }
 
-    /// Decides past the cache, which a first transfer would fill. Also says when the answer may turn.
+    /// Returns the visibility and when it may next change. Bypasses the cache, which an initial transfer would fill.
     fn decide(&self, handle: &ObjectHandle) -> Result<(Visibility, Option<UnixSeconds>), StoreError> {
         let access = self.reader.access;
         if !self.carries(handle) {
@@ -138,12 +138,12 @@ impl TransferReader<'_> {
         Ok((visibility, turn.into_iter().chain(may_widen.then(|| self.retry_at(handle))).min()))
     }
 
-    /// Whether objects of its format cross here. Those of an unknown format do not.
+    /// Whether the object's format may be transferred across this boundary. Unknown formats may not.
     fn carries(&self, handle: &ObjectHandle) -> bool {
         let format = handle.media_type().and_then(|media_type| self.reader.access.formats().get(media_type).ok());
         match format.map(|format| format.transfer_scope()) {
             Some(TransferScope::Anywhere) => true,
-            // They are about other objects, and only the own organisation sees them without regard to those.
+            // These formats refer to other objects, which may be hidden, so only this hub's organisation may receive them.
             Some(TransferScope::AirGaps) => self.boundary.stays_within_organisation(&self.reader.decider.client),
             _ => false,
         }

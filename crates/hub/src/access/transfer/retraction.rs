@@ -1,4 +1,4 @@
-//! Finds what a receiver was given and must give up.
+//! Finds delivered versions that must be withdrawn from the receiver.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -13,13 +13,13 @@ use crate::access::decision::{Grant, Visibility};
 use crate::access::handle::ObjectHandle;
 use crate::withdrawal::{Case, Class};
 
-/// For what this hub's policy or account hides. The copies are no longer served, and the same content may cross again.
+/// Withdrawal class for data that local policy or the account now hides. The same content may be transferred again later.
 const HIDDEN: Class = Class::Error;
-/// For what a later version marks more strictly, as within the consortium.
+/// Withdrawal class for data that a later version marks more strictly, as within the consortium.
 const STRICTER: Class = Class::SourceProtection;
 
 impl TransferReader<'_> {
-    /// `is_hidden` says that there is a current version, and that it may not cross.
+    /// `is_hidden` means that a current version exists but may not be transferred.
     pub(super) fn retractions(
         &self,
         uuid: &ObjectUuid,
@@ -47,7 +47,7 @@ impl TransferReader<'_> {
         Ok(newest.into_iter().map(|(class, version)| (version, class)).collect())
     }
 
-    /// The owner's class, if it withdrew the version. Otherwise this hub destroyed its copy.
+    /// The class of the owner's withdrawal or, if there is none, the class that reflects why this hub destroyed its copy.
     fn class_of(&self, record: &ObjectRecord) -> Result<Class, StoreError> {
         let log = &self.reader.access.log;
         let has_expired = record.retain_until.is_some_and(|time| time <= log.now());
@@ -55,8 +55,8 @@ impl TransferReader<'_> {
         Ok(Case::get(&log.store, &record.object.log, record.object.index)?.map_or(without_case, |case| case.class.0))
     }
 
-    /// Why the version that crossed last may not stay there, although it is not withdrawn. What is damaged here, or has not come back
-    /// after a restore, stays.
+    /// The class with which to retract the last transferred version, although its owner has not withdrawn it. A version that is
+    /// damaged locally, or missing after a restore, is not retracted.
     fn objection(
         &self,
         sent: &Disclosure,
@@ -70,7 +70,7 @@ impl TransferReader<'_> {
         }
         let served = copies.clone().filter(|it| matches!(it.standing, ObjectStatus::Own | ObjectStatus::Admitted));
         let Some(record) = served.max_by_key(|record| (record.units, record.object.index)) else {
-            // Its log has forked since.
+            // A copy that exists but is not served belongs to a log that has forked.
             return Ok((copies.count() > 0).then_some(HIDDEN));
         };
         let handle = ObjectHandle::from(record.clone());
@@ -90,7 +90,7 @@ impl TransferReader<'_> {
         if is_hidden || later.map_or(Ok(false), |later| self.withholds_more(later, &handle, &grant))? {
             return Ok(Some(STRICTER));
         }
-        // No earlier version takes the place of a withdrawn one.
+        // If a later version was withdrawn, the receiver must not fall back to this one.
         let is_ended =
             |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn && record.object.version > sent.version;
         let is_replaced = offer.is_none() && records.iter().any(is_ended);
@@ -120,8 +120,8 @@ impl TransferReader<'_> {
         Ok(is_narrower)
     }
 
-    /// Gives each field as it is recognised in another version, and whether it is shown. Paths shift when a marking changes, so a field
-    /// is its value, in a unit that is known by its UUID or else by all its values.
+    /// Visits each field with a hash that is stable across versions, and its visibility. Paths shift when a marking changes, so the
+    /// hash covers the field's value and its unit's UUID or, without a UUID, all the unit's values.
     fn visit_fields(
         &self,
         handle: &ObjectHandle,

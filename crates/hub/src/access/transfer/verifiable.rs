@@ -1,4 +1,4 @@
-//! Cuts a stored view to what may cross, so that it still verifies against the object's root.
+//! Redacts a stored view for a transfer, so that it still verifies against the object's root.
 
 use std::cell::Cell;
 use std::io::Read;
@@ -19,12 +19,12 @@ use crate::access::decision::{Filter, Grant};
 use crate::catalog::ownership::release_table;
 use crate::catalog::stored_view::{self, StoredViewError};
 
-/// A view with its salts, cut to what may cross. Only a [`TransferReader`] makes one.
+/// A view with its salts, redacted for a transfer. Only a [`TransferReader`] creates one.
 #[non_exhaustive]
 pub struct VerifiableView {
-    /// What the payload verifies against. It is marked as the payload is, and names no parents.
+    /// The share against which the payload verifies. It has the payload's marking and lists no parents.
     pub share: PublishShare,
-    /// The view. It has the version's seed and the digest of the native document only if nothing is cut.
+    /// The encoded view. It includes the version's seed and the native document's digest only if nothing is redacted.
     pub payload: Vec<u8>,
     /// Where its origin published this root; `None` if that is this hub.
     pub publication: Option<Publication>,
@@ -36,15 +36,15 @@ pub struct Publication {
     pub log: LogId,
     /// The leaf.
     pub index: LeafIndex,
-    /// What it commits to. Its share tells the strictest marking of the view that this hub got, and the leaves of the inputs.
+    /// The leaf's opening. Its share reveals the strictest marking of the received view, and the leaves of the inputs.
     pub opening: Opening,
 }
 
 /// The result of opening an offer.
 pub enum Opened {
-    /// It may cross.
+    /// The view to transfer.
     View(Box<VerifiableView>),
-    /// It may not, for a reason that its summary does not show.
+    /// The object must not be transferred, for a reason that its summary does not show.
     Withheld,
     /// The copy or its opening is damaged, or has just been erased.
     Unreadable,
@@ -71,7 +71,7 @@ impl TransferReader<'_> {
         };
         let (share, mut rest) = stored_view::split(stored)?;
         let mut payload = Vec::new();
-        // One hop means no loops.
+        // A bridge never forwards imported objects, which prevents loops.
         if !self.boundary.is_air_gap() && (share.origin_proof.is_some() || self.is_kept_here(offer)?) {
             return Ok(Opened::Withheld);
         }
@@ -85,7 +85,7 @@ impl TransferReader<'_> {
         let mut publication = None;
         if handle.origin != access.log.me {
             let Some((tlp, found)) = self.publication(&share, &marking)? else { return Ok(Opened::Unreadable) };
-            // The opening would tell of a direct delivery, and that the object has a part under TLP:RED.
+            // The opening would reveal a direct delivery, and that part of the object is TLP:RED.
             if tlp == Tlp::Red && !self.boundary.stays_within_organisation(&self.reader.decider.client) {
                 return Ok(Opened::Withheld);
             }
@@ -98,7 +98,7 @@ impl TransferReader<'_> {
         Ok(Opened::View(Box::new(VerifiableView { share, payload, publication })))
     }
 
-    /// Whether it is an own object that its release kept at this hub, or limited to the hubs that it names.
+    /// Whether this hub published the object and released it to no peer, or only to explicitly named hubs.
     fn is_kept_here(&self, offer: &Offer) -> Result<bool, StoreError> {
         let access = self.reader.access;
         let Some(record) = offer.handle.record.as_deref().filter(|record| record.origin == access.log.me) else {
@@ -110,7 +110,7 @@ impl TransferReader<'_> {
         }))
     }
 
-    /// The payload of what a grant shows, and its strictest marking. `None` if that makes no document.
+    /// Returns the redacted payload and its strictest marking. `None` if the result is not a valid document.
     fn cut(&self, whole: VerifiedView, payload: Vec<u8>, grant: &Grant) -> Option<(Vec<u8>, Marking)> {
         let access = self.reader.access;
         let schema = access.schema_of(&whole);
@@ -119,7 +119,7 @@ impl TransferReader<'_> {
             false => grant.with_filter(&whole, schema, |stays| redact(&whole, payload, stays))??,
         };
         let cut = verify(&payload, whole.share()).ok()?;
-        // What leaves is compared with what any other read would show. Only a redacted copy keeps its order of units.
+        // Cross-check the payload against an ordinary read. The unit order is preserved only if the source was already redacted.
         let was_full = whole.is_full();
         let shown = grant.redact(whole, schema)?;
         let size = |view: &VerifiedView| (view.units().len(), view.units().values());
@@ -127,14 +127,14 @@ impl TransferReader<'_> {
         let has_container = cut.units().of_kind(UnitKind::Container).next().is_some();
         if !is_exact || !has_container || access.formats().check(&cut).is_err() {
             let object = cut.share().uuid.hyphenated();
-            tracing::warn!(%object, "what may be transferred of an object makes no document, so all of it stays");
+            tracing::warn!(%object, "object not transferred: its transferable parts do not form a valid document");
             return None;
         }
         let marking = cut.units().markings().cloned().reduce(|all, marking| all.merge(&marking))?;
         Some((payload, marking))
     }
 
-    /// Of the views that this hub got of a version, the one whose share tells least and still covers a marking. All have the same root.
+    /// Of a version's received views (all with one root), selects the least revealing that is at least as strict as `marking`.
     fn publication(&self, stored: &PublishShare, marking: &Marking) -> Result<Option<(Tlp, Publication)>, StoreError> {
         let store = &self.reader.access.log.store;
         let mut found = Vec::new();
@@ -155,7 +155,7 @@ impl TransferReader<'_> {
     }
 }
 
-/// Leaves hashes in place of the fields that do not stay, and of the units that have none left.
+/// Replaces hidden fields, and units without a visible field, with their hashes.
 fn redact(whole: &VerifiedView, payload: Vec<u8>, stays: Filter<'_>) -> Option<Vec<u8>> {
     let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
         Some(field) => stays(number, unit, field),
@@ -166,7 +166,7 @@ fn redact(whole: &VerifiedView, payload: Vec<u8>, stays: Filter<'_>) -> Option<V
         let tree = AttributeTree::from_units(whole.units(), *digest, seed.clone()).ok()?;
         return Some(tree.view_attributes(&keep).ok()?.to_bytes());
     }
-    // Each unit is asked about once, in order and before its fields.
+    // The callback runs once per unit, in order and before the unit's fields.
     let seen = Cell::new(0_usize);
     let numbered = |unit: &Unit, field: Option<&Attribute>| {
         seen.set(seen.get() + usize::from(field.is_none()));

@@ -1,4 +1,4 @@
-//! Which objects this hub has imported from a partner. It publishes them, and is not their author.
+//! Tracks objects imported from a partner consortium. This hub publishes them but is not their author.
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, HubId, ObjectRoot, ObjectUuid, ObjectVersion};
@@ -10,19 +10,18 @@ use crate::catalog::Catalog;
 
 /// An [`Import`] for each UUID.
 const IMPORTS: &str = "import/object/";
-/// Names the withdrawn copies whose version the partner may send again.
+/// Key prefix for withdrawn copies whose version the partner may send again.
 const RETURNABLE: &str = "import/returnable/";
 
 /// A row to write, or to delete.
 type Row = (String, Option<Vec<u8>>);
 
-/// Whose an imported object is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Import {
     #[n(0)]
     pub(crate) partner: ConsortiumId,
-    /// Unknown if the object came back from another hub before the partner's roster did.
+    /// `None` if the object was recovered from another hub before the partner's roster was.
     #[n(1)]
     pub(crate) origin: Option<HubId>,
     /// The row is written first, and counts only once a copy with this root is stored.
@@ -36,7 +35,7 @@ impl Import {
     }
 }
 
-/// The row that lets the version of a withdrawn copy come back, or keeps it from that.
+/// The row that allows or forbids importing a withdrawn copy's version again.
 pub(crate) fn returnable_row(copy: &ObjectRef, is_returnable: bool) -> Row {
     (returnable_name(copy), is_returnable.then(Vec::new))
 }
@@ -46,7 +45,7 @@ fn returnable_name(copy: &ObjectRef) -> String {
 }
 
 impl Catalog {
-    /// Whether this hub has imported an object, withdrawn or not. One that another hub imported counts as that hub's.
+    /// Whether this hub has imported an object, withdrawn or not. `false` for objects that another hub imported.
     pub fn is_imported(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
         Ok(self.import(uuid)?.is_some())
     }
@@ -57,14 +56,13 @@ impl Catalog {
         Ok(self.own_copies(uuid)?.iter().any(|record| record.object_root == import.root).then_some(import))
     }
 
-    /// All that this hub published of an object, with the withdrawn copies that a later view has replaced.
+    /// All copies of an object that this hub published, including withdrawn copies that a later view has replaced.
     pub(crate) fn own_copies(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
         let mut records = self.store.catalog.object_records(uuid)?;
         records.retain(|record| record.origin == self.me);
         Ok(records)
     }
 
-    /// The own copies of a version that are no longer served.
     pub(crate) fn withdrawn_copies(
         &self,
         uuid: &ObjectUuid,
@@ -79,7 +77,7 @@ impl Catalog {
         Ok(self.store.cursors.cursor(&returnable_name(copy))?.is_some())
     }
 
-    /// Whether a version was withdrawn here, and only in ways that its partner can take back.
+    /// Whether a version was withdrawn here, and every such withdrawal allows the partner to send it again.
     pub(crate) fn may_return(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
         let copies = self.withdrawn_copies(uuid, version)?;
         for record in &copies {

@@ -7,13 +7,13 @@ use cresset_provenance::objects::ObjectRecord;
 use super::versions_taken;
 use crate::catalog::Catalog;
 
-/// Rows by hyphenated UUID: the organisation, and perhaps the version that it claimed. Release 0.2.0 wrote them without one.
+/// Key prefix for claims, by hyphenated UUID. A row holds the organisation and an optional version, which release 0.2.0 omitted.
 const CLAIMS: &str = "submission-owner/";
 
 /// Who owns an object, or who asks to change one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
-    /// Another hub, or this one for what it has imported. Which organisation is behind it is not known here.
+    /// Another hub, or this hub for imported objects. The owning organisation is unknown.
     Hub(HubId),
     /// This hub's operators, who own whatever no organisation has claimed.
     Operator,
@@ -28,7 +28,7 @@ impl Owner {
     }
 }
 
-/// The organisation that stands for a configured source, such as `taxii/partner`. Each source owns what it delivers.
+/// The synthetic organisation id of a configured source, such as `taxii/partner`. Each source owns the objects that it delivers.
 pub fn source_organisation(name: &str) -> ObjectUuid {
     ObjectUuid(uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
 }
@@ -53,7 +53,7 @@ impl Catalog {
         self.owner(object)?.map_or_else(|| Ok(self.claimant(object)?.map_or(Owner::Operator, claimed)), Ok)
     }
 
-    /// Gives an organisation a stored object that has no other owner than the operators.
+    /// Assigns a stored object to an organisation, if the operators currently own it.
     pub fn adopt(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
         match self.owner(object)? {
             Some(Owner::Operator) => {
@@ -84,7 +84,7 @@ impl Catalog {
         }))
     }
 
-    /// Not synced: the publish that follows syncs it.
+    /// Does not sync to disk; the publish that follows does.
     pub(crate) fn set_claimant(&self, object: &ObjectUuid, claimant: Option<Claimant>) -> Result<(), StoreError> {
         let Some(Claimant { organisation, version }) = claimant else {
             return self.store.cursors.remove_cursor(&row_name(object));

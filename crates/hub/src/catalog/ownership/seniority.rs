@@ -1,4 +1,4 @@
-//! Who had an element first. One id can be in the objects of many owners, and belongs to the earliest that still publishes it.
+//! Resolves ownership of an element id used by several owners: it belongs to the earliest one that still publishes it.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -11,17 +11,16 @@ use cresset_provenance::objects::ObjectRecord;
 use super::Owner;
 use crate::catalog::{Catalog, Term};
 
-/// Objects that are examined for one element. More have it only if it is something like a producer's identity.
+/// Maximum number of objects examined per element. Only widely shared elements, such as a producer's identity, exceed it.
 pub(super) const HOLDERS_MAX: usize = 256;
 
-/// A stored object.
 pub(super) struct History {
     pub(super) owner: Owner,
     /// Oldest first.
     pub(super) versions: Vec<ObjectRecord>,
 }
 
-/// Answers questions about owners, and caches what it has read: use it for one request. It discloses no content.
+/// Resolves owners and caches the results, so use one instance per request. It discloses no content.
 pub struct Seniority<'c> {
     catalog: &'c Catalog,
     histories: BTreeMap<ObjectUuid, Option<Rc<History>>>,
@@ -29,7 +28,7 @@ pub struct Seniority<'c> {
 }
 
 impl<'c> Seniority<'c> {
-    /// With an empty cache.
+    /// Creates a resolver with an empty cache.
     pub fn new(catalog: &'c Catalog) -> Self {
         Self { catalog, histories: BTreeMap::new(), elements: BTreeMap::new() }
     }
@@ -39,8 +38,8 @@ impl<'c> Seniority<'c> {
         Ok(self.history(object)?.map(|history| history.owner))
     }
 
-    /// Sorts objects with an element by when this hub first stored it from their owner, and keeps their order within one second.
-    /// Withdrawn objects count too, because correcting a STIX object replaces the document that it is in.
+    /// Sorts `objects` by when this hub first stored `element` from their owner; ties keep their order. Withdrawn objects count
+    /// too, because correcting a STIX object replaces its whole document.
     pub fn rank(
         &mut self,
         element: &ObjectUuid,
@@ -79,7 +78,7 @@ impl<'c> Seniority<'c> {
         Ok(history)
     }
 
-    /// The index does not say which version brought an element, and a new version of an old object must not gain its age.
+    /// Bisects for the first version with the element, so that adding an element to an old object does not backdate the claim.
     fn first_stored(
         &mut self,
         element: &ObjectUuid,

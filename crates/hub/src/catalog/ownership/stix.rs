@@ -15,17 +15,17 @@ use super::seniority::HOLDERS_MAX;
 use super::{Owner, Seniority};
 use crate::catalog::{Catalog, Query, Term};
 
-/// Documents of the owner that are searched for an equal copy, newest first.
+/// Maximum number of the owner's documents searched for an identical copy, newest first.
 const COMPARED_MAX: usize = 16;
 
-/// Something stored of which a document has another version.
+/// A stored object or STIX object of which an incoming document has a different version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replaced {
     /// Its STIX id in lower case, or the hyphenated UUID of a whole object.
     pub id: String,
-    /// The stored object that has it.
+    /// The stored object that contains it.
     pub object: ObjectUuid,
-    /// Whose it is.
+    /// Its owner.
     pub owner: Owner,
     /// `false` if the owner has a later version, which stays in force.
     pub is_superseded: bool,
@@ -36,8 +36,7 @@ pub fn is_owned(id: &str, version: Option<Timestamp>) -> bool {
     version.is_some() && !id.starts_with("marking-definition--")
 }
 
-/// Equal, within one process, for STIX objects that differ at most in spelling and in their markings: whoever passes an object on
-/// marks it.
+/// A process-local hash of a STIX object that ignores JSON formatting and markings, which change when an object is forwarded.
 pub fn content_hash(json: &str) -> u64 {
     static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     let Ok(mut object) = serde_json::from_str::<Map<String, Value>>(json) else { return HASHER.hash_one(json) };
@@ -81,8 +80,8 @@ struct Comparison<'c> {
 }
 
 impl Catalog {
-    /// The stored STIX objects of which `objects` have a version that their owner has not published, whoever may see them. Those of
-    /// `except` are left out.
+    /// The stored STIX objects, including hidden ones, of which `objects` contains a version that their owner has not published.
+    /// Skips those owned by `except`.
     pub fn replaced_stix<'j>(
         &self,
         objects: impl IntoIterator<Item = &'j str>,
@@ -142,7 +141,7 @@ impl Comparison<'_> {
         Ok(Some(Replaced { id: new.id.clone(), object, owner, is_superseded }))
     }
 
-    /// The object that makes its owner the owner of an id.
+    /// The earliest live object that contains the id, and its owner.
     fn first(
         &mut self,
         new: &Incoming<'_>,

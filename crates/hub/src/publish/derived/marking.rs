@@ -1,7 +1,7 @@
-//! What an input asks of the marking of a derived object.
+//! The restrictions that a derived object must inherit from its inputs.
 //!
-//! Containers are compared, because every unit is at least as strict as its own. A stricter unit of an input does not count: the author
-//! may never have seen it, and a refusal would show that it exists.
+//! Only container markings are compared, since every unit is at least as strict as its container. Stricter units of an input are
+//! ignored: the author may never have seen them, and an error would reveal that they exist.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use cresset_provenance::objects::ObjectRecord;
 use crate::catalog::Catalog;
 use crate::text::time;
 
-/// The marking of a version as a whole. For one that cannot be read it is that of its strictest unit, if the record still has it.
+/// The marking class of a version's container. If the version is unreadable, falls back to the strictest marking in its record.
 pub(crate) fn container_class(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<MarkingClass>, StoreError> {
     let class = catalog.summary(record)?.and_then(|summary| summary.classes.get(summary.container).cloned());
     let strictest = || codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
@@ -28,9 +28,9 @@ pub(crate) fn container_class(catalog: &Catalog, record: &ObjectRecord) -> Resul
 pub(crate) fn lacking(derived: &MarkingClass, input: &MarkingClass, now: UnixSeconds) -> Option<String> {
     let embargo = input.not_before.filter(|end| *end > now && derived.not_before < Some(*end));
     let destroy_by = input.destroy_by.filter(|limit| derived.destroy_by.is_none_or(|own| own > *limit));
-    // Many advisories and bundles have a copyright notice in this place, which no tag can repeat.
+    // Many advisories and bundles use a copyright notice as their licence, which a tag cannot express.
     let licences = input.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
-    // It is consent for the input's own values, and no limit.
+    // This purpose is consent to match the input's own values, not a restriction to inherit.
     let purposes = input.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE);
     let lacking = [
         (derived.tlp < input.tlp).then(|| input.tlp.to_string()),
@@ -65,7 +65,7 @@ fn not_excluded<T: Ord + ToString>(derived: &BTreeSet<T>, input: &BTreeSet<T>) -
     (!input.is_subset(derived)).then(|| list(input))
 }
 
-/// Tags are read in lower case.
+/// The first of the input's terms that `derived` lacks. Also tries lower case, to which tags are normalised.
 fn missing_term<'t>(derived: &BTreeSet<String>, mut input: impl Iterator<Item = &'t String>) -> Option<String> {
     input.find(|term| !derived.contains(term.as_str()) && !derived.contains(&term.to_lowercase())).cloned()
 }

@@ -1,6 +1,6 @@
 //! Derived objects: checks their inputs whenever they are planned, and records them before they are logged.
 //!
-//! A publish that waits for review, approval or its hold window is planned again before it goes out, and so cannot outlive an input.
+//! A publish that waits for review, approval or its hold window is replanned before release, so withdrawn inputs are detected.
 
 mod marking;
 mod parents;
@@ -22,21 +22,18 @@ use crate::inputs::{INPUTS_MAX, Input, Inputs};
 pub(crate) use marking::{container_class, lacking};
 pub(super) use parents::{parents_of_views, share_with};
 
-/// Objects whose rows are read at a time.
 const PREFETCHED: usize = 1_024;
 
-/// What a planned object is derived from.
 #[derive(Clone, Debug)]
 pub(crate) enum Derivation {
-    /// It is no derived object.
     None,
-    /// These sources, which permit it.
+    /// The object is derived from these sources, and satisfies their restrictions.
     From(Arc<BTreeSet<Source>>),
-    /// It inherits an input that refuses it. The other objects of its document are not affected.
+    /// The object is rejected because of an inherited input. Other objects in its document are unaffected.
     Refused(InputError),
 }
 
-/// Sources that are not withdrawn, and what they ask of a derived object.
+/// Sources that are not withdrawn, and the markings that they require of a derived object.
 #[derive(Default)]
 struct Checked {
     sources: BTreeSet<Source>,
@@ -53,7 +50,6 @@ impl Derivation {
         }
     }
 
-    /// Fails if an input refuses the object.
     pub(super) fn check(&self) -> Result<(), PublishError> {
         match self {
             Self::Refused(error) => Err(PublishError::Input(error.clone())),
@@ -63,7 +59,6 @@ impl Derivation {
 }
 
 impl Checked {
-    /// Adds a source, given the stored versions of its object.
     fn add(&mut self, catalog: &Catalog, source: Source, versions: &[ObjectRecord]) -> Result<(), PublishError> {
         if lineage::withdrawal_of(&catalog.store, &source)?.is_some() {
             return Err(refusal(source.uuid, InputFault::Withdrawn));
@@ -100,7 +95,7 @@ fn refusal(input: ObjectUuid, fault: InputFault) -> PublishError {
     PublishError::Input(InputError { input: Some(input), fault })
 }
 
-/// Gives each input without a version its current one, so that a publish that waits does not move on to a later version.
+/// Pins each unversioned input to its current version, so that a delayed publish does not pick up a later one.
 pub(super) fn pin(catalog: &Catalog, inputs: &Inputs) -> Result<Inputs, StoreError> {
     let pinned = |input: &Input| -> Result<Input, StoreError> {
         let current = if input.version.is_none() { catalog.current(&input.uuid)?.live() } else { None };
@@ -109,7 +104,7 @@ pub(super) fn pin(catalog: &Catalog, inputs: &Inputs) -> Result<Inputs, StoreErr
     inputs.0.iter().map(pinned).collect()
 }
 
-/// Notes in each plan what its object is derived from: the named inputs, or without any those of its earlier version.
+/// Sets each plan's derivation: the named inputs or, if `named` is `None`, the inputs of the object's earlier version.
 pub(super) fn attach(service: &Publisher, plans: &mut [Planned], named: Option<&Inputs>) -> Result<(), PublishError> {
     match named {
         Some(inputs) => attach_named(service, plans, inputs),
@@ -153,7 +148,7 @@ fn attach_inherited(service: &Publisher, plans: &mut [Planned]) -> Result<(), Pu
     Ok(())
 }
 
-/// An input that has expired or was erased here does not refuse the version, which may be the one that removes what came from it.
+/// Checks inherited inputs. Expired or locally erased ones are allowed, since this version may be the one that removes their data.
 fn inherited(service: &Publisher, planned: &Planned) -> Result<Derivation, PublishError> {
     let Some(sources) = lineage::inherited(&service.store, &planned.plan.object, planned.plan.version)? else {
         return Ok(Derivation::None);
@@ -166,8 +161,8 @@ fn inherited(service: &Publisher, planned: &Planned) -> Result<Derivation, Publi
     Ok(Derivation::From(Arc::new(checked.sources)))
 }
 
-/// Records the sources of an object that is about to be logged, and fails if one was withdrawn since it was planned. In this order, so
-/// that a later withdrawal finds the record.
+/// Records an object's sources before it is logged, then fails if one has been withdrawn since planning. This order ensures that a
+/// concurrent withdrawal finds the record.
 pub(super) fn record(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
     let Some(sources) = planned.derivation.sources() else { return Ok(()) };
     lineage::record(&service.catalog, planned.plan.object, planned.plan.version, sources.clone())?;
@@ -179,8 +174,8 @@ pub(super) fn record(service: &Publisher, planned: &Planned) -> Result<(), Publi
     Ok(())
 }
 
-/// Records the sources of a version that goes on hold, so that a later version which overtakes it inherits them. Those of earlier
-/// versions stay among them until it goes out, because it may be cancelled.
+/// Records the sources of a version put on hold, so that a later version released before it inherits them. The sources of earlier
+/// versions are kept until its release, because it may be cancelled.
 pub(super) fn record_on_hold(service: &Publisher, planned: &Planned) -> Result<(), StoreError> {
     let Some(sources) = planned.derivation.sources().filter(|sources| !sources.is_empty()) else { return Ok(()) };
     let uuid = planned.plan.object;

@@ -1,4 +1,4 @@
-//! The parents in the share of a derived object. A view names only leaves that every one of its recipients was given.
+//! Selects the parents listed in a derived object's share. A view lists only leaves that all of its recipients received.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +12,13 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use crate::catalog::lineage::{self, Source};
 use crate::publish::{Planned, Publisher};
 
-/// A leaf of an input, and the hubs that are known to have been given it.
+/// An input's leaf, and the hubs known to have received it.
 struct Given {
     leaf: ParentRef,
     hubs: BTreeSet<HubId>,
 }
 
-/// The parents of each view, in the plan's order; no entry if the object is not derived. Inputs that a view cannot name take up no room
-/// in it.
+/// The parents of each view, in plan order; empty if the object is not derived. Omitted inputs do not count towards the limit.
 pub(in crate::publish) fn parents_of_views(
     service: &Publisher,
     planned: &Planned,
@@ -74,7 +73,7 @@ fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<Gi
     let log = record.object.log;
     let entry = match service.store.logs.entry(&log, record.object.index) {
         Ok(entry) => entry,
-        // A delivery can be ahead of the mirror.
+        // A direct delivery can arrive before its log entry is mirrored.
         Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
         Err(error) => return Err(error),
     };

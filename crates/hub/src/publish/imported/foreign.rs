@@ -24,29 +24,27 @@ use crate::catalog::views::in_planned_order;
 use crate::publish::redaction::{Redacted, has_value};
 use crate::publish::{PublishError, Publisher};
 
-/// Says whether a view keeps a unit, by its number, and one of its fields.
+/// Decides whether a view keeps a unit (given with its index) or one of its fields.
 type Keep<'k> = &'k dyn Fn(usize, &Unit, Option<&Attribute>) -> bool;
 
-/// The view that this hub stores and cuts the views of other hubs from. Its share has the origin proof.
+/// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
 pub(crate) struct ForeignView {
     pub(crate) view: VerifiedView,
     pub(in crate::publish) payload: Vec<u8>,
-    /// Of share and payload.
+    /// Digest of the share and payload.
     pub(in crate::publish) digest: ViewDigest,
     /// Whether this hub serves exactly this view already.
     pub(crate) is_stored: bool,
-    /// Copies of this version that were withdrawn here. The same view after a withdrawal is another publish.
+    /// Number of withdrawn local copies of this version. It makes a re-import after a withdrawal count as a new publish.
     pub(crate) withdrawn_copies: usize,
 }
 
 impl ForeignView {
-    /// Verifies a payload.
     pub(super) fn read(service: &Publisher, share: &PublishShare, payload: Vec<u8>) -> Result<Self, StoredViewError> {
         let (view, digest) = service.catalog.proven.read_new_digested(payload.as_slice(), share)?;
         Ok(Self { view, payload, digest, is_stored: false, withdrawn_copies: 0 })
     }
 
-    /// Reads an own copy in its stored form.
     pub(crate) fn of_stored(service: &Publisher, stored: &[u8]) -> Result<Self, StoredViewError> {
         let (share, mut rest) = stored_view::split(stored)?;
         let mut payload = Vec::new();
@@ -55,7 +53,7 @@ impl ForeignView {
         Ok(Self { withdrawn_copies, ..Self::read(service, &share, payload)? })
     }
 
-    /// Takes out the values that were erased here. If that would leave nothing, it is unchanged, and the suppression list refuses it.
+    /// Removes locally erased values. If nothing would remain, returns the view unchanged, and the suppression list rejects it.
     pub(super) fn without_erased_values(self, service: &Publisher) -> Result<Self, StoredViewError> {
         let needle = service.suppressions.erased_values();
         let formats = &service.catalog.formats;
@@ -67,7 +65,7 @@ impl ForeignView {
         Ok(self)
     }
 
-    /// The object that policy decides on. Its digest identifies this view, and is in no record.
+    /// The object for policy evaluation. Its digest identifies this view and is never recorded.
     pub(super) fn object(&self, service: &Publisher) -> Result<CtiObject, PublishError> {
         let share = self.view.share();
         let units = in_planned_order(self.view.units());
@@ -95,7 +93,7 @@ impl ForeignView {
         share
     }
 
-    /// The payload of what `keep` names. It numbers the units as [`Self::object`] has them.
+    /// The payload, redacted to what `keep` selects. Units are numbered as in [`Self::object`].
     pub(in crate::publish) fn cut(&self, keep: Keep<'_>) -> Result<Cow<'_, [u8]>, ViewError> {
         let units = self.view.units();
         let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
@@ -107,7 +105,7 @@ impl ForeignView {
         if is_whole {
             return Ok(Cow::Borrowed(self.payload.as_slice()));
         }
-        // Each unit is asked about once, in order and before its fields.
+        // The callback runs once per unit, in order and before the unit's fields.
         let seen = Cell::new(0_usize);
         let numbered = |unit: &Unit, field: Option<&Attribute>| {
             seen.set(seen.get() + usize::from(field.is_none()));

@@ -1,7 +1,7 @@
-//! Plans objects that came by transfer (`protocol-spec/18-transfers.md`). They keep their UUID, version and root, so this hub can only
-//! remove from them, and needs no seed.
+//! Plans imported objects (`protocol-spec/18-transfers.md`). They keep their UUID, version and root, so this hub can only redact
+//! them and needs no seed.
 //!
-//! Callers use the service `Imports`, in `src/imports/mod.rs`, which also says what a caller has to keep.
+//! The entry point is the `Imports` service in `src/imports/mod.rs`, which also documents the caller's duties.
 
 mod foreign;
 mod sift;
@@ -21,12 +21,12 @@ use crate::parallel;
 pub(crate) use foreign::{ForeignView, includes};
 pub(crate) use sift::Refusal;
 
-/// Whom a file comes from.
+/// The sender of a transfer file.
 #[derive(Clone, Copy)]
 pub struct Source<'a> {
     /// This hub's roster entry for the partner.
     pub partner: &'a Partner,
-    /// The partner's roster chain, as the file left it.
+    /// The partner's roster chain, including updates from this file.
     pub chain: &'a RosterChain,
     /// The partner's hub that wrote the file.
     pub sender: HubId,
@@ -34,24 +34,24 @@ pub struct Source<'a> {
     pub amber_to: Option<GroupId>,
 }
 
-/// What became of an object. No text has any of its content.
+/// The result of importing an object. The messages contain none of its content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImportOutcome {
-    /// It is stored, and went to other hubs.
+    /// Stored and released to other hubs.
     Published,
-    /// It is stored, and policy gives it to no other hub.
+    /// Stored, but policy permits no other recipient.
     StaysHere,
     /// This view was imported before.
     Unchanged,
-    /// A later version is here.
+    /// A later version is already stored.
     Older,
     /// Its UUID belongs to somebody else, so it is skipped.
     OtherOwner,
-    /// `admit` or the rules for transfers refuse it, or it is damaged.
+    /// Rejected by the `admit` policy or the transfer rules, or damaged.
     Refused(String),
-    /// It was withdrawn for good, or has something that was erased or withdrawn here.
+    /// Permanently withdrawn, or contains content that was erased or withdrawn here.
     Suppressed(String),
-    /// Nothing is wrong with it; try again later.
+    /// A transient error occurred; try again later.
     RetryLater(String),
 }
 
@@ -67,7 +67,7 @@ impl From<PublishError> for ImportOutcome {
     }
 }
 
-/// What this hub takes of each object, in order.
+/// Filters each object down to the parts that this hub accepts, preserving order.
 pub(crate) fn sift_all(
     service: &Publisher,
     source: &Source<'_>,
@@ -77,7 +77,7 @@ pub(crate) fn sift_all(
     Ok(parallel::PUBLISH.map(objects, |arrived| sieve.sift(arrived)))
 }
 
-/// Plans views under the roster and policy in force, in order. Each is stored here, whoever else gets it.
+/// Plans views in order, under the current roster and policy. Each is stored locally even if it has no recipient.
 pub(crate) fn plan_all(
     service: &Publisher,
     views: Vec<ForeignView>,
@@ -90,7 +90,7 @@ pub(crate) fn plan_all(
     let plan = |foreign: ForeignView| -> Result<Planned, PublishError> {
         let parsed = Parsed { object: foreign.object(service)?, warnings: Vec::new() };
         let mut planned = planner.plan(parsed, order)?;
-        // Nobody is there to approve an import.
+        // Imports run unattended, so an object that needs approval stays at this hub.
         if planned.plan.audit.needs_second_person() {
             planned = planner.plan(planned.parsed, &to_nobody)?;
         }

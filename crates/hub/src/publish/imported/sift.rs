@@ -1,4 +1,4 @@
-//! What this hub takes of an object that came by transfer. The root fixes every marking, so whatever would need a stricter one is removed.
+//! Filters imported objects. The object root commits to every marking, so content that would need a stricter marking is removed.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -18,11 +18,11 @@ use super::{ForeignView, Source};
 use crate::catalog::Classification;
 use crate::publish::{PublishError, Publisher};
 
-/// Why nothing of an object is taken.
+/// Why an imported object is rejected entirely.
 pub(crate) enum Refusal {
-    /// It says nothing about the views that came before.
+    /// This view cannot be used. Earlier views are unaffected.
     Unusable(String),
-    /// This hub may not have the object as it is now, and so must not serve an earlier state of it.
+    /// This hub may not hold the object's current state, so it must also stop serving earlier versions.
     Forbidden(String),
 }
 
@@ -38,7 +38,7 @@ fn forbidden(cause: impl ToString) -> Refusal {
 pub(super) struct Sieve<'a> {
     service: &'a Publisher,
     source: &'a Source<'a>,
-    /// The partner's.
+    /// The partner's roster.
     roster: Arc<VerifiedRoster>,
     engine: Arc<Engine>,
     own_country: Country,
@@ -69,7 +69,7 @@ impl<'a> Sieve<'a> {
         let service = self.service;
         let proof = arrived.origin_proof();
         let Arrived { share, view, origin, barred, .. } = arrived;
-        // No unit of a view that verifies is stricter than its share.
+        // Checking the share is enough, because no unit of a valid view is marked more strictly.
         match barred.or_else(|| self.source.partner.bars(&share.marking, service.log.now())) {
             Some(barred @ (Barred::AboveCeiling { .. } | Barred::NamesMembers)) => return Err(forbidden(barred)),
             Some(barred) => return Err(unusable(barred)),
@@ -84,7 +84,9 @@ impl<'a> Sieve<'a> {
         let admitted = self.admitted_units(format, &object, &origin)?;
         let found = self.detect(format, &object)?;
         let rest = self.rest(whole, &object, &admitted, &found)?;
-        format.check(&rest.view).map_err(|error| forbidden(format!("it makes no document: {error}")))?;
+        format
+            .check(&rest.view)
+            .map_err(|error| forbidden(format!("the accepted parts do not form a valid document: {error}")))?;
         Ok(rest)
     }
 
@@ -95,7 +97,7 @@ impl<'a> Sieve<'a> {
     fn format(&self, media_type: &str) -> Result<&dyn Format, Refusal> {
         let name = media_type.escape_debug();
         let format = self.service.catalog.formats.get(media_type);
-        let format = format.map_err(|_| unusable(format!("this version does not know `{name}`")))?;
+        let format = format.map_err(|_| unusable(format!("unsupported media type `{name}`")))?;
         match format.transfer_scope() {
             TransferScope::Anywhere => Ok(format),
             TransferScope::AirGaps if !self.is_bridge() => Ok(format),
@@ -103,9 +105,12 @@ impl<'a> Sieve<'a> {
         }
     }
 
-    /// Whether this hub may have each unit. Without the container it has nothing.
+    /// Whether policy admits each unit. Fails if it rejects the container.
     fn admitted_units(&self, format: &dyn Format, object: &CtiObject, origin: &Origin) -> Result<Vec<bool>, Refusal> {
-        let hub = self.roster.hub(&origin.hub).ok_or_else(|| unusable("the partner's roster lacks its origin"))?;
+        let hub = self
+            .roster
+            .hub(&origin.hub)
+            .ok_or_else(|| unusable("the partner's roster does not list the origin hub"))?;
         let principal = HubPrincipal {
             hub: hub.id,
             country: hub.country,
@@ -137,7 +142,7 @@ impl<'a> Sieve<'a> {
         Ok(by_unit.into_iter().map(|class| matches!(objections.get(class), Some(None))).collect())
     }
 
-    /// Why units of a class are not taken. A rule that asks for review refuses too: there is no envelope to hold.
+    /// The reason to reject units of a class, if any. A rule that requires review also rejects, as there is no envelope to queue.
     fn objection(&self, mut class: MarkingClass, origin: &HubPrincipal, situation: &Situation) -> Option<String> {
         let mut situation = situation.clone();
         if self.is_bridge() {
@@ -148,11 +153,11 @@ impl<'a> Sieve<'a> {
                 return Some(Barred::NamesMembers.to_string());
             }
         } else {
-            // The sender's groups count as ours. It has the unit, so it is in them, or is the organisation that the unit is limited to.
+            // Assume the sender's memberships: it holds the unit, so it is in the unit's groups or owns it.
             class.groups.take_if(|groups| groups.is_empty());
             situation.own_groups = class.groups.clone().unwrap_or_default();
             if origin.hub == self.source.sender {
-                // These limit whom an owner releases to, and not the owner.
+                // These restrict an owner's recipients, not the owner itself.
                 (class.releasable_to, class.releasable_to_hubs) = (None, None);
             }
         }
@@ -187,7 +192,7 @@ impl<'a> Sieve<'a> {
         let guess = Handling { identifier_role: role, pap: Pap::Clear, ..Handling::new(Tlp::Clear) };
         let guess = Marking::stated(guess).map_err(unusable)?;
         for unit in examined.units.iter() {
-            // Behind an air gap, the own organisation has seen the same guess, and its answer may not be in the object.
+            // Across an air gap, ignore an `Unknown` role: our organisation has reviewed it, even if the object does not say so.
             let is_kept = |stated: &Marking| {
                 *stated == unit.marking || (!self.is_bridge() && stated.merge(&guess) == unit.marking)
             };
@@ -197,7 +202,7 @@ impl<'a> Sieve<'a> {
         Ok(Fields { hasher, paths })
     }
 
-    /// The view without the units that are not admitted, the fields that were found, and what is inside an element that goes.
+    /// The view without rejected units, detected fields, and anything nested in a removed element.
     fn rest(
         &self,
         whole: ForeignView,
@@ -220,7 +225,7 @@ impl<'a> Sieve<'a> {
             None => stays(number, unit),
             Some(field) => !found.has(field) && !field.path.iter().any(is_gone),
         };
-        let cut = match whole.cut(&keep).map_err(|_| forbidden("nothing is left of it"))? {
+        let cut = match whole.cut(&keep).map_err(|_| forbidden("no content remains after filtering"))? {
             Cow::Owned(payload) => Some(payload),
             Cow::Borrowed(_) => None,
         };
@@ -229,9 +234,9 @@ impl<'a> Sieve<'a> {
             None => whole,
         };
         let rest = rest.without_erased_values(self.service).map_err(unusable)?;
-        // Lists and retention go by the share, which must not tell of a unit that is gone.
+        // Recompute the share's marking. Lists and retention use it, and it must not reveal a removed unit.
         let strictest = rest.view.units().markings().cloned().reduce(|all, marking| all.merge(&marking));
-        let share = rest.share(strictest.ok_or_else(|| forbidden("nothing is left of it"))?);
+        let share = rest.share(strictest.ok_or_else(|| forbidden("no content remains after filtering"))?);
         match share == *rest.view.share() {
             true => Ok(rest),
             false => ForeignView::read(self.service, &share, rest.payload).map_err(unusable),

@@ -14,21 +14,20 @@ use super::lookup::{Age, Content, Holder, IdSet, Lookup, Visit, is_own_stix, ope
 use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;
 
-/// Earlier copies of an object that are compared, in each class, to see whether it says anything new.
+/// Maximum earlier copies of an object compared, per class, to see whether it has changed.
 const COMPARED_MAX: usize = 2;
-/// Documents that are examined for having an object that a new one names and does not restrict.
+/// Maximum documents examined for an object that the new document references without restricting it.
 const NAMED_COPIES_MAX: usize = 16;
-/// Versions of one id in a document that are compared with others in pairs. Marking a document again is linear, and settles the rest.
+/// Maximum versions of one id compared pairwise. Beyond that, the document is simply re-marked, which takes linear time.
 const PAIRED_MAX: usize = 64;
 
-/// A new version of a document.
 #[derive(Clone, Copy)]
 pub(crate) enum Changed<'a> {
     Stored(&'a ObjectRecord),
     Planned(ObjectUuid, &'a Arc<Content>),
 }
 
-/// The live own documents whose markings or values a version may change, but for those that `is_done`.
+/// The live local documents whose markings or values a version may change, except those for which `is_done` returns true.
 pub(crate) fn of(
     service: &Publisher,
     changed: Changed<'_>,
@@ -72,7 +71,7 @@ pub(crate) fn of(
         }
         let nodes = sources.get(&link).map_or(&[][..], Vec::as_slice);
         let is_own_id = nodes.iter().any(|node| node.uuid == link.id);
-        // Whether somebody else's document has to follow is decided when it is marked.
+        // Whether another owner's document inherits the change is decided when it is re-marked.
         if owner.may_change(holder.owner) || (is_own_id && !matches!(holder.owner, Owner::Hub(_))) {
             note(&mut found, link, holder);
             *counts.entry(link).or_default() +=
@@ -101,7 +100,7 @@ fn note(found: &mut Found, link: Link, holder: &Rc<Holder>) {
     found.entry(holder.uuid).or_insert_with(|| (holder.clone(), Vec::new())).1.push(link);
 }
 
-/// What earlier documents of its owner have said about an object already, and passed on.
+/// How a STIX object compares with its owner's earlier copies, whose markings have already been propagated.
 #[derive(Clone, Copy, Default)]
 struct Known {
     is_copy: bool,
@@ -111,7 +110,7 @@ struct Known {
     has_same_marking: Option<bool>,
 }
 
-/// For each node of a version. A producer's identity is in each of its documents, and must not send every request through all others.
+/// Compares each node with earlier copies, so that one in every document (a producer's identity) does not trigger a scan of all.
 fn known_objects(
     lookup: &mut Lookup<'_>,
     (uuid, version): (ObjectUuid, ObjectVersion),

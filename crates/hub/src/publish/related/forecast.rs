@@ -13,7 +13,7 @@ use crate::error::ServiceError;
 use crate::publish::response::AffectedObject;
 use crate::publish::{Planned, PublishError, Publisher, returning};
 
-/// Changes of one document that are followed. Real ones change once or twice.
+/// Maximum simulated changes per document. In practice a document changes once or twice.
 const CHANGES_MAX: usize = 16;
 
 /// For each document of a request, the stored ones that would be published again.
@@ -42,7 +42,7 @@ pub(in crate::publish) fn forecast(
     contents.iter().try_for_each(|(uuid, content)| lookup.add_unstored(*uuid, content.clone()))?;
     let requested = BTreeSet::from_iter(contents.keys().copied());
     let mut results = BTreeMap::<ObjectUuid, (usize, usize, AffectedObject)>::new();
-    // Counts changes, so that a document is marked once for all causes that it has seen.
+    // A logical clock, so that a document is re-marked only once for all preceding changes.
     let mut clock = 0_usize;
     let mut marked_at = HashMap::new();
     while let Some((uuid, cause, position, caused_at)) = queue.pop_front() {

@@ -1,8 +1,8 @@
-//! Collects the stored objects that a document depends on, as far as their owners have a say in it.
+//! Collects the stored objects that a document depends on and whose owners may influence its markings.
 //!
-//! Documents of the same owner and of the operators count in full. Anybody else's can only restrict, and only with an id that they had
-//! first, or with what they said about an object before its owner published it. So nobody can recall what another has published by
-//! repeating its id.
+//! Documents from the same owner or the operators have full effect. Other owners can only add restrictions, and only through an id
+//! that they published first, or a statement about an object that predates its publication. Nobody can therefore force the
+//! withdrawal of another owner's object by reusing its id.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
@@ -15,20 +15,20 @@ use super::lookup::{Age, Holder, IdSet, Lookup, Visit, open};
 use super::rows;
 use crate::catalog::ownership::Owner;
 
-/// Documents that are opened for one id in one class and variant.
+/// Maximum documents opened for copies of one id, per class and variant.
 const COPIES_MAX: usize = 4;
-/// Documents, and objects in each, that are read for naming one id in one class and variant.
+/// Maximum documents, and objects in each, read for references to one id, per class and variant.
 const NAMERS_MAX: usize = 16;
 
 /// Documents with the links that they were found by.
 type Found = BTreeMap<ObjectUuid, (Rc<Holder>, BTreeSet<Link>)>;
 
-/// The documents that were visited. Counted apart, so that nobody can hide the owner's documents behind copies of their own.
+/// Numbers of visited documents. Separate counts keep other owners' copies from crowding out the owner's.
 #[derive(Default)]
 struct Counts {
     trusted: usize,
     foreign: usize,
-    /// Of either kind, those whose marking of the id is for their own copy alone. They must not hide one that states a marking.
+    /// Documents whose marking of the id applies only to their own copy. They must not crowd out one with an explicit marking.
     trusted_local: usize,
     foreign_local: usize,
 }
@@ -45,7 +45,7 @@ struct Gathering<'a, 's, 'g> {
     graph: &'g Graph,
     owner: Owner,
     since: Age,
-    /// The document because of which this one is marked again. It counts however many others there are.
+    /// The document that triggered the re-marking. It is included regardless of the limits.
     cause: Option<Rc<Holder>>,
     is_reassessed: bool,
     context: Context<'g>,
@@ -70,7 +70,7 @@ pub(super) fn context<'g>(
         && let Some(record) = service.catalog.current(&uuid)?.live()
         && let Some(previous) = open(service, &record)?
     {
-        // What an open question has restricted goes with that question.
+        // Restrictions that stem from an open review question are not carried over.
         for node in previous.graph.nodes().filter(|node| !previous.graph.holds_back(node)) {
             context.add(node, &previous.units, Standing::Previous);
         }
@@ -116,7 +116,7 @@ impl Gathering<'_, '_, '_> {
             let is_trusted = holder.owner.may_change(owner);
             let most = documents_max(&link);
             let is_in = |set| graph.may_be_tightened_by(link) && holder.has(service, set, &link.id);
-            // Such a copy may count only by what it states, and then cannot stand in for the version that has restricted it.
+            // Only the explicit marking of such a copy may count, so it must not displace the version that restricted it.
             if is_to_version(&link)
                 && (is_reassessed || graph.independent_ids().contains(&link.id))
                 && is_in(IdSet::Raised)
@@ -144,7 +144,7 @@ impl Gathering<'_, '_, '_> {
         let mut by_link = BTreeMap::<Link, Counts>::new();
         self.lookup
             .each_holder(links, &self.uuid, |link, holder| visit(by_link.entry(link).or_default(), link, holder))?;
-        // Where some were left out, one of them may have other limits than all that were taken.
+        // If the limit was reached, a skipped document may have different restrictions, so search each variant separately.
         by_link.retain(|link, counts| link.has_variants() && counts.greatest() >= documents_max(link));
         for link in by_link.into_keys() {
             let mut by_variant = HashMap::<usize, Counts>::new();
@@ -163,7 +163,7 @@ impl Gathering<'_, '_, '_> {
         Ok(())
     }
 
-    /// Shows the context how widely trusted documents have released the ids that this one does not mark by itself.
+    /// Records in the context how widely trusted documents have released the ids that this document leaves unmarked.
     fn observe(&mut self, found: &Found) -> Result<(), StoreError> {
         for (holder, links) in found.values().filter(|(holder, _)| holder.owner.may_change(self.owner)) {
             if links.iter().any(|link| self.context.compares(*link))
@@ -175,7 +175,7 @@ impl Gathering<'_, '_, '_> {
         Ok(())
     }
 
-    /// Opens each document once.
+    /// Adds the objects of the found documents to the context, opening each document once.
     fn add(&mut self, found: Found) -> Result<(), StoreError> {
         let mut firsts = HashMap::<ObjectUuid, (Age, Owner)>::new();
         for (holder, links) in found.values() {

@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::lookup::open;
 use crate::publish::{PublishError, Publisher};
 
-/// Gives each normalised document that is not a version of the one with its UUID another UUID, which follows from its objects' ids.
+/// If a document reuses the UUID of an unrelated one, assigns it a new UUID derived from its objects' ids.
 pub(in crate::publish) fn separate_reused_ids(
     service: &Publisher,
     native: Vec<u8>,
@@ -39,7 +39,7 @@ pub(in crate::publish) fn separate_reused_ids(
     if has_changed { graph::renamed(&native, &uuids).map_err(PublishError::Parse) } else { Ok(native) }
 }
 
-/// A version may grow or shrink, and unrelated bundles may share a malware or a technique: half of the smaller one must be in both.
+/// Requires half of the smaller set to be in both: versions grow and shrink, and unrelated bundles may share a few objects.
 fn is_version_of(new: &BTreeSet<ObjectUuid>, old: &BTreeSet<ObjectUuid>) -> bool {
     let common = new.intersection(old).count();
     new == old || (common > 0 && 2 * common >= new.len().min(old.len()))

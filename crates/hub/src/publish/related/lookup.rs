@@ -1,4 +1,4 @@
-//! Finds and opens the STIX documents that have some links.
+//! Finds and opens STIX documents by the ids that they contain or reference.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
@@ -16,11 +16,9 @@ use super::rows;
 use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;
 
-/// Memory of the opened documents that are kept between requests.
 const CACHE_BYTES_MAX: u64 = 64 << 20;
 const ID_CACHE_BYTES_MAX: u64 = 32 << 20;
 
-/// An opened document.
 pub(crate) struct Content {
     pub(crate) graph: Graph,
     pub(crate) units: Units,
@@ -43,7 +41,7 @@ impl Cache {
     }
 }
 
-/// A set of ids that is kept of a document, so that the many documents with one author or technique need not be opened again.
+/// A kind of id set cached per document, which avoids reopening the many documents that share an author or technique.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum IdSet {
     /// [`Graph::independent_ids`].
@@ -54,7 +52,6 @@ pub(crate) enum IdSet {
     Raised,
 }
 
-/// Like [`Cache`], for those sets.
 pub(crate) struct IdCache(moka::sync::Cache<(ObjectRef, IdSet), Arc<HashSet<ObjectUuid>>>);
 
 impl Default for IdCache {
@@ -75,7 +72,7 @@ impl IdCache {
 /// When the first version of a document was stored.
 pub(crate) type Age = (UnixSeconds, LeafIndex);
 
-/// A live document, or one of the current request.
+/// A STIX document that is live or part of the current request.
 pub(crate) struct Holder {
     pub(crate) uuid: ObjectUuid,
     pub(crate) owner: Owner,
@@ -84,7 +81,7 @@ pub(crate) struct Holder {
 }
 
 impl Holder {
-    /// Whether an id is in one of its sets. A document that cannot be opened has none; the caller then opens it, and gets the error.
+    /// Whether `set` contains `id`. `false` for an unreadable document; the caller gets the error when opening it.
     pub(crate) fn has(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
         let record = match (&self.source, set) {
             (Source::Stored(record), _) => record,
@@ -114,19 +111,17 @@ enum Source {
 /// Shared, so that they can be visited without a copy.
 type Documents = Rc<BTreeSet<ObjectUuid>>;
 
-/// The lookups of one request.
+/// Looks up STIX documents, and caches the results for one request.
 pub(crate) struct Lookup<'s> {
     pub(crate) service: &'s Publisher,
     holders: HashMap<ObjectUuid, Option<Rc<Holder>>>,
     /// The links of the request's own documents.
     unstored: HashMap<Link, Documents>,
-    /// The same by variant.
     unstored_variants: HashMap<Link, BTreeMap<Variant, Documents>>,
-    /// A document, and ids to which no other stored one has a link.
+    /// Negative cache: a document, and the ids that no other stored document links to.
     unlinked: (Option<ObjectUuid>, HashSet<ObjectUuid>),
 }
 
-/// What to do with a document that has a link.
 pub(crate) enum Visit {
     Next,
     /// Enough were found for this link.
@@ -165,7 +160,6 @@ impl<'s> Lookup<'s> {
         Ok((catalog.publisher_of(uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
     }
 
-    /// `None` unless it is a live STIX document.
     pub(crate) fn holder(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<Holder>>, StoreError> {
         if let Some(known) = self.holders.get(uuid) {
             return Ok(known.clone());
@@ -179,7 +173,7 @@ impl<'s> Lookup<'s> {
         Ok(holder)
     }
 
-    /// Visits the documents, other than `except`, that may have each link. An id that none has costs one seek in the index.
+    /// Visits the documents, other than `except`, that may have each link. An unknown id costs one index seek.
     pub(crate) fn each_holder(
         &mut self,
         links: &BTreeSet<Link>,
@@ -218,7 +212,7 @@ impl<'s> Lookup<'s> {
         Ok(())
     }
 
-    /// The same for each variant of one link, unless it has only one. `visit` gets a number for the variant.
+    /// Like [`Self::each_holder`], per variant of a link that has several. `visit` also receives the variant's number.
     pub(crate) fn each_holder_by_variant(
         &mut self,
         link: Link,
@@ -257,7 +251,6 @@ impl<'s> Lookup<'s> {
         Ok(())
     }
 
-    /// `None` if it cannot be read.
     pub(crate) fn open(&self, holder: &Holder) -> Result<Option<Arc<Content>>, StoreError> {
         match &holder.source {
             Source::Stored(record) => open(self.service, record),
@@ -270,7 +263,6 @@ pub(crate) fn is_own_stix(record: &ObjectRecord) -> bool {
     record.standing == ObjectStatus::Own && record.format == STIX_MEDIA_TYPE
 }
 
-/// A stored version; `None` if it cannot be read.
 pub(crate) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<Arc<Content>>, StoreError> {
     let object = record.object;
     let cache = &service.related.opened.0;

@@ -1,10 +1,10 @@
 //! STIX objects restrict each other across documents (`protocol-spec/04-object.md`, 4.11).
 //!
-//! A new document is marked among the stored objects that it depends on ([`gather`]). Once it is stored, the documents that depend on
-//! it are marked again, and each that changes is published as its next version ([`republish`](super::republish)). From there on it is a stricter version
-//! like any other: holders are told, and copies that are too wide are withdrawn.
+//! A new document is marked in the context of the stored objects that it depends on ([`gather`]). Once it is stored, its dependents
+//! are re-marked, and those that change are published as a new version ([`republish`](super::republish)). As with any stricter
+//! version, holders are notified and copies that are no longer permitted are withdrawn.
 //!
-//! Both steps find their documents in the catalog's index, and nothing else is kept of them.
+//! Both steps use the catalog's index; no separate dependency graph is stored.
 
 pub(super) mod dependents;
 mod forecast;
@@ -37,14 +37,14 @@ use super::{PublishError, Publisher, UnderWay, marks, matchable};
 use crate::review::Remembered;
 use lookup::{Content, Lookup};
 
-/// What the publisher keeps in memory for this.
+/// In-memory state for propagating markings between STIX documents.
 #[derive(Default)]
 pub(crate) struct Related {
     pub(super) opened: lookup::Cache,
     pub(super) id_sets: lookup::IdCache,
     /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
     pub(super) progress: Mutex<progress::Progress>,
-    /// Documents that are passing their markings on. Locked before `marking`.
+    /// Documents whose markings are being propagated. Lock this before `marking`.
     pub(super) spreading: UnderWay,
     /// Documents that are being marked again.
     pub(super) marking: UnderWay,
@@ -68,7 +68,7 @@ impl Publisher {
     }
 }
 
-/// A document that was rebuilt from a stored one, without the markings that its objects only inherit; `None` if there are none.
+/// Strips inherited markings from a document rebuilt from a stored one; `None` if there are none.
 pub(super) fn without_inherited(
     service: &Publisher,
     uuid: &ObjectUuid,
@@ -80,8 +80,7 @@ pub(super) fn without_inherited(
     Ok((!ids.is_empty()).then(|| graph::without_inherited(rebuilt, |id| ids.contains(id)).ok()).flatten())
 }
 
-/// Parses and marks each document of a request, among the stored ones and the others of the request. The stored documents in `without`
-/// do not count.
+/// Parses and marks each document in the context of the request's other documents and the stored ones, except those in `without`.
 pub(super) fn read(
     service: &Publisher,
     engine: &Engine,
@@ -123,7 +122,7 @@ fn read_among(lookup: &mut Lookup<'_>, engine: &Engine, native: &[u8]) -> Result
             {
                 graph::keep_markings(&stored.units, &mut parsed.object);
             }
-            // Markings pass between documents, even from those of other hubs. Consent must not.
+            // Markings are inherited across documents and hubs, but consent to private matching must not be.
             if !is_matchable {
                 matchable::unmark(&mut parsed.object)?;
             }

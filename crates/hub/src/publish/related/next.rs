@@ -1,4 +1,4 @@
-//! Plans the next version of a stored STIX document: the same content, marked among the objects that are stored now.
+//! Plans the next version of a stored STIX document: the same content, re-marked against the currently stored objects.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl NextVersion {
             return Ok(None);
         }
         let (Some(stored), Some((_, Some(view)))) = (open(service, &record)?, service.local_version(uuid)?) else {
-            return Err(ServiceError::integrity("it cannot be read"));
+            return Err(ServiceError::integrity("cannot read the stored document"));
         };
         let current = record.object.version;
         let version = ObjectVersion(current.0.saturating_add(VERSION_STEP));
@@ -54,18 +54,17 @@ impl NextVersion {
         let engine = service.policy.for_release(&snapshot).map_err(PublishError::from)?;
         let objects = super::read_among(lookup, &engine, &native)?;
         let planned = plan_objects(service, &snapshot, &engine, &native, objects, &order)?.pop();
-        let planned = planned.ok_or_else(|| ServiceError::integrity("it has no plan"))?;
+        let planned = planned.ok_or_else(|| ServiceError::integrity("planning the document produced no result"))?;
         let change = graph::compare(&stored.units, &planned.parsed.object.units);
         let is_kept = review::is_settled(&service.review, uuid, current)?;
         Ok(Some(Self { native, order, planned, change, is_kept, stored }))
     }
 
-    /// Whether the hub publishes it by itself.
+    /// Whether the hub should publish this version automatically.
     pub(crate) fn is_due(&self) -> bool {
         self.change >= Change::Stricter || (self.change == Change::Wider && !self.is_kept)
     }
 
-    /// What publishing it would do.
     pub(crate) fn describe(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
         let is_blocked = self.planned.plan.audit.needs_second_person() || service.log.may_log_release().is_err();
         let effect = match self.change {
@@ -85,17 +84,15 @@ impl NextVersion {
     }
 }
 
-/// An order that keeps a version at this hub.
 pub(crate) fn to_nobody(order: &PublishOrder) -> PublishOrder {
     PublishOrder { addressing: Addressing { only: true, ..Addressing::default() }, ..order.clone() }
 }
 
-/// Whether an error lies with one document, so that another attempt would not help.
+/// Whether an error is caused by the document itself, so that retrying would not help.
 pub(crate) fn is_permanent(error: &ServiceError) -> bool {
     matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Integrity)
 }
 
-/// To the same recipients, and with the same label in the release record.
 fn next_order(
     service: &Publisher,
     uuid: &ObjectUuid,

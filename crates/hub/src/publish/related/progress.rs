@@ -1,14 +1,13 @@
-//! Which stored documents have passed their markings on.
+//! Tracks which stored STIX documents have had their markings propagated.
 
 use std::collections::{BTreeSet, HashMap};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectRef;
 
-/// What has been done since the start.
 #[derive(Default)]
 pub(crate) struct Progress {
-    /// Versions that have passed their markings on, each with the documents that it has changed.
+    /// Versions whose markings have been propagated, with the documents that changed as a result.
     pub(crate) done: HashMap<ObjectRef, BTreeSet<ObjectUuid>>,
     /// Versions that were given to the log and may not be stored yet.
     pub(crate) issued: HashMap<ObjectUuid, ObjectVersion>,
@@ -17,8 +16,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Whether a document was marked after the version at this index was stored. Otherwise each file of a request would have every
-    /// related one marked again.
+    /// Whether a document was re-marked after the version at `index` was stored. Avoids repeating that for each file of a request.
     pub(crate) fn has_seen(&self, document: &ObjectUuid, index: u64) -> bool {
         self.marked_at.get(document).is_some_and(|size| *size > index)
     }

@@ -1,5 +1,5 @@
-//! A file that is sent again unchanged may be marked differently than its stored copy, for example because an earlier release stored
-//! that. A version has one marking, so the file becomes the next version.
+//! An unchanged, resubmitted file may get different markings than its stored copy, for example after an upgrade. Markings of a
+//! version are immutable, so the file becomes the next version.
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::{self, Graph};
@@ -75,10 +75,10 @@ fn renumber(
     if graph::are_marked_alike(&stored.units, &units) {
         return Ok((version != newest).then_some((newest, plain)));
     }
-    // The hub numbers a bundle by its content, and releases differ in which of its objects get the publisher's label.
+    // Bundles are versioned by content, and earlier releases applied the publisher's label to different objects.
     let is_same_file = Graph::of(&units).has_objects_of(&stored.graph)
         || (version == newest && is_numbered_here(service, &uuid, version)?);
-    // What a reviewer has kept at this hub must not leave because its source repeats it.
+    // Resubmitting a file must not release content that a reviewer decided to keep at this hub.
     if !is_same_file || review::is_settled(&service.review, &uuid, newest)? {
         return Ok(None);
     }

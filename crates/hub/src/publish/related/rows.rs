@@ -1,4 +1,4 @@
-//! The two facts that stored documents do not show. Neither holds content.
+//! Stores review answers about marking definitions, and which objects have their own marking. Neither row holds content.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ fn answer_row(definition: &ObjectUuid) -> String {
     format!("stix/marking/{}", definition.hyphenated())
 }
 
-/// The positions of objects whose own marking is spelled like the publisher's label on others.
+/// Key for the positions of objects whose own marking is identical to the label that the publisher added to others.
 fn self_marked_row(uuid: &ObjectUuid, version: ObjectVersion) -> String {
     format!("stix/self-marked/{}/{}", uuid.hyphenated(), version.0)
 }
@@ -35,7 +35,7 @@ pub(super) fn self_marked(
     Ok(row.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect())
 }
 
-/// Writes that row for the documents of a request that need it.
+/// Writes the [`self_marked_row`] of each document that needs one.
 pub(in crate::publish) fn note_self_marked(store: &Store, native: &[u8]) -> Result<(), StoreError> {
     if !graph::may_have_label(native) {
         return Ok(());

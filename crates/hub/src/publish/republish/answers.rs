@@ -1,4 +1,4 @@
-//! One review answer settles a marking definition that is missing or cannot be read, for every document that refers to it.
+//! A review answer about a missing or unreadable marking definition applies to every document that refers to that definition.
 
 use cresset_interop::{Warning, stix};
 use cresset_protocol::ids::ObjectUuid;
@@ -9,13 +9,13 @@ use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::related::rows;
 
-/// What a reviewer has said about marking definitions.
+/// The TLP levels that a reviewer has assigned to marking definitions.
 #[derive(Debug, Default)]
 pub struct MarkingAnswers(Vec<(ObjectUuid, Tlp)>);
 
 impl MarkingAnswers {
-    /// The answers in a corrected document of any format. `warnings` are those of the document before: a correction cannot know which
-    /// definitions are stored, and must not answer for those.
+    /// Extracts the answers from a corrected document. Only definitions named in the original's `warnings` are included, so that a
+    /// correction cannot override a stored definition.
     pub fn of(corrected: &[u8], warnings: &[Warning]) -> Self {
         let asked = warnings.iter().filter_map(|warning| match warning {
             Warning::MissingDefinition { id } | Warning::UnknownDefinition { id } => Some(id),
@@ -31,17 +31,17 @@ impl MarkingAnswers {
         Self(asked.into_iter().filter_map(answer).collect())
     }
 
-    /// Stores them, so that they count from now on.
+    /// Stores the answers, which apply from now on.
     pub fn save(&self, service: &Publisher) -> Result<(), ServiceError> {
         Ok(self.0.iter().try_for_each(|(definition, tlp)| rows::set_answer(&service.store, definition, Some(*tlp)))?)
     }
 
-    /// Removes them again, after the answered document was refused.
+    /// Removes the answers after the corrected document was rejected.
     pub fn discard(&self, service: &Publisher) -> Result<(), ServiceError> {
         Ok(self.0.iter().try_for_each(|(definition, _)| rows::set_answer(&service.store, definition, None))?)
     }
 
-    /// Publishes the documents that have waited for them, but for the answered one. It blocks.
+    /// Publishes the documents that were waiting for these answers, except `answered`. Blocks.
     pub fn release_waiting(&self, service: &Publisher, answered: &ObjectUuid) -> Result<(), ServiceError> {
         self.0.iter().try_for_each(|(definition, _)| follow::after_answer(service, *definition, answered))
     }

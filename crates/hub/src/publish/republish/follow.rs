@@ -1,7 +1,6 @@
-//! Marks the stored documents again that depend on a new one, and publishes those that change.
+//! Re-marks the stored documents that depend on a new one, and publishes those that change.
 //!
-//! A request does this before it answers. A background task follows the change feed, and does it for what left a hold window or was
-//! interrupted.
+//! A request does this before responding. A background task on the change feed covers held publishes and interrupted requests.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,20 +21,18 @@ use crate::publish::related::next::{self, NextVersion};
 use crate::publish::response::PublishAnswer;
 use crate::review;
 
-/// Versions that are remembered as done. Forgetting one only repeats its lookups.
+/// Maximum versions remembered as propagated. Forgetting one only repeats its lookups.
 const DONE_MAX: usize = 100_000;
-/// Changes that are searched for concurrent requests.
+/// Maximum changes searched to detect concurrent requests.
 const CONCURRENT_MAX: usize = 256;
-/// Documents that a response names.
 const LISTED_MAX: usize = 5;
 
-/// A document to mark again, the cause, and the index at which that is stored.
+/// A document to re-mark, the document that caused this, and the cause's log index.
 type Task = (ObjectUuid, ObjectUuid, u64);
 
-/// The stored next version of a document.
 struct Marked {
     record: ObjectRecord,
-    /// It has only the restrictions of a change that also releases something.
+    /// Whether only the restricting part of a mixed change was applied.
     is_partial: bool,
 }
 
@@ -46,20 +43,20 @@ pub(crate) async fn run(service: Arc<Publisher>) {
             service.related.opened.clear();
             changes.iter().for_each(|change| service.related.id_sets.forget(change.record.object));
         }
-        // What was published before the upgrade is not recalled behind the operator's back.
+        // Documents published before the upgrade must not trigger withdrawals without the operator's knowledge.
         let since = service.catalog.link_earlier_documents(service.log.now())?;
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
         let new = stored.filter(|record| is_own_stix(record) && record.stored >= since);
-        // One document that has to wait must not keep the others waiting.
+        // One failing document must not delay the others.
         let failures = Vec::from_iter(new.filter_map(|record| spread(&service, record, true).err()));
         failures.into_iter().next().map_or(Ok(()), Err)
     };
     Follower::new(service.catalog.clone(), "related").changes(handle).await;
 }
 
-/// Does it for the documents of a request, and tells the publisher. `before` is the end of the change feed before they were planned.
+/// Propagates the markings of a request's documents and adds warnings to the response. `before` is the feed head before planning.
 pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, answer: &mut PublishAnswer) {
-    // Documents that were planned at the same time have not seen each other.
+    // Documents from concurrent requests were marked without knowledge of each other.
     let own: BTreeSet<String> = answer.objects.iter().map(|object| object.uuid.clone()).collect();
     let page = service.catalog.feed(before, CONCURRENT_MAX + own.len()).next_page().ok().filter(|page| !page.more);
     let stored: Option<Vec<ObjectRef>> = page.map(|page| {
@@ -67,7 +64,7 @@ pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, ans
     });
     let stored = stored.filter(|stored| stored.iter().all(|object| own.contains(&object.uuid.hyphenated())));
     let is_alone = stored.is_some();
-    // Each of the request's documents has seen those before it.
+    // Each document in the request was already marked against the preceding ones.
     for object in stored.into_iter().flatten() {
         service.related.progress.lock().marked_at.entry(object.uuid).or_insert(object.index.0);
     }
@@ -83,7 +80,7 @@ pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, ans
     }
 }
 
-/// Marks the documents again that refer to a marking definition, but for one.
+/// Re-marks the documents that refer to a marking definition, other than `except`.
 pub(super) fn after_answer(
     service: &Publisher,
     definition: ObjectUuid,
@@ -94,7 +91,7 @@ pub(super) fn after_answer(
         waiting.insert(holder.uuid);
         Visit::Next
     })?;
-    // The background task must not pass a new version before its dependents have followed.
+    // The background task must not advance past a new version before its dependents are updated.
     let _spreading = service.related.spreading.enter(waiting.clone());
     let queue = waiting.into_iter().map(|document| (document, definition, u64::MAX)).collect();
     work_off(service, queue).map(drop)
@@ -106,19 +103,18 @@ fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
     names.join(", ")
 }
 
-/// Passes on what a stored version says, and returns the documents that were published again. With `checks_itself` it is marked again
-/// first.
+/// Propagates a version's markings and returns the republished documents. With `checks_itself`, first re-marks the version itself.
 fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let related = &service.related;
     let uuid = new.object.uuid;
     let index = new.object.index.0;
-    // Like a received document, it changes none of this hub's, and follows none.
+    // Like received documents, imported ones do not take part in propagation.
     if service.catalog.is_imported(&uuid)? {
         return Ok(BTreeSet::new());
     }
     let _spreading = related.spreading.enter([uuid].into());
     let done = {
-        // Whoever has just made this version notes it before unlocking the document.
+        // A thread that has just created this version marks it as done before it releases the lock.
         let _marking = related.marking.enter([uuid].into());
         related.progress.lock().done.get(&new.object).cloned()
     };
@@ -136,7 +132,7 @@ fn spread(service: &Publisher, new: &ObjectRecord, checks_itself: bool) -> Resul
     Ok(changed)
 }
 
-/// Marks documents again, each because of a cause, and then those that depend on the ones that have changed.
+/// Re-marks the queued documents and, transitively, the dependents of those that change.
 fn work_off(service: &Publisher, mut queue: VecDeque<Task>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     let mut changed = BTreeSet::<ObjectRef>::new();
     let mut failure = None::<ServiceError>;
@@ -154,20 +150,20 @@ fn work_off(service: &Publisher, mut queue: VecDeque<Task>) -> Result<BTreeSet<O
             }
             Err(error) if next::is_permanent(&error) => {
                 let object = document.hyphenated();
-                tracing::error!(object, %error, "a stored STIX document cannot follow a later object; check it, and withdraw it if necessary");
+                tracing::error!(object, %error, "cannot update the markings of a stored STIX document; check it, and withdraw it if necessary");
             }
             Err(error) => failure = failure.or(Some(error)),
         }
     }
     if let Some(error) = failure {
-        // The background task takes over, and must not skip them.
+        // Let the background task retry the changed documents.
         service.related.progress.lock().done.retain(|object, _| !changed.contains(object));
         return Err(error);
     }
     Ok(changed.into_iter().map(|object| object.uuid).collect())
 }
 
-/// Marks one document again, unless it has seen the cause. The caller passes the new version on, so that is noted as done.
+/// Re-marks one document unless it is up to date. The new version is marked as done, because the caller propagates it.
 fn work_on(service: &Publisher, (document, cause, index): Task) -> Result<Option<Marked>, ServiceError> {
     let related = &service.related;
     let _marking = related.marking.enter([document].into());
@@ -182,7 +178,7 @@ fn work_on(service: &Publisher, (document, cause, index): Task) -> Result<Option
     Ok(marked)
 }
 
-/// The documents that a stored version may change, and that have not seen it.
+/// The documents that a stored version may change, and that have not been re-marked since.
 fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let has_seen = |document: &ObjectUuid| service.related.progress.lock().has_seen(document, record.object.index.0);
     dependents::of(service, Changed::Stored(record), has_seen)
@@ -202,7 +198,7 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
     let version = planned.plan.version;
     let has_hold_window = !order.urgent && service.checks.window_s(std::iter::once(&planned.quality)) > 0;
     drop(planned);
-    // A restriction must not wait, and must not take along what has to.
+    // Restrictions must apply immediately, but must not release anything that is subject to a hold window or review.
     let is_partial = change == Change::Mixed && (has_hold_window || is_kept);
     if is_partial {
         native = graph::as_tightening(&native).map_err(ServiceError::integrity)?;
@@ -219,7 +215,7 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
         dispatch::release(service, &request)
     };
     let recall_whole = |cause: &dyn std::fmt::Display| {
-        tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is recalled whole; publish it again");
+        tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is withdrawn from all hubs; publish it again");
         release(next::to_nobody(&order), Some(0))
     };
     // The reviewer's decision also holds for the version that is made here.
@@ -229,14 +225,14 @@ fn mark_again(service: &Publisher, uuid: &ObjectUuid, cause: &ObjectUuid) -> Res
     let answer = match change {
         Change::None | Change::Wider => release(order.clone(), None)?,
         Change::Stricter | Change::Mixed => match release(order.clone(), Some(0)) {
-            // Nobody is there to approve it. The restriction must not wait, so the rest of the document does.
+            // The release is blocked, for example by a missing approval. The restriction cannot wait, so withhold everything.
             Err(error) if error.kind == ErrorKind::Invalid || service.log.may_log_release().is_err() => {
                 recall_whole(&error)?
             }
             answer => answer?,
         },
     };
-    tracing::info!(object = %uuid.hyphenated(), ?change, "a stored STIX document follows a later object");
+    tracing::info!(object = %uuid.hyphenated(), ?change, "updated the markings of a stored STIX document");
     let next = service.catalog.current(uuid)?.live().filter(|record| record.object.version == version);
     if next.is_none() && answer.hold.is_none() {
         progress.lock().issued.insert(*uuid, version);

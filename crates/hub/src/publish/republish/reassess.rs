@@ -1,5 +1,5 @@
-//! Lifts the restrictions of stored STIX documents for which no stored object gives a reason any more. Only an operator starts this:
-//! the reason may have been withdrawn because it is secret.
+//! Lifts restrictions on stored STIX documents that no stored object justifies any more. Only an operator may start this, because
+//! the restricting object may have been withdrawn for being secret.
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::Change;
@@ -14,8 +14,8 @@ use crate::publish::related::next::{self, NextVersion};
 use crate::publish::response::{AffectedObject, Reassessment};
 
 impl Publisher {
-    /// Marks own STIX documents as if they were new, and publishes those of which more may be shared, to the same recipients. Without
-    /// `documents` it examines all. It blocks.
+    /// Re-marks local STIX documents (default: all) from scratch, and republishes the less restricted ones to their recipients.
+    /// Blocks.
     pub fn reassess(
         &self,
         user: u32,
@@ -24,7 +24,7 @@ impl Publisher {
     ) -> Result<Reassessment, ServiceError> {
         let mut result = Reassessment { dry_run, ..Reassessment::default() };
         let documents = documents.map_or_else(|| self.own_stix(), Ok)?;
-        // The background task would restrict each new version again by the copies that have yet to follow.
+        // Otherwise the background task would restrict each new version again, based on copies not yet reassessed.
         let _spreading = (!dry_run).then(|| self.related.spreading.enter(documents.iter().copied().collect()));
         for uuid in documents {
             result.examined += 1;

@@ -11,7 +11,6 @@ use super::indicator::{is_dated, place};
 use crate::config::{Demands, Gate, Need};
 use crate::review::quality::report::Lack;
 
-/// Taxonomies that state confidence.
 const CONFIDENCE: &str =
     "estimative-language:confidence-in-analytic-judgment|misp:confidence-level|admiralty-scale:information-credibility";
 
@@ -21,7 +20,6 @@ impl Demands {
         self.gate == Gate::Require
     }
 
-    /// What an object lacks.
     pub(super) fn lacks(&self, schema: &dyn Schema, object: &CtiObject) -> Vec<Lack> {
         if self.gate == Gate::Off {
             return Vec::new();
@@ -65,11 +63,11 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<Lack> {
     })
 }
 
-/// Indicators that do not say when they were seen, nor does the object that they stand in.
+/// Finds indicators that have no first-seen and last-seen times, either themselves or on their enclosing object.
 fn seen(schema: &dyn Schema, units: &Units) -> Option<Lack> {
     let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(schema, unit));
     let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| place(&unit).map(<[_]>::to_vec)).collect();
-    // Behind the object's own place come the list and the attribute in it.
+    // Drop the last two path steps, the list and the attribute, to get the enclosing object.
     let is_in_dated = |unit: &Unit| {
         let object = place(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
         object.is_some_and(|object| dated.contains(object))
@@ -83,7 +81,7 @@ fn seen(schema: &dyn Schema, units: &Units) -> Option<Lack> {
     let times = names.map_or("the times".to_owned(), |(first, last)| format!("`{first}` and `{last}`"));
     (!undated.is_empty()).then(|| Lack {
         what: format!("{times} of {} indicators", undated.len()),
-        advice: "say when each was seen, or the object that it stands in".to_owned(),
+        advice: "add the times to each indicator, or to the object that contains it".to_owned(),
         units: undated,
     })
 }

@@ -1,9 +1,9 @@
-//! What a unit's own fields say of it.
+//! Inspects a unit's top-level fields.
 
 use cresset_protocol::object::cti::{PathStep, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
-/// Whether its own fields say when it was first and last seen. What stands deeper in it says nothing of it.
+/// Whether a unit's top-level fields include first-seen and last-seen times. Nested fields are ignored.
 pub(super) fn is_dated(schema: &dyn Schema, unit: &Unit) -> bool {
     let depth = place(unit).map_or(0, |place| place.len() + 1);
     [FieldRoles::FIRST_SEEN, FieldRoles::LAST_SEEN].into_iter().all(|role| {
@@ -13,7 +13,7 @@ pub(super) fn is_dated(schema: &dyn Schema, unit: &Unit) -> bool {
     })
 }
 
-/// Where a unit stands: the way to its own fields, which are the outermost ones.
+/// The path of a unit, which is the parent of its outermost fields.
 pub(super) fn place(unit: &Unit) -> Option<&[PathStep]> {
     let field = unit.attributes.iter().min_by_key(|attribute| attribute.path.len())?;
     field.path.split_last().map(|(_, place)| place)

@@ -1,4 +1,4 @@
-//! Reads a folder of warning lists: a copy of misp-warninglists, or files of one's own.
+//! Reads a directory of warning lists: a copy of misp-warninglists, or custom files.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use cresset_interop::warninglist::{LIST_BYTES_MAX, WarningList, WarningListError, WarningLists};
 use thiserror::Error;
 
-/// Lists of a folder; the published collection has about a hundred.
+/// Maximum lists per directory; the published collection has about a hundred.
 const LISTS_MAX: usize = 1_000;
-/// Bytes of all of them.
 const BYTES_MAX: usize = 512 << 20;
 
-/// The files of a folder that are named like warning lists: `lists/NAME/list.json`, `NAME/list.json` and `NAME.json`.
+/// The warning list files in a directory: `lists/NAME/list.json`, `NAME/list.json` and `NAME.json`.
 pub fn list_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let inner = folder.join("lists");
     let entries = std::fs::read_dir(if inner.is_dir() { inner.as_path() } else { folder })?;
@@ -21,7 +20,6 @@ pub fn list_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths.into_iter().filter_map(list_at).collect())
 }
 
-/// Reads the [`list_files`] of a folder.
 pub(super) fn read(folder: &Path) -> Result<WarningLists, ListsError> {
     let folder = folder.to_owned();
     let at = |path: &Path| {
@@ -51,7 +49,7 @@ fn list_at(path: PathBuf) -> Option<PathBuf> {
     (list.extension().is_some_and(|extension| extension == "json") && list.is_file()).then_some(list)
 }
 
-/// No further than one list may go, which then refuses it.
+/// Reads at most one byte more than the size limit, so that the parser rejects an oversized list.
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let limit = u64::try_from(LIST_BYTES_MAX).unwrap_or(u64::MAX);
@@ -62,12 +60,12 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
 /// Why the warning lists cannot be loaded.
 #[derive(Debug, Error)]
 pub enum ListsError {
-    /// A file or the folder cannot be read.
+    /// A file or the directory cannot be read.
     #[error("cannot read `{}`", path.display())]
     Read {
-        /// Which.
+        /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
     /// A file is not a warning list.
@@ -75,19 +73,19 @@ pub enum ListsError {
     List {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The parse error.
         source: WarningListError,
     },
-    /// Nothing in it.
-    #[error("`{}` holds no list; hint: name a copy of misp-warninglists, or a folder with files NAME.json", folder.display())]
+    /// The directory contains no list.
+    #[error("`{}` holds no list; hint: name a copy of misp-warninglists, or a directory with files NAME.json", folder.display())]
     Empty {
-        /// The folder.
+        /// The directory.
         folder: PathBuf,
     },
     /// Too many lists or bytes.
     #[error("`{}` holds more than {LISTS_MAX} lists or {BYTES_MAX} bytes", folder.display())]
     TooMany {
-        /// The folder.
+        /// The directory.
         folder: PathBuf,
     },
 }

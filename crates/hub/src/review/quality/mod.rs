@@ -18,7 +18,6 @@ use crate::review::quality::report::{GuardedValue, ListedValue, Quality};
 
 pub use lists::{ListsError, list_files};
 
-/// The most listed values reported per object.
 const LISTED_MAX: usize = 1_000;
 
 /// The checks, as `[publish]` sets them.
@@ -81,7 +80,7 @@ impl Checks {
         (self.demands.are_required() && !lacks.is_empty()).then(|| lacks.join("; "))
     }
 
-    /// The hold window in seconds; longer if a value is on a warning list. The built-in guard holds nothing: every hub applies it.
+    /// The hold window in seconds. Warning list matches extend it; the built-in guard does not, since every hub applies it.
     pub(crate) fn window_s<'a>(&self, mut objects: impl Iterator<Item = &'a Quality>) -> u64 {
         if objects.any(|quality| !quality.listed.is_empty()) {
             self.hold_s.max(self.hold_listed_s)
@@ -91,7 +90,7 @@ impl Checks {
     }
 }
 
-/// Only indicators for detection: context may well name harmless values.
+/// Checks only indicators meant for detection, because contextual data may legitimately contain harmless values.
 fn listed(lists: &WarningLists, schema: &dyn Schema, position: usize, unit: &Unit) -> Vec<ListedValue> {
     if lists.is_empty() || !schema.is_for_detection(unit) {
         return Vec::new();

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 /// Findings for one object. They block a publish only if the operator requires it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quality {
-    /// Values that would go out and are on a warning list: likely false positives.
+    /// Values to be released that are on a warning list, and so are likely false positives.
     #[serde(default)]
     pub listed: Vec<ListedValue>,
-    /// Other values that would go out, and that this hub keeps out of block lists and detection streams.
+    /// Other values to be released that this hub excludes from block lists and detection streams.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guarded: Vec<GuardedValue>,
     /// Required fields that the object lacks.

@@ -1,4 +1,4 @@
-//! Warning lists and demands, on single objects and in a whole node.
+//! Warning lists and quality requirements, on single objects and in a whole node.
 
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
@@ -43,13 +43,13 @@ fn each_demand_is_met_in_its_own_way() {
     let complete = json!({ "Tag": tags, "Attribute": [dated("last_seen")] });
     assert!(lacks(warn, complete).is_empty());
     assert_eq!(lacks(warn, json!({ "Tag": tags, "Attribute": [dated("comment")] })), [seen]);
-    // Context needs no dates, and neither does what stands in an object that has them.
+    // Contextual attributes need no dates, and neither do attributes in a dated object.
     let mut object = dated("last_seen");
     object["Attribute"] = json!([{ "type": "ip-dst", "value": "8.8.8.8" }]);
     assert!(lacks(warn, json!({ "Tag": tags, "Attribute": [], "Object": [object] })).is_empty());
     let context = json!([{ "type": "ip-dst", "value": "8.8.8.8", "to_ids": false }]);
     assert!(lacks(warn, json!({ "Tag": tags, "Attribute": context })).is_empty());
-    // Only its own fields say what it is.
+    // Only top-level fields determine whether an attribute is an indicator.
     let mut indicator =
         json!({ "type": "ip-dst", "x": { "to_ids": false, "deleted": true }, "value": "8.8.8.8", "to_ids": true });
     assert_eq!(lacks(warn, json!({ "Tag": tags, "Attribute": [indicator] })), [seen]);
@@ -90,11 +90,11 @@ async fn a_listed_value_is_told_before_and_can_be_taken_back() {
     let planned = hub.publish(ALICE, event(json!({})), dry.clone()).await.unwrap();
     let listed = &planned.objects[0].quality.listed;
     assert_eq!((listed.len(), listed[0].list.as_str(), listed[0].entry.as_str()), (1, "Resolvers", "8.8.8.0/24"));
-    // A field of something inside it does not make context of it.
+    // A nested `to_ids: false` does not turn the indicator into context.
     let nested = json!([{ "type": "ip-dst", "category": "Network activity", "x": { "to_ids": false }, "value": "8.8.8.8", "to_ids": true }]);
     let planned = hub.publish(ALICE, event(json!({ "Attribute": nested })), dry.clone()).await.unwrap();
     assert_eq!(planned.objects[0].quality.listed.len(), 1);
-    // What nobody gets harms nobody.
+    // Values that are not released are not checked.
     let red = event(json!({ "Tag": [{ "name": "tlp:red" }] }));
     assert!(hub.publish(ALICE, red, dry).await.unwrap().objects[0].quality.is_empty());
 

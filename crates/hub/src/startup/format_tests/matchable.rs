@@ -47,7 +47,7 @@ async fn a_stated_version_that_is_stored_without_the_purpose_is_refused() {
     let event = Document::sample("misp", 1);
     event.publish(&hub).await.unwrap();
     let error = publish(&hub, "misp", &event.text, true).await.unwrap_err();
-    assert!(error.message.contains("other markings"), "{error}");
+    assert!(error.message.contains("different content or markings"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -126,8 +126,8 @@ async fn a_bad_input_is_refused_with_its_cause_and_nothing_is_stored() {
     share(at, 3, AMBER, Some("EE"), &[]).await;
     withdraw(at, 2, Class::Error);
     for (named, words) in [
-        (list(&[1, 9]), format!("input `{}` is not here", list(&[9]))),
-        (format!("{}@99", list(&[1])), "or not in that version".to_owned()),
+        (list(&[1, 9]), format!("input `{}` is unknown", list(&[9]))),
+        (format!("{}@99", list(&[1])), "not stored in that version".to_owned()),
         (list(&[1, 2]), format!("input `{}` was withdrawn", list(&[2]))),
         (list(&[1, 3]), format!("more openly than input `{}`, which has TLP:AMBER", list(&[3]))),
         (list(&[10]), "is the object itself".to_owned()),

@@ -18,7 +18,7 @@ fn back_up(hub: &TestHub) {
     hub.services.log.store.snapshot_to(&hub.config.data_dir.join("backup")).unwrap();
 }
 
-/// Puts the backup in place. The fence goes too, as if nothing had been signed since, so that the hub needs no peer.
+/// Restores the backup and resets the fence, as if nothing had been signed since, so that the hub starts without a peer.
 async fn restore(hub: TestHub, damage: impl FnOnce(&Path)) -> TestHub {
     let config = hub.config.clone();
     let fences = |directory: &Path| {

@@ -45,7 +45,7 @@ async fn policies_are_tried_and_not_put_in_force() {
 
     let refused =
         async |text: String, query| hub.publishing.publish(ALICE, text.into(), query).await.unwrap_err().message;
-    assert!(refused([RULE, EVENT].concat(), query).await.contains("only a dry run"));
+    assert!(refused([RULE, EVENT].concat(), query).await.contains("only be used in a dry run"));
     let widening = RULE.replace("forbid", "permit");
     assert!(refused([widening.as_str(), EVENT].concat(), tried.clone()).await.contains("may only forbid"));
     assert!(refused("short".into(), tried).await.contains("shorter"));

@@ -1,4 +1,4 @@
-//! Single cases: recalls, definitions, owners, erasure, older stores and cost.
+//! Individual cases: withdrawals, marking definitions, owners, erasure, older stores and cost.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::withdrawal::{Class, Order};
 
 const SET: Set = Set(1);
 
-/// Leaves a document in the index by its format alone.
+/// Removes all of a document's index terms except its format.
 fn remove_links(catalog: &Catalog, record: &ObjectRecord) {
     let summary = catalog.store.catalog.details(record).unwrap().unwrap().summary().unwrap().to_vec();
     let mut entry = CatalogEntry::new(summary, 0);
@@ -103,7 +103,7 @@ async fn a_publish_on_hold_obeys_what_is_stored_meanwhile() {
     hubs.assert_serves(SET, &[&indicator]);
     assert!(!hubs.has_text("Zq1", true));
 
-    // A stricter version that leaves a hold window has no request to wait for it.
+    // No request is waiting when a hold window ends, so the background task must propagate the stricter version.
     let bundle = hubs.bundle(&[later(&indicator, RED), SET.indicator(4, GREEN, "other.example.org")]);
     hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
     hubs.origin.pass(60);
@@ -160,7 +160,7 @@ async fn one_answer_settles_a_marking_for_what_waits_and_what_comes_later() {
     hubs.publish(&[marked(3)], None).await;
     hubs.assert_serves(SET, &[&marked(1), &marked(2), &marked(3)]);
 
-    // The producer's own word counts before the reviewer's guess.
+    // The producer's definition takes precedence over the reviewer's answer.
     hubs.publish(&[SET.definition(9, "tlp", "red")], None).await;
     hubs.assert_serves(SET, &[]);
 }
@@ -218,14 +218,14 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
     (alone["x_ticket"], member["x_ticket"]) = (json!("Zq1"), json!("Zq1"));
     let uuid = ObjectUuid::parse_hyphenated(id_of(&alone).trim_start_matches("indicator--")).unwrap();
     for file in [alone.to_string(), hubs.bundle(&[member]).to_string()] {
-        // Release 0.2.0 had no pass for signs, and shared all custom properties.
+        // Release 0.2.0 did not look for signs of restriction, and shared all custom properties.
         let publisher = hubs.origin.services.publisher.clone();
         let order = PublishOrder { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
         let (native, order) =
             publisher.take_in(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
         let planned = plan_as_marked(&publisher, StixFormat.parse_one(&native).unwrap(), &order).unwrap().remove(0);
         let stored = planned.plan.version.0;
-        // The background task would mark it again by itself, as it does not for what was stored before the upgrade.
+        // Block the background task, which would not re-mark a document stored before the upgrade.
         let locked = publisher.related.marking.enter([planned.plan.object].into());
         block_in_place(|| publisher.release_now(planned, &order)).unwrap();
         hubs.replicate();
@@ -244,7 +244,7 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
     }
     assert_eq!(hubs.served(SET).len(), 2);
 
-    // The own organisation still gets the property, under the object's label.
+    // This hub's organisation still gets the property, under the object's label.
     let catalog = &hubs.origin.services.catalog;
     let (_, view) = hubs.origin.services.publisher.local_version(&uuid).unwrap().unwrap();
     let objects = to_stix(&catalog.formats, &view.unwrap()).unwrap().objects;
@@ -301,7 +301,7 @@ async fn only_the_owner_of_an_object_and_the_operator_can_recall_it() {
     hubs.publish_for(2, &[later(&indicator, RED), absent, attack]).await;
     hubs.assert_serves(SET, &[&indicator, &seer, &sighting, &note]);
 
-    // The owner's stricter version also reaches what others have said about the object.
+    // The owner's stricter version also restricts other owners' objects that refer to it.
     hubs.publish_for(1, &[later(&seer, RED)]).await;
     hubs.assert_serves(SET, &[&indicator, &sighting]);
     hubs.publish(&[later(&indicator, RED)], None).await;
@@ -383,7 +383,7 @@ mod slow {
         let publisher = hubs.origin.services.publisher.clone();
         let catalog = hubs.origin.services.catalog.clone();
         settled_counters(&catalog).await;
-        // The recall cannot end while its document is locked.
+        // The withdrawal cannot finish while its document is locked.
         let locked = publisher.related.marking.enter([first].into());
         let bundle = hubs.bundle(&[later(&indicator, RED)]);
         let recaller = publisher.clone();
@@ -447,7 +447,7 @@ mod slow {
             uuid_of(&hubs.publish(&[indicator.clone(), SET.sighting(3, GREEN, &indicator, &victim)], None).await);
         let catalog = &hubs.origin.services.catalog;
         settled_counters(catalog).await;
-        // As release 0.2.0 left it: found by its format, without links, and without the row that says that all have them.
+        // Recreate the state of release 0.2.0: indexed by format only, and without the row that marks the link backfill as done.
         let record = catalog.current(&uuid).unwrap().live().unwrap();
         remove_links(catalog, &record);
         catalog.store.cursors.remove_cursor("catalog/linked-since").unwrap();

@@ -26,7 +26,7 @@ impl Hubs {
         (uuids, answer)
     }
 
-    /// How many of these have withdrawn versions, and how many withdrawals wait.
+    /// Counts the objects with withdrawn versions, and the withdrawals that await confirmation.
     fn withdrawals(&self, uuids: &[ObjectUuid]) -> (usize, usize) {
         let service = &self.origin.services.withdrawals;
         block_in_place(|| service.examine_new_versions()).unwrap();

@@ -186,7 +186,7 @@ impl Hubs {
         self.objects_in(&self.documents(), set).into_iter().map(|object| (key(&object), object)).collect()
     }
 
-    /// Checks that it serves exactly these.
+    /// Asserts that the peer serves exactly the expected objects.
     #[track_caller]
     fn assert_serves(&self, set: Set, expected: &[&Value]) {
         let mut expected = Vec::from_iter(expected.iter().map(|object| id_of(object)));
@@ -194,7 +194,7 @@ impl Hubs {
         assert_eq!(Vec::from_iter(self.served(set).into_keys().map(|(id, _)| id)), expected);
     }
 
-    /// Whether a text is in any field of the documents that it serves, or with `ever` of any version that it got.
+    /// Whether any document that the peer serves contains `text`. With `ever`, searches all versions that it has received.
     fn has_text(&self, text: &str, ever: bool) -> bool {
         let catalog = &self.peer.catalog;
         let versions =

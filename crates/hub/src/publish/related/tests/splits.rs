@@ -2,14 +2,13 @@
 
 use super::*;
 
-/// Splits of each set.
 const SEEDS: u64 = 6;
 
 /// Objects of which some restrict others.
 struct Sample {
-    /// Those that state the restriction.
+    /// The objects that state the restriction.
     restricting: Vec<Value>,
-    /// Those that depend on them, and unrelated ones.
+    /// Dependent and unrelated objects.
     others: Vec<Value>,
     label: Option<&'static str>,
 }
