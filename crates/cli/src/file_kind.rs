@@ -1,4 +1,4 @@
-//! What kind of file somebody passed, for an error message. Judges by form only and verifies nothing.
+//! Identifies the kind of a file for error messages. Checks only the format and verifies no signature.
 
 use cresset_protocol::codec::decode;
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
@@ -13,7 +13,7 @@ use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_protocol::membership::welcome::Welcome;
 
-/// A kind of file that people carry between the programs, or mistake for one.
+/// A kind of file that users pass to the programs, on purpose or by mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "`name` describes each kind")]
 pub enum FileKind {

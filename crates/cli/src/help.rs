@@ -37,7 +37,7 @@ impl Help {
         command.help_template(template)
     }
 
-    /// What a test of the program should refuse: a command without a group or an example, and an example that does not parse.
+    /// Lists defects for a program's tests: commands without a group or an example, and examples that do not parse.
     pub fn problems(&self, command: &Command) -> Vec<String> {
         let mut problems = Vec::new();
         for sub in visible(command) {
@@ -111,7 +111,7 @@ fn visible(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|sub| !sub.is_hide_set())
 }
 
-/// The arguments of an example, up to a redirection or a pipe. Knows double quotes only.
+/// Splits an example into arguments, up to a redirection or a pipe. Supports only double quotes.
 fn words(example: &str) -> Vec<&str> {
     let parts = example.split('"').enumerate();
     let words = parts.flat_map(|(at, part)| if at % 2 == 0 { part.split_whitespace().collect() } else { vec![part] });

@@ -1,5 +1,4 @@
-//! What the command lines of Cresset's programs share: grouped help with examples, shell completions, the form of errors, and plain
-//! names for countries, files and periods. Internal to those programs.
+//! Internal command-line support for Cresset's programs: help, completions, error output, countries, file kinds and periods.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
@@ -24,7 +23,7 @@ pub fn parse<C: Parser>(help: &Help) -> C {
     from_matches(&matches(help.apply(C::command())))
 }
 
-/// The first half of [`parse`], for a program that changes its command after [`Help::apply`].
+/// Parses the arguments without converting them, for a program that changes its command after [`Help::apply`].
 pub fn matches(command: Command) -> ArgMatches {
     let matches = command.clone().try_get_matches().unwrap_or_else(|error| error::exit_with_usage(&error));
     if let Some(shell) = matches.subcommand_matches(help::COMPLETIONS).and_then(|sub| sub.get_one::<Shell>("shell")) {
@@ -35,7 +34,7 @@ pub fn matches(command: Command) -> ArgMatches {
     matches
 }
 
-/// The second half of [`parse`].
+/// Converts parsed arguments into `C`. Exits on a usage error.
 pub fn from_matches<C: Parser>(matches: &ArgMatches) -> C {
     C::from_arg_matches(matches).unwrap_or_else(|error| error::exit_with_usage(&error))
 }

@@ -1,4 +1,4 @@
-//! The one reader of `--since` and `--until`. `--since 2026-03 --until 2026-03` is all of March, in UTC.
+//! Parses `--since` and `--until`. `--since 2026-03 --until 2026-03` is all of March, in UTC.
 
 use cresset_protocol::ids::UnixSeconds;
 use jiff::civil::{Date, DateTime};
