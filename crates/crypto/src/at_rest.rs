@@ -1,6 +1,6 @@
-//! AES-256-GCM for what a hub stores: data keys of objects, and secrets under a wrapping key.
+//! AES-256-GCM encryption at rest: objects under their data keys, and secrets under a wrapping key.
 //!
-//! Nonces are random and travel in front. A data key encrypts one object, a wrapping key far fewer than 2^32 secrets.
+//! A random nonce precedes the ciphertext. A data key encrypts one object, a wrapping key far fewer than 2^32 secrets.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use crate::random::{RandomnessError, copy_secret, random_bytes, random_secret};
 const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 
-/// What encryption at rest adds to a plaintext: nonce and tag.
+/// Bytes that encryption at rest adds to a plaintext: nonce and tag.
 pub const AT_REST_OVERHEAD: usize = NONCE_BYTES + TAG_BYTES;
 
 /// A random key for one stored object. Destroying it erases the object.
@@ -43,7 +43,7 @@ impl DataKey {
         &self.0
     }
 
-    /// Encrypts; `context` (which record this is) must be given again to decrypt.
+    /// Encrypts `plaintext`. `context` identifies the stored record and must be passed again to decrypt.
     ///
     /// # Errors
     /// [`AtRestError::Randomness`].
@@ -54,7 +54,7 @@ impl DataKey {
     /// Undoes [`DataKey::encrypt`].
     ///
     /// # Errors
-    /// [`AtRestError::Open`] for another key, context or any changed byte.
+    /// [`AtRestError::Open`] if the key or context is wrong, or the ciphertext was modified.
     pub fn decrypt(&self, context: &[u8], stored: &[u8]) -> Result<Zeroizing<Vec<u8>>, AtRestError> {
         decrypt(&self.0, domain::AT_REST, context, stored)
     }
@@ -77,7 +77,7 @@ pub fn wrap(key: &[u8; 32], context: &[u8], secret: &[u8]) -> Result<Vec<u8>, At
 /// Undoes [`wrap`].
 ///
 /// # Errors
-/// [`AtRestError::Open`] for another key, context or any changed byte.
+/// [`AtRestError::Open`] if the key or context is wrong, or the ciphertext was modified.
 pub fn unwrap(key: &[u8; 32], context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, AtRestError> {
     decrypt(key, domain::KEY_WRAP, context, wrapped)
 }
@@ -119,7 +119,7 @@ fn cipher(key: &[u8; 32]) -> Result<LessSafeKey, AtRestError> {
     UnboundKey::new(&AES_256_GCM, key).map(LessSafeKey::new).map_err(|_| AtRestError::Encrypt)
 }
 
-/// Why encryption at rest refused.
+/// An error from encrypting or decrypting stored data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum AtRestError {
@@ -127,9 +127,9 @@ pub enum AtRestError {
     #[error("encryption at rest failed")]
     Encrypt,
     /// Wrong key, wrong context or changed bytes.
-    #[error("stored ciphertext does not open with this key in this context")]
+    #[error("cannot decrypt stored data: wrong key, wrong context or corrupt ciphertext")]
     Open,
-    /// No randomness.
+    /// The random generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
 }

@@ -1,7 +1,7 @@
 //! Encrypts and opens the documents of sharing groups (`protocol-spec/05-membership.md` section 8).
 //!
-//! The document key serves one document, so the AES-GCM nonce is zero. A non-member's stanza opens to zeros: exclusion
-//! and failure are told apart by the recipient, and by nobody else.
+//! Each key encrypts only one document, so the AES-GCM nonce is zero. A non-member's stanza decrypts to zeros, so the recipient,
+//! and nobody else, can distinguish exclusion from failure.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
@@ -18,7 +18,7 @@ use crate::random::{RandomnessError, random_secret};
 
 const KEY_BYTES: usize = 32;
 
-/// Encrypts a document for the hubs in standing and the officers of `body`, whose `groups` may still be incomplete.
+/// Encrypts a document for the current member hubs and the officers of `body`, whose `groups` may still be incomplete.
 ///
 /// # Errors
 /// [`GroupError::Fault`] if a member is unknown or a hub has no key; [`GroupError::Randomness`].
@@ -49,7 +49,7 @@ pub fn encrypt_group_document(
 /// Opens a document as `recipient` with the key pair that was in force when it was encrypted. `None`: not a member.
 ///
 /// # Errors
-/// [`GroupError::NoStanza`] if the roster has no stanza for the recipient; otherwise what is wrong with the document.
+/// [`GroupError::NoStanza`] if the roster has no stanza for the recipient; other variants if the document is invalid.
 pub fn open_group_document(
     body: &RosterBody,
     consortium: &ConsortiumId,
@@ -102,13 +102,13 @@ fn zero_nonce() -> Nonce {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum GroupError {
-    /// Layout, padding, commitment or members.
+    /// The layout, padding, commitment or member list is invalid.
     #[error(transparent)]
     Fault(#[from] GroupFault),
-    /// A stanza.
+    /// A stanza cannot be encrypted or decrypted.
     #[error("group stanza: {0}")]
     Hpke(#[from] HpkeError),
-    /// No randomness.
+    /// The random generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
     /// The roster has no stanza for this recipient.
@@ -118,7 +118,7 @@ pub enum GroupError {
     #[error("the group document cannot be encrypted")]
     Encrypt,
     /// Wrong key or changed bytes.
-    #[error("the group document does not open")]
+    #[error("cannot decrypt the group document")]
     Open,
 }
 

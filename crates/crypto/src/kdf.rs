@@ -3,7 +3,7 @@
 use aws_lc_rs::hkdf::{HKDF_SHA384, KeyType, Prk, Salt};
 use zeroize::Zeroizing;
 
-/// HKDF with both steps. `None` only for outputs longer than HKDF allows, which no caller here asks for.
+/// HKDF extract and expand. Returns `None` only if `N` exceeds HKDF's output limit.
 pub(crate) fn hkdf<const N: usize>(secret: &[u8], salt: &[u8], info: &[&[u8]]) -> Option<Zeroizing<[u8; N]>> {
     fill(&Salt::new(HKDF_SHA384, salt).extract(secret), info)
 }

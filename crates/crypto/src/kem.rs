@@ -1,7 +1,7 @@
 //! HPKE (RFC 9180 base mode) with the hybrid KEM ML-KEM-1024 + P-384 of draft-ietf-hpke-pq, HKDF-SHA-384, AES-256-GCM.
 //!
-//! The only module that names the `hpke` crate: a second implementation of P-384 and ML-KEM beside aws-lc, on the path
-//! of secrets. Base mode does not authenticate the sender; inclusion of the leaf does.
+//! Only this module uses the `hpke` crate, which handles secrets with its own P-384 and ML-KEM instead of aws-lc's. Base mode does
+//! not authenticate the sender; the leaf's inclusion in the sender's log does.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -91,7 +91,7 @@ pub fn hpke_seal(key: &EncryptionPublicKey, info: &[u8], aad: &[u8], plaintext: 
         &mut rng,
     )
     .map_err(|_| HpkeError::Encrypt)?;
-    // What came out of a failed generator must not leave this function.
+    // Never return a ciphertext made with failed randomness.
     if rng.failed {
         return Err(RandomnessError.into());
     }
@@ -124,7 +124,7 @@ pub fn hpke_open(
     .map_err(|_| HpkeError::Open)
 }
 
-/// One stanza: a 32-byte key for one recipient.
+/// Encrypts a 32-byte key to one recipient.
 pub(crate) fn encrypt_stanza(
     key: &EncryptionPublicKey,
     info: &[u8],
@@ -134,7 +134,6 @@ pub(crate) fn encrypt_stanza(
     Stanza::try_from(bytes.as_slice()).map_err(|_| HpkeError::Encrypt)
 }
 
-/// The 32-byte key of a stanza.
 pub(crate) fn open_stanza(
     pair: &EncryptionKeyPair,
     info: &[u8],
@@ -143,7 +142,7 @@ pub(crate) fn open_stanza(
     copy_secret(&hpke_open(pair, info, &[], stanza.as_bytes())?).ok_or(HpkeError::Open)
 }
 
-/// Why HPKE refused.
+/// An error from an HPKE operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum HpkeError {
@@ -157,9 +156,9 @@ pub enum HpkeError {
     #[error("encryption to a public key failed")]
     Encrypt,
     /// Wrong key, wrong context or changed bytes.
-    #[error("cannot be opened with this key in this context")]
+    #[error("cannot decrypt: wrong key, wrong context or corrupt ciphertext")]
     Open,
-    /// No randomness.
+    /// The random generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
 }

@@ -1,12 +1,11 @@
-//! Everything that Cresset computes with keys, except what a token computes and what TLS computes.
+//! Cresset's keyed cryptography, except for TLS and the operations of PKCS#11 tokens.
 //!
 //! [`Verifier`] checks signatures, [`EncryptionKeyPair`] and [`hpke_seal`] carry secrets from hub to hub, [`envelope`]
 //! encrypts views for their audiences and opens them again, [`at_rest`] wraps what a hub stores, [`self_test`] compares
 //! every primitive of the suite with a known answer before the first use.
 //!
-//! Invariants: secrets sit in zeroizing types whose `Debug` shows nothing; whatever can be refused without a key is
-//! refused before a key is touched; no nonce is ever counted under a key that outlives one envelope; randomness comes
-//! from aws-lc and its failure is an error, never a panic.
+//! Invariants: secrets are held in zeroizing types with redacted `Debug` output; checks that need no key run first; counter nonces
+//! are used only with single-envelope keys; randomness comes from aws-lc, and its failure is an error, never a panic.
 //!
 //! Deliberately absent: signing keys (they live in `cresset-token`), TLS and X.509 (`rustls` in the node), storage,
 //! clocks, policy. Formats are `cresset-protocol`'s; this crate adds no encoding of its own.

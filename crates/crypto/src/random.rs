@@ -6,24 +6,24 @@ use zeroize::Zeroizing;
 /// Fresh random bytes: identifiers, salts, nonces.
 ///
 /// # Errors
-/// [`RandomnessError`] if the operating system gives none.
+/// [`RandomnessError`] if the random generator fails.
 pub fn random_bytes<const N: usize>() -> Result<[u8; N], RandomnessError> {
     let mut out = [0; N];
     fill(&mut out)?;
     Ok(out)
 }
 
-/// Fresh random bytes that are a secret.
+/// Fresh random bytes that are zeroized on drop.
 ///
 /// # Errors
-/// [`RandomnessError`] if the operating system gives none.
+/// [`RandomnessError`] if the random generator fails.
 pub fn random_secret<const N: usize>() -> Result<Zeroizing<[u8; N]>, RandomnessError> {
     let mut out = Zeroizing::new([0; N]);
     fill(out.as_mut_slice())?;
     Ok(out)
 }
 
-/// Copies a secret into memory that is wiped; none if it has another length.
+/// Copies a secret into zeroizing memory. Returns `None` unless it is `N` bytes long.
 pub(crate) fn copy_secret<const N: usize>(bytes: &[u8]) -> Option<Zeroizing<[u8; N]>> {
     if bytes.len() != N {
         return None;

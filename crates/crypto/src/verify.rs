@@ -6,7 +6,7 @@ use cresset_protocol::signing::{
     SignatureVerifier,
 };
 
-/// The product's [`SignatureVerifier`]. Stateless; hybrid rules are `cresset_protocol::signing`'s.
+/// The stateless production [`SignatureVerifier`]. `cresset_protocol::signing` defines how hybrid signatures combine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Verifier;
 

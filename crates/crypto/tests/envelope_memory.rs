@@ -1,4 +1,4 @@
-//! A large envelope is made and opened in little memory. Alone in its process, whose peak is looked at.
+//! Encrypting and opening a large envelope needs little memory. Runs in its own process to measure peak usage.
 #![cfg(target_os = "linux")]
 
 use std::fs::{self, File};
@@ -14,7 +14,7 @@ use cresset_protocol::log::record::{Blinding, Opening};
 const PAYLOAD_BYTES: u64 = 100_000_000;
 const MEMORY_KB_MAX: u64 = 4_000;
 
-/// Is nowhere as a whole.
+/// A generated payload that is never fully in memory.
 struct Counted;
 
 impl Payload for Counted {

@@ -110,11 +110,11 @@ fn ml_kem_1024_decapsulation() {
         let seed = hex(&case.test["seed"]);
         let ciphertext = hex(&case.test["c"]);
         let valid = case.result() == "valid";
-        // The implementation below HPKE.
+        // The ML-KEM implementation that HPKE uses.
         let secret = decapsulate_hpke(&seed, &ciphertext);
         assert_eq!(secret.is_some(), valid, "{case}");
         assert!(secret.is_none_or(|secret| secret == hex(&case.test["K"])), "{case}");
-        // The implementation below TLS takes expanded keys only; some of them are in the key generation file.
+        // The implementation that TLS uses accepts only expanded keys; the key generation vectors contain some of them.
         if let Some(key) = keys.iter().find(|key| key.test["seed"] == case.test["seed"]) {
             let pair = DecapsulationKey::new(&ML_KEM_1024, &hex(&key.test["dk"])).unwrap();
             let secret = pair.decapsulate(ciphertext.as_slice().into()).ok().map(|secret| secret.as_ref().to_vec());
@@ -277,7 +277,7 @@ fn hex_str(text: &str) -> Vec<u8> {
     data_encoding::HEXLOWER_PERMISSIVE.decode(text.as_bytes()).unwrap()
 }
 
-/// Strict DER of SEQUENCE { INTEGER r, INTEGER s } to 96 bytes; what does not fit is no signature.
+/// Converts a strict DER SEQUENCE { INTEGER r, INTEGER s } to 96 raw bytes. Returns `None` for anything else.
 fn der_to_raw(der: &[u8]) -> Option<[u8; 96]> {
     let body = der.strip_prefix(&[0x30])?;
     let (&len, body) = body.split_first()?;

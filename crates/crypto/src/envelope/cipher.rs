@@ -5,7 +5,7 @@ use std::ops::Range;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use cresset_protocol::envelope::{SEGMENT_TAG_BYTES, segment_nonce};
 
-/// The key of one envelope on its way through the segments. Each number is used up, so that no nonce can come twice.
+/// Encrypts or decrypts an envelope's segments in order. Each segment number is used once, so no nonce repeats.
 pub(super) struct SegmentCipher {
     key: LessSafeKey,
     aad: Vec<u8>,
@@ -13,13 +13,12 @@ pub(super) struct SegmentCipher {
 }
 
 impl SegmentCipher {
-    /// `None` if the library fails.
     pub(super) fn new(key: &[u8; 32], aad: Vec<u8>, segments: u64) -> Option<Self> {
         let key = UnboundKey::new(&AES_256_GCM, key).map(LessSafeKey::new).ok()?;
         Some(Self { key, aad, numbers: 0..u32::try_from(segments).ok()? })
     }
 
-    /// Encrypts the next segment in place. Its last octets are room for the tag. `None` if there is no next one.
+    /// Encrypts the next segment in place, writing the tag into its last bytes. Returns `None` after the last segment.
     pub(super) fn encrypt(&mut self, segment: &mut [u8]) -> Option<()> {
         let nonce = self.next_nonce()?;
         let (text, room) = segment.split_last_chunk_mut::<SEGMENT_TAG_BYTES>()?;
@@ -28,7 +27,7 @@ impl SegmentCipher {
         Some(())
     }
 
-    /// Decrypts the next segment in place. `None` if it is another than the next, or none.
+    /// Decrypts the next segment in place. Returns `None` if authentication fails or no segment remains.
     pub(super) fn decrypt<'a>(&mut self, segment: &'a mut [u8]) -> Option<&'a [u8]> {
         let nonce = self.next_nonce()?;
         self.key.open_in_place(nonce, Aad::from(&self.aad), segment).ok().map(|text| &*text)

@@ -1,4 +1,4 @@
-//! Complaints: a recipient reveals the key of one envelope, anybody sees what its origin did.
+//! Complaints: a recipient reveals the key of one envelope, so that anyone can check whether the origin built it correctly.
 
 use std::io::{Read, Seek, SeekFrom};
 
@@ -9,23 +9,23 @@ use super::error::OpenError;
 use super::keys::ObjectKey;
 use super::open::{OpenedEnvelope, Received};
 
-/// What a revealed key shows.
+/// The result of examining an envelope with a revealed key.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Finding<R> {
     /// The key is not the one that the header commits to: no evidence of anything.
     NoEvidence,
-    /// The committed key decrypts nothing.
+    /// The key matches the commitment, but decryption fails.
     Undecryptable,
-    /// It decrypts to something malformed.
+    /// The plaintext is malformed.
     Malformed,
     /// The record inside is not what the leaf commits to.
     FalseRecord,
-    /// All is in order as far as the envelope goes; whether the view fits its object root is for the caller to see.
+    /// The envelope is valid. The caller must still check the view against its object root.
     InOrder(Box<OpenedEnvelope<R>>),
 }
 
-/// Examines a complaint about an envelope. Reads the body twice if it is in order.
+/// Examines a complaint about an envelope. Reads the body twice if the envelope is valid.
 ///
 /// # Errors
 /// [`OpenError`] if header, leaf and body do not belong together, so that there is nothing to examine.
@@ -37,7 +37,7 @@ pub fn examine<R: Read + Seek>(
 ) -> Result<Finding<R>, OpenError> {
     let start = body.stream_position()?;
     let received = Received::check(header, leaf, &mut body)?;
-    // What is wrong may stand at the very end.
+    // Read the whole payload, because the defect may be in the last segment.
     match received.open(revealed).and_then(|opened| opened.payload.check()) {
         Ok(()) => {
             body.seek(SeekFrom::Start(start))?;

@@ -1,4 +1,4 @@
-//! Making envelopes.
+//! Encrypting envelopes.
 
 use std::io::{self, Write};
 use std::mem;
@@ -22,7 +22,7 @@ use super::payload::{Payload, Plaintext};
 use crate::kem::encrypt_stanza;
 use crate::random::random_secret;
 
-/// What is to be encrypted, and where its leaf will stand.
+/// The content of an envelope to encrypt, and the log that will record it.
 #[derive(Clone, Copy)]
 pub struct Draft<'a> {
     /// Consortium.
@@ -31,13 +31,13 @@ pub struct Draft<'a> {
     pub log: &'a LogId,
     /// Who may pass the envelope on.
     pub relay: Relay,
-    /// Opening of the leaf: share, blinding and inner MAC travel inside.
+    /// The leaf's opening. Its share, blinding and inner MAC are encrypted with the payload.
     pub opening: &'a Opening,
     /// The view; empty for a grant.
     pub payload: &'a dyn Payload,
 }
 
-/// A hub of the roster, and whether it gets the key or zeros.
+/// A hub in the roster. Its stanza encrypts the key if the hub is in the audience, and zeros otherwise.
 #[derive(Clone, Copy, Debug)]
 pub struct Recipient<'a> {
     /// The hub.
@@ -48,7 +48,7 @@ pub struct Recipient<'a> {
     pub member: bool,
 }
 
-/// The roster and period that stanzas are made against.
+/// The roster version and key period that determine the recipients' public keys.
 #[derive(Clone, Copy, Debug)]
 pub struct RosterTerms {
     /// Roster version.
@@ -59,19 +59,19 @@ pub struct RosterTerms {
     pub period: KeyPeriod,
 }
 
-/// To whom a direct envelope goes.
+/// The recipients of a direct envelope.
 #[derive(Clone, Copy, Debug)]
 pub enum DirectRecipients<'a> {
-    /// Every active hub of the roster in ascending id, only members getting the key: hides who and how many.
+    /// Every active hub, in ascending id order. Only audience members get the key; the rest hide the audience and its size.
     Padded(&'a [Recipient<'a>]),
-    /// Exactly these keys: TLP:RED, which only they receive, and backups.
+    /// Only these keys. Used for backups, and for TLP:RED, which is delivered only to its recipients.
     Named(&'a [EncryptionPublicKey]),
 }
 
 /// Encrypts a view under an audience key and writes the body.
 ///
 /// # Errors
-/// [`EncryptError`]; what was written until then is to be thrown away.
+/// [`EncryptError`]. Discard any partial output.
 pub fn encrypt_for_audience(
     draft: &Draft<'_>,
     audience: &AudienceKey,
@@ -81,12 +81,12 @@ pub fn encrypt_for_audience(
     encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |_| Ok(Vec::new()))
 }
 
-/// Encrypts an audience key to its members, and the share of the grant under it, and writes the body.
+/// Writes a key grant: the audience key encrypted to each member, and the grant's share encrypted under that key.
 ///
 /// `draft.opening.share` is the encoded [`KeyGrantShare`]; `recipients` holds every active hub in ascending id.
 ///
 /// # Errors
-/// [`EncryptError`]; what was written until then is to be thrown away.
+/// [`EncryptError`]. Discard any partial output.
 pub fn encrypt_grant(
     draft: &Draft<'_>,
     roster: &RosterTerms,
@@ -112,10 +112,10 @@ pub fn encrypt_grant(
     })
 }
 
-/// Encrypts a view under a key of its own to the recipients and writes the body.
+/// Encrypts a view to the recipients under a fresh single-use key, and writes the body.
 ///
 /// # Errors
-/// [`EncryptError`]; what was written until then is to be thrown away.
+/// [`EncryptError`]. Discard any partial output.
 pub fn encrypt_direct(
     draft: &Draft<'_>,
     roster: &RosterTerms,
@@ -140,7 +140,6 @@ pub fn encrypt_direct(
     })
 }
 
-/// The order of computation: nothing earlier refers to anything later.
 pub(super) fn encrypt(
     draft: &Draft<'_>,
     addressing: Addressing,
@@ -157,8 +156,8 @@ pub(super) fn encrypt(
         suite: Suite::Hybrid2026.code(),
         relay: draft.relay,
         addressing,
-        // Fresh randomness, the key and the content together: even a generator that repeats itself (a virtual machine
-        // restored from a snapshot) gives two contents two salts, and so two keys.
+        // The salt also covers the key and content, so different contents get different keys even if the random generator repeats
+        // (as in a virtual machine restored from a snapshot).
         salt: domain::SALT.digest(&[random, key, content.as_ref()]),
         padded_bytes: plaintext.padded_bytes(),
     };
@@ -167,7 +166,7 @@ pub(super) fn encrypt(
     let layout = terms.layout();
     let mut cipher = SegmentCipher::new(&keys.key, prefix, layout.segments()).ok_or(EncryptError::Cipher)?;
     let mut digester = layout.digester();
-    // Digested once it is written, so that a body with a gap gets no header.
+    // Hash only after a successful write, so that no header is produced for an incomplete body.
     let mut write = |piece: &[u8]| body.write_all(piece).map(|()| digester.update(piece));
     for stanza in make_stanzas(&terms)? {
         write(stanza.as_bytes())?;
@@ -176,13 +175,13 @@ pub(super) fn encrypt(
         cipher.encrypt(segment).ok_or_else(|| io::Error::other(EncryptError::Cipher))?;
         write(segment)
     };
-    // A plaintext of one segment is still there.
+    // A single-segment plaintext is still buffered and needs no second pass.
     if layout.segments() > 1 && plaintext.write(&mut write_segment)?.as_ref() != content.as_ref() {
         return Err(EncryptError::Payload);
     }
     let mut last = plaintext.into_last_segment();
     write_segment(&mut last)?;
-    // Only ciphertext is left in it, which need not be wiped: that takes long for a small envelope.
+    // The buffer now holds only ciphertext. Skip zeroizing, which is a large part of the cost of a small envelope.
     drop(mem::take(&mut *last));
     let root = digester.finish()?.root();
     Ok(terms.complete(keys.commitment, root)?)
@@ -217,7 +216,7 @@ fn stanza_terms(roster: &RosterTerms, count: usize) -> Result<StanzaTerms, Encry
     }
 }
 
-/// Whether a grant's share says what its header says.
+/// Whether a grant's share matches its header.
 pub(super) fn grant_share_fits(share: &KeyGrantShare, addressing: &Addressing, suite: u16) -> bool {
     match addressing {
         Addressing::Grant { audience, serial, stanzas } => {

@@ -13,36 +13,36 @@ use super::stream::StreamError;
 use crate::kem::HpkeError;
 use crate::random::RandomnessError;
 
-/// Why an envelope could not be made.
+/// An error from encrypting an envelope.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EncryptError {
     /// No recipient, or too many.
-    #[error("{0} recipients for one envelope")]
+    #[error("invalid number of envelope recipients: {0}")]
     Recipients(usize),
     /// Recipients not in strictly ascending hub id.
-    #[error("recipients are not in ascending hub id")]
+    #[error("recipients are not sorted by hub id")]
     Order,
-    /// The share of a grant does not describe it.
-    #[error("share of the grant does not describe it")]
+    /// The grant's share does not match its header or recipients.
+    #[error("the grant's share does not match its header or recipients")]
     GrantShare,
-    /// The share of a grant is not one.
+    /// The grant's share cannot be decoded.
     #[error("share of the grant cannot be decoded")]
     Codec(#[from] CodecError),
     /// A grant carries nothing but its record.
-    #[error("a grant has no payload")]
+    #[error("a key grant must not have a payload")]
     GrantPayload,
-    /// Another length than announced, or other octets the second time.
+    /// The payload's length differs from the declared one, or its bytes changed between the two passes.
     #[error("payload changed while it was encrypted")]
     Payload,
     /// Too large.
-    #[error("content does not fit an envelope")]
+    #[error("content is too large for an envelope")]
     Content(#[from] ContentError),
-    /// The header would be refused.
-    #[error("header would be refused")]
+    /// The resulting header is invalid.
+    #[error("invalid envelope header")]
     Header(#[from] HeaderError),
     /// Body and header do not agree.
-    #[error("body does not fit its header")]
+    #[error("envelope body does not match its header")]
     Layout(#[from] LayoutError),
     /// A recipient's key is invalid, or encryption to it failed.
     #[error("cannot encrypt to a recipient")]
@@ -53,7 +53,7 @@ pub enum EncryptError {
     /// The cipher failed inside the library.
     #[error("encryption failed")]
     Cipher,
-    /// No randomness.
+    /// The random generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
     /// The payload cannot be read, or the body not written.
@@ -61,37 +61,37 @@ pub enum EncryptError {
     Stream(#[source] StreamError),
 }
 
-/// Gives back what was put into an [`io::Error`] on its way through a [`Payload`](super::payload::Payload).
+/// Recovers an `EncryptError` that passed through a [`Payload`](super::payload::Payload) wrapped in an [`io::Error`].
 impl From<io::Error> for EncryptError {
     fn from(error: io::Error) -> Self {
         error.downcast().unwrap_or_else(|error| Self::Stream(error.into()))
     }
 }
 
-/// Why an envelope does not open.
+/// An error from decrypting an envelope.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// Unknown suite, or a header that the leaf does not bind.
-    #[error("header refused")]
+    #[error("invalid envelope header")]
     Header(#[from] HeaderError),
-    /// Not the body that the header names.
-    #[error("body refused")]
+    /// The body does not match the header.
+    #[error("envelope body does not match its header")]
     Layout(#[from] LayoutError),
-    /// Another kind of envelope than this call opens.
-    #[error("envelope is of kind {0:?}")]
+    /// The called function does not handle this kind of envelope.
+    #[error("unexpected envelope kind {0:?}")]
     Kind(EnvelopeKind),
-    /// A grant in a leaf that is no KEYGRANT.
-    #[error("grant in a {0} leaf")]
+    /// The leaf of a key grant is not a KEYGRANT leaf.
+    #[error("unexpected key grant in a {0} leaf")]
     LeafKind(LeafKind),
-    /// For another audience than the key's.
+    /// The envelope and the key belong to different audiences.
     #[error("envelope is for audience `{0}`")]
     OtherAudience(AudienceId),
     /// This hub is not among the recipients.
     #[error("not addressed to this hub")]
     NotAddressed,
     /// The number of stanzas is not the number of active hubs.
-    #[error("{found} stanzas for {hubs} active hubs")]
+    #[error("expected one stanza for each of {hubs} active hubs, found {found}")]
     StanzaCount {
         /// Stanzas in the envelope.
         found: u16,
@@ -99,28 +99,28 @@ pub enum OpenError {
         hubs: usize,
     },
     /// The stanza does not open with this key.
-    #[error("stanza does not open with this key")]
+    #[error("cannot decrypt the stanza with this key")]
     Stanza,
     /// The granted key does not have the audience id of the header.
-    #[error("granted key is not the audience's")]
+    #[error("granted key does not match the audience id")]
     GrantedKey,
     /// The share of the grant contradicts its header.
     #[error("share of the grant contradicts its header")]
     GrantShare,
     /// A grant that carries more than its record.
-    #[error("grant carries a payload")]
+    #[error("a key grant must not have a payload")]
     GrantPayload,
     /// The key is not the one that the header commits to.
-    #[error("key does not fit the key commitment")]
+    #[error("key does not match the key commitment")]
     KeyCommitment,
     /// A segment does not decrypt.
-    #[error("segments do not decrypt")]
+    #[error("cannot decrypt a segment")]
     Decrypt,
     /// The plaintext is malformed.
-    #[error("plaintext refused")]
+    #[error("malformed envelope plaintext")]
     Content(#[from] ContentError),
     /// The record inside is not what the leaf commits to.
-    #[error("record does not fit the leaf's commitment")]
+    #[error("record does not match the leaf's commitment")]
     Commitment,
     /// Key derivation failed.
     #[error("cannot derive keys")]
@@ -130,7 +130,7 @@ pub enum OpenError {
     Read(#[source] StreamError),
 }
 
-/// Gives back what a [`PayloadReader`](super::reader::PayloadReader) put into an [`io::Error`].
+/// Recovers an `OpenError` that a [`PayloadReader`](super::reader::PayloadReader) wrapped in an [`io::Error`].
 impl From<io::Error> for OpenError {
     fn from(error: io::Error) -> Self {
         error.downcast().unwrap_or_else(|error| Self::Read(error.into()))

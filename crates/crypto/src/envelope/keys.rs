@@ -12,9 +12,9 @@ use zeroize::Zeroizing;
 use crate::kdf::{hkdf, hkdf_expand};
 use crate::random::{RandomnessError, copy_secret, random_secret};
 
-/// K_aud of one grant, with the identifier that follows from it.
+/// The symmetric key that an audience shares (K_aud), and the audience id derived from it.
 ///
-/// The identifier is always recomputed, so a key cannot be stored under a name that is not its own.
+/// The id is always recomputed, so a key cannot be stored under the wrong id.
 #[derive(Clone)]
 pub struct AudienceKey {
     key: Zeroizing<[u8; 32]>,
@@ -34,7 +34,7 @@ impl AudienceKey {
     /// Restores a stored key.
     ///
     /// # Errors
-    /// [`KeyDerivationError`]; also for anything but 32 bytes.
+    /// [`KeyDerivationError`], including when `bytes` is not 32 bytes long.
     pub fn from_secret_bytes(
         bytes: &[u8],
         consortium: &ConsortiumId,
@@ -70,7 +70,7 @@ impl AudienceKey {
         &self.key
     }
 
-    /// K_obj of one envelope, to be revealed in a complaint. Opens nothing else.
+    /// Derives the key of one envelope (K_obj). Revealing it in a complaint exposes no other envelope.
     ///
     /// # Errors
     /// [`KeyDerivationError`].
@@ -85,7 +85,7 @@ impl fmt::Debug for AudienceKey {
     }
 }
 
-/// K_obj: opens exactly one envelope.
+/// The key that decrypts exactly one envelope (K_obj).
 #[derive(Clone)]
 pub struct ObjectKey(Zeroizing<[u8; 32]>);
 
@@ -95,17 +95,17 @@ impl ObjectKey {
         hkdf::<32>(key, salt, &info).map(Self).ok_or(KeyDerivationError::Derivation)
     }
 
-    /// Takes a revealed key.
+    /// Wraps a key that was revealed in a complaint.
     pub fn from_revealed_bytes(bytes: [u8; 32]) -> Self {
         Self(Zeroizing::new(bytes))
     }
 
-    /// The key, for revealing.
+    /// Returns the key bytes for a complaint.
     pub fn reveal(&self) -> &[u8; 32] {
         &self.0
     }
 
-    /// K_env and the commitment to it.
+    /// Derives the AES key (K_env) and its key commitment.
     pub(super) fn envelope_keys(&self) -> Result<EnvelopeKeys, KeyDerivationError> {
         let okm =
             hkdf_expand::<64>(&self.0, &[domain::ENVELOPE_KEY.as_bytes()]).ok_or(KeyDerivationError::Derivation)?;
@@ -121,30 +121,29 @@ impl fmt::Debug for ObjectKey {
     }
 }
 
-/// What encrypts one envelope.
 pub(super) struct EnvelopeKeys {
     pub(super) key: Zeroizing<[u8; 32]>,
     pub(super) commitment: KeyCommitment,
 }
 
 impl EnvelopeKeys {
-    /// AES-GCM alone commits to no key: one ciphertext can be made to open differently under two. This does.
+    /// Checks the key commitment. AES-GCM is not key-committing: a crafted ciphertext can decrypt under two keys.
     pub(super) fn fit(&self, header: &EnvelopeHeader) -> bool {
         verify_slices_are_equal(self.commitment.as_bytes(), header.commitment().as_bytes()).is_ok()
     }
 }
 
-/// Why a key could not be made.
+/// An error from generating or deriving a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum KeyDerivationError {
     /// Not 32 bytes.
-    #[error("an audience key has 32 bytes")]
+    #[error("an audience key must be 32 bytes long")]
     Length,
     /// Key derivation failed inside the library.
     #[error("key derivation failed")]
     Derivation,
-    /// No randomness.
+    /// The random generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
 }

@@ -1,13 +1,13 @@
 //! Envelope encryption (`protocol-spec/03-envelope.md`).
 //!
-//! A sender fills in a [`Draft`] and calls one of [`encrypt_for_audience`], [`encrypt_grant`], [`encrypt_direct`]; what
-//! comes back gives header and X for the leaf. A recipient hands header, leaf and body to [`open_for_audience`],
-//! [`open_grant`] or [`open_direct`]. Callers open only what stands under a verified checkpoint.
+//! A sender passes a [`Draft`] to [`encrypt_for_audience`], [`encrypt_grant`] or [`encrypt_direct`], and stores the digest of the
+//! returned header in the leaf as its binding (X). A recipient passes header, leaf and body to [`open_for_audience`],
+//! [`open_grant`] or [`open_direct`]. Callers must open only envelopes whose leaf is covered by a verified checkpoint.
 //!
-//! Opening refuses in a fixed order: suite, X, body length, digests, then key, key commitment, and only then decrypts;
-//! the record is checked against C before anything is returned.
+//! Checks run in a fixed order before decryption: suite, binding, body length, digests, key, key commitment. The decrypted record
+//! is checked against the leaf's commitment (C) before anything is returned.
 //!
-//! Bodies are written and read as streams, and so are payloads: whatever their size, one segment of each is in memory.
+//! Bodies and payloads are streamed, so only one segment of each is in memory.
 
 mod cipher;
 mod complaint;

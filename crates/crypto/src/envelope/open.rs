@@ -1,4 +1,4 @@
-//! Opening envelopes. Everything that can be refused without a key is refused without a key.
+//! Decrypting envelopes. All checks that need no key run first.
 
 use std::io::{self, Read, Seek, SeekFrom};
 
@@ -19,7 +19,7 @@ use super::keys::{AudienceKey, ObjectKey};
 use super::reader::{LaterSegments, PayloadReader};
 use crate::kem::{EncryptionKeyPair, open_stanza};
 
-/// What was inside, with its record checked against the leaf's C.
+/// The content of an envelope, whose record has been checked against the leaf's commitment.
 pub struct OpenedEnvelope<R> {
     /// Opening of the leaf.
     pub opening: Opening,
@@ -27,35 +27,35 @@ pub struct OpenedEnvelope<R> {
     pub payload: PayloadReader<R>,
 }
 
-/// A grant that a member opened.
+/// A decrypted key grant.
 #[derive(Debug)]
 pub struct OpenedGrant {
     /// The key, under its recomputed identifier.
     pub audience: AudienceKey,
-    /// What the origin says about the audience.
+    /// The origin's description of the audience.
     pub share: KeyGrantShare,
     /// Opening of the KEYGRANT leaf.
     pub opening: Opening,
 }
 
-/// Where one's own stanza stands in a direct envelope.
+/// How to find this hub's stanza (its encrypted copy of the key) in a direct envelope.
 #[derive(Clone, Copy, Debug)]
 pub enum StanzaChoice<'a> {
     /// A padded envelope: one stanza per hub of the roster version that the header names.
     Roster {
         /// Its active hubs in ascending id.
         hubs: &'a [HubId],
-        /// Oneself.
+        /// This hub.
         me: &'a HubId,
     },
     /// An envelope to named keys: try each stanza.
     Search,
 }
 
-/// Opens an envelope under an audience key. The body goes from where the reader stands to its end.
+/// Opens an envelope with an audience key. Reads `body` from its current position to its end.
 ///
 /// # Errors
-/// [`OpenError`] names the first thing that is wrong.
+/// [`OpenError`] for the first check that fails.
 pub fn open_for_audience<R: Read + Seek>(
     header: &EnvelopeHeader,
     leaf: &Leaf,
@@ -73,7 +73,7 @@ pub fn open_for_audience<R: Read + Seek>(
 /// Opens a grant: `hubs` are the active hubs, in ascending id, of the roster version that the header names.
 ///
 /// # Errors
-/// [`OpenError::NotAddressed`] for a hub outside the audience; otherwise what is wrong with the grant.
+/// [`OpenError::NotAddressed`] for a hub outside the audience; other variants if the grant is invalid.
 pub fn open_grant<R: Read + Seek>(
     header: &EnvelopeHeader,
     leaf: &Leaf,
@@ -111,7 +111,7 @@ pub fn open_grant<R: Read + Seek>(
 /// Opens a direct envelope.
 ///
 /// # Errors
-/// [`OpenError::NotAddressed`] if no stanza is for this key; otherwise what is wrong.
+/// [`OpenError::NotAddressed`] if no stanza is for this key; other variants if the envelope is invalid.
 pub fn open_direct<R: Read + Seek>(
     header: &EnvelopeHeader,
     leaf: &Leaf,
@@ -124,10 +124,10 @@ pub fn open_direct<R: Read + Seek>(
     received.open(&key)
 }
 
-/// K_obj of a direct envelope, to be revealed in a complaint.
+/// Derives the key of a direct envelope (K_obj), to be revealed in a complaint.
 ///
 /// # Errors
-/// As [`open_direct`], short of decryption.
+/// The errors of [`open_direct`], except those from decrypting the body.
 pub fn direct_object_key<R: Read + Seek>(
     header: &EnvelopeHeader,
     leaf: &Leaf,
@@ -138,13 +138,13 @@ pub fn direct_object_key<R: Read + Seek>(
     Received::check(header, leaf, body)?.direct_object_key(choice, pair)
 }
 
-/// An envelope whose suite, binding, length and digests are right.
+/// An envelope whose suite, binding, length and digests have been checked.
 pub(super) struct Received<'a, R> {
     header: &'a EnvelopeHeader,
     leaf: &'a Leaf,
     stanza_block: Vec<u8>,
     first_segment: Vec<u8>,
-    /// Stands behind the first segment.
+    /// Positioned after the first segment.
     body: R,
     digests: SegmentDigests,
 }
@@ -177,7 +177,7 @@ impl<'a, R: Read + Seek> Received<'a, R> {
         Ok(Self { header, leaf, stanza_block, first_segment: first, body, digests })
     }
 
-    /// Decrypts the first segment and checks the record against C.
+    /// Decrypts the first segment and checks the record against the leaf's commitment.
     pub(super) fn open(self, key: &ObjectKey) -> Result<OpenedEnvelope<R>, OpenError> {
         let keys = key.envelope_keys()?;
         if !keys.fit(self.header) {
@@ -227,7 +227,7 @@ impl<'a, R: Read + Seek> Received<'a, R> {
     }
 }
 
-/// Opens one's own stanza; zeros mean "not for you", which is no failure of the origin's.
+/// Decrypts this hub's stanza. An all-zero key means that the hub is not a recipient, not that the envelope is invalid.
 fn addressed(pair: &EncryptionKeyPair, context: &[u8], stanza: &Stanza) -> Result<Zeroizing<[u8; 32]>, OpenError> {
     let key = open_stanza(pair, context, stanza).map_err(|_| OpenError::Stanza)?;
     if key.iter().fold(0, |all, byte| all | byte) == 0 {

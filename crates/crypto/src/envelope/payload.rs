@@ -1,4 +1,4 @@
-//! The plaintext of an envelope on its way into segments. One segment of it is in memory.
+//! Splits an envelope's plaintext into segments, buffering one at a time.
 
 use std::io::{self, Read, Write};
 use std::mem;
@@ -11,16 +11,16 @@ use zeroize::Zeroizing;
 
 use super::error::EncryptError;
 
-/// What an envelope carries. The key of an envelope depends on all of its content, so that a payload larger than a segment
-/// is written twice: once to find the key, once to be encrypted.
+/// The content of an envelope. The key depends on the whole content, so a payload larger than a segment is written twice: once to
+/// derive the key, and once to encrypt it.
 pub trait Payload {
-    /// How many octets [`Payload::write_to`] writes.
+    /// The number of bytes that [`Payload::write_to`] writes.
     fn payload_bytes(&self) -> u64;
 
-    /// Writes everything, and the same each time.
+    /// Writes the whole payload. Every call must write the same bytes.
     ///
     /// # Errors
-    /// Those of `out`, and the payload's own.
+    /// Fails if the payload cannot be read or `out` cannot be written.
     fn write_to(&self, out: &mut dyn Write) -> io::Result<()>;
 }
 
@@ -34,10 +34,9 @@ impl<T: AsRef<[u8]>> Payload for T {
     }
 }
 
-/// Takes a full segment, which has room for its tag at the end.
+/// A callback that receives each full segment, with space for the tag at its end.
 pub(super) type TakeSegment<'a> = dyn FnMut(&mut [u8]) -> io::Result<()> + 'a;
 
-/// A padded plaintext.
 pub(super) struct Plaintext<'a> {
     front: PlaintextFront,
     payload: &'a dyn Payload,
@@ -60,14 +59,13 @@ impl<'a> Plaintext<'a> {
         self.front.padded_bytes
     }
 
-    /// Writes the plaintext from its beginning. `take` gets every segment that has another behind it; the last stays for
-    /// [`Self::into_last_segment`]. Returns the digest of the content.
+    /// Passes all segments to `take`, except the last (see [`Self::into_last_segment`]). Returns the digest of the content.
     pub(super) fn write(&mut self, take: &mut TakeSegment<'_>) -> Result<Digest, EncryptError> {
         let PlaintextFront { length, content, padded_bytes } = &self.front;
         let mut segments = Segments {
             segment: &mut self.segment,
             filled: 0,
-            // The length is no part of the content.
+            // The length prefix is not hashed.
             digested: length.len(),
             digest: Context::new(&SHA256),
             room: *padded_bytes,
@@ -87,21 +85,20 @@ impl<'a> Plaintext<'a> {
         Ok(digest)
     }
 
-    /// With room for its tag.
+    /// Returns the last segment, with space for its tag.
     pub(super) fn into_last_segment(mut self) -> Zeroizing<Vec<u8>> {
         self.segment.truncate(self.filled + SEGMENT_TAG_BYTES);
         self.segment
     }
 }
 
-/// Cuts what is written into segments.
 struct Segments<'a, 't> {
     segment: &'a mut [u8],
     filled: usize,
-    /// As far as this the segment went into the digest, which takes much at once because payloads come in small parts.
+    /// Bytes of `segment` already hashed. Hashing is batched because payloads arrive in small writes.
     digested: usize,
     digest: Context,
-    /// Octets that still belong into the plaintext.
+    /// Bytes of plaintext still to be written.
     room: u64,
     take: &'a mut TakeSegment<'t>,
 }
@@ -115,7 +112,7 @@ impl Segments<'_, '_> {
 
 impl Write for Segments<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // After an error there is no right room any more, so that a payload cannot pass over it.
+        // Poison `room` until the write succeeds, so that an error is detected even if the payload ignores it.
         let room = mem::replace(&mut self.room, u64::MAX).checked_sub(bytes.len() as u64);
         let room = room.ok_or_else(|| io::Error::other(EncryptError::Payload))?;
         let text_bytes = self.segment.len() - SEGMENT_TAG_BYTES;

@@ -12,22 +12,21 @@ use super::error::OpenError;
 
 /// Reads a payload.
 ///
-/// Each segment is authenticated before anything of it comes out, and the last one only after the padding behind the
-/// payload was checked: whoever got [`PayloadReader::len`] octets has what the origin encrypted, all of it. An error, from
-/// which there is no way on, holds an [`OpenError`]; what came out before it is to be thrown away.
+/// Each segment is authenticated before any of it is returned, and the last one is returned only after the padding is checked. A
+/// caller that has read [`PayloadReader::len`] bytes therefore has the complete, authentic payload. Errors are permanent and wrap
+/// an [`OpenError`]; after one, discard everything read so far.
 pub struct PayloadReader<R> {
     later: LaterSegments<R>,
     segment: Zeroizing<Vec<u8>>,
-    /// What of the segment is payload and was not read.
+    /// The unread payload bytes within `segment`.
     unread: Range<usize>,
-    /// Octets of payload in later segments. Some are left after an error.
+    /// Payload bytes in later segments. Stays above zero after an error.
     missing: u64,
     state: Result<(), OpenError>,
 }
 
-/// The segments that were not decrypted yet.
 pub(super) struct LaterSegments<R> {
-    /// Stands at the beginning of the next piece.
+    /// Positioned at the start of the next piece.
     pub(super) body: R,
     pub(super) layout: BodyLayout,
     pub(super) digests: SegmentDigests,
@@ -36,7 +35,7 @@ pub(super) struct LaterSegments<R> {
 }
 
 impl<R: Read> PayloadReader<R> {
-    /// Begins with the first segment, decrypted in place, and where in the plaintext the payload lies.
+    /// `segment` is the decrypted first segment, and `payload` the range of the payload within the plaintext.
     pub(super) fn new(
         later: LaterSegments<R>,
         segment: Zeroizing<Vec<u8>>,
@@ -48,7 +47,7 @@ impl<R: Read> PayloadReader<R> {
         Ok(reader)
     }
 
-    /// Octets that are still to be read.
+    /// The number of bytes left to read.
     pub fn len(&self) -> u64 {
         self.unread.len() as u64 + self.missing
     }
@@ -66,7 +65,7 @@ impl<R: Read> PayloadReader<R> {
         if self.missing == 0 {
             let len = self.unread.len();
             self.segment.copy_within(self.unread, 0);
-            // Else parts of the record stayed there for whoever takes the bytes out of their wrapper.
+            // Wipe the tail, or parts of the record would remain if the caller moves the vector out of `Zeroizing`.
             self.segment.get_mut(len..).unwrap_or_default().fill(0);
             self.segment.truncate(len);
             return Ok(self.segment);
@@ -77,7 +76,7 @@ impl<R: Read> PayloadReader<R> {
         Ok(out)
     }
 
-    /// Reads the rest and keeps nothing, to see whether it is in order.
+    /// Verifies the remaining segments and discards their content.
     pub(super) fn check(mut self) -> Result<(), OpenError> {
         while !self.is_empty() {
             let read = self.fill()?.len();
@@ -101,7 +100,7 @@ impl<R: Read> PayloadReader<R> {
         self.enter_segment(0)
     }
 
-    /// Takes what is payload in a segment just decrypted. With the end of the payload comes everything behind it.
+    /// Locates the payload in a newly decrypted segment. At the end of the payload, checks all remaining padding.
     fn enter_segment(&mut self, start: usize) -> Result<(), OpenError> {
         let text = self.segment.get(start..self.segment.len() - SEGMENT_TAG_BYTES).unwrap_or_default();
         let here = text.len().min(usize::try_from(self.missing).unwrap_or(usize::MAX));
@@ -119,12 +118,12 @@ impl<R: Read> PayloadReader<R> {
 }
 
 impl<R: Read> LaterSegments<R> {
-    /// Puts the next segment into a buffer, its text in front. `false` if there is none.
+    /// Reads the next segment into `segment` and decrypts it in place. Returns `false` if none remains.
     fn decrypt_next(&mut self, segment: &mut Vec<u8>) -> Result<bool, OpenError> {
         let Some(piece) = self.layout.piece(self.piece) else { return Ok(false) };
         segment.resize((piece.end - piece.start) as usize, 0);
         self.body.read_exact(segment)?;
-        // It was right when the envelope was opened. Should it have changed since, the origin is not to blame.
+        // Check the digest again, so that a body modified after opening is not blamed on the origin.
         self.digests.check_piece(self.piece, segment)?;
         self.piece += 1;
         self.cipher.decrypt(segment).ok_or(OpenError::Decrypt)?;
@@ -145,7 +144,7 @@ impl<R: Read> Read for PayloadReader<R> {
     }
 }
 
-/// Gives out the decrypted segment itself: a buffer around this reader would only keep another copy of a secret.
+/// Exposes the decrypted segment directly, because a `BufReader` would hold another copy of the plaintext.
 impl<R: Read> BufRead for PayloadReader<R> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         self.fill().map_err(io::Error::other)

@@ -1,4 +1,4 @@
-//! Computing the body of an envelope again from what came out of it, so that a recipient need not store both.
+//! Rebuilds an envelope's body from its plaintext, so that a recipient need not store both.
 
 use std::io::{self, Read};
 
@@ -10,8 +10,8 @@ use zeroize::Zeroizing;
 use super::cipher::SegmentCipher;
 use super::keys::ObjectKey;
 
-/// The body of an audience envelope, from its key and content. `None` unless the result is the body that the header names:
-/// any other content under the same key and nonces would reveal both plaintexts, so it never leaves this function.
+/// Rebuilds the body of an audience envelope. Returns `None` unless the result matches the header, because different content
+/// encrypted under the same key and nonces would reveal both plaintexts.
 pub fn reencrypt(header: &EnvelopeHeader, key: &ObjectKey, opening: &Opening, payload: &[u8]) -> Option<Vec<u8>> {
     let layout = header.terms().layout();
     let front = PlaintextFront::new(opening, payload.len() as u64).ok()?;

@@ -1,11 +1,11 @@
-//! What the caller's end of a stream may meet.
+//! I/O errors from caller-supplied streams.
 
 use std::io;
 use std::sync::Arc;
 
 use thiserror::Error;
 
-/// The reader, writer or payload that the caller brought failed.
+/// An I/O error from the caller's reader, writer or payload.
 #[derive(Debug, Clone, Error)]
 #[error(transparent)]
 pub struct StreamError(Arc<io::Error>);
@@ -16,7 +16,7 @@ impl From<io::Error> for StreamError {
     }
 }
 
-/// Compares the kinds: no more can be compared.
+/// Compares only the error kinds, because `io::Error` has no equality.
 impl PartialEq for StreamError {
     fn eq(&self, other: &Self) -> bool {
         self.0.kind() == other.0.kind()

@@ -46,7 +46,6 @@ fn audience() -> AudienceKey {
     AudienceKey::generate(&CONSORTIUM, &LOG, SERIAL).unwrap()
 }
 
-/// An envelope for an audience with everything that opens it.
 struct Sample {
     audience: AudienceKey,
     header: EnvelopeHeader,
@@ -68,7 +67,7 @@ impl Sample {
         open_for_audience(&self.header, &self.leaf, Cursor::new(&self.body), &self.audience)
     }
 
-    /// Another header under a leaf that binds it.
+    /// Replaces the header and updates the leaf's binding to match.
     fn rebind(&mut self, terms: HeaderTerms, commitment: KeyCommitment, root: SegmentRoot) {
         self.header = terms.complete(commitment, root).unwrap();
         self.leaf.binding = Binding(self.header.digest().0);
@@ -352,7 +351,7 @@ fn a_changed_stanza_is_found_before_decapsulation() {
     assert_eq!(grant.open(0).unwrap_err(), OpenError::Layout(LayoutError::Root));
 }
 
-/// A dishonest origin names the changed stanza itself.
+/// A dishonest origin issues a header that matches the corrupted stanza.
 #[test]
 fn a_broken_stanza_that_the_header_names_is_the_origins_fault() {
     let mut grant = grant();
@@ -485,13 +484,13 @@ fn a_complaint_shows_what_the_origin_did() {
     let finding = examine(&sample.header, &sample.leaf, body(), &revealed).unwrap();
     let Finding::InOrder(opened) = finding else { panic!("{finding:?}") };
     assert_eq!(opened.payload.into_vec().unwrap().as_slice(), b"payload");
-    // A recipient that lies about the key shows nothing.
+    // A false key proves nothing.
     let lie = ObjectKey::from_revealed_bytes([0; 32]);
     assert!(matches!(examine(&sample.header, &sample.leaf, body(), &lie).unwrap(), Finding::NoEvidence));
     // An origin that put a false record inside.
     let leaf = Leaf { commitment: cresset_protocol::ids::Commitment([0; 32]), ..sample.leaf };
     assert!(matches!(examine(&sample.header, &leaf, body(), &revealed).unwrap(), Finding::FalseRecord));
-    // Bytes that are not the header's are no complaint at all.
+    // A body that does not match the header cannot be examined.
     assert!(examine(&sample.header, &sample.leaf, Cursor::new(&sample.body[1..]), &revealed).is_err());
 }
 

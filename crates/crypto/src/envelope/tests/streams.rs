@@ -1,4 +1,4 @@
-//! What can only go wrong because payloads and bodies are streams.
+//! Failures specific to streamed payloads and bodies.
 
 use std::cell::{Cell, RefCell};
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -27,7 +27,7 @@ fn octets(len: usize) -> Vec<u8> {
     (0..len).map(|n| (n % 251) as u8).collect()
 }
 
-/// X covers the root over all segments. These were computed when envelopes were still made in one piece.
+/// The header digest covers all segments. The expected values come from the earlier, non-streaming implementation.
 #[test]
 fn envelopes_of_many_segments_are_what_they_always_were() {
     for (len, x) in [
@@ -41,7 +41,7 @@ fn envelopes_of_many_segments_are_what_they_always_were() {
     }
 }
 
-/// Writes whatever its closure writes in the first, second, ... run.
+/// A payload whose closure can write different bytes on each pass.
 struct Runs<F> {
     len: u64,
     run: Cell<usize>,
@@ -106,7 +106,7 @@ fn a_payload_that_changes_gives_no_envelope() {
     second(&|out| out.write_all(&[&payload, b"x".as_slice()].concat()));
 }
 
-/// Takes so many octets, fails once, and goes on.
+/// A writer that fails once, after `fails_at` bytes, and then works again.
 struct Leaky {
     written: Vec<u8>,
     fails_at: Option<usize>,
@@ -118,7 +118,7 @@ impl Write for Leaky {
             self.fails_at = None;
             return Err(io::ErrorKind::StorageFull.into());
         }
-        // One octet at a time would do, and takes long.
+        // Short writes; single bytes would make the test slow.
         let taken = bytes.len().min(1_000);
         self.written.extend_from_slice(&bytes[..taken]);
         Ok(taken)
@@ -153,7 +153,7 @@ fn a_body_that_cannot_be_written_gets_no_header() {
     assert_eq!(header.check_body(&body.written), Ok(()));
 }
 
-/// A body that others may change, read one octet at a time where `slow`.
+/// A body that the test can modify during reading. With `slow`, each read returns one byte.
 #[derive(Clone)]
 struct Shared {
     body: Rc<RefCell<Cursor<Vec<u8>>>>,
@@ -180,7 +180,7 @@ impl Sample {
         (shared, opened)
     }
 
-    /// What a dishonest origin can make: another plaintext under the same key, numbered as in an envelope of so many segments.
+    /// Acts as a dishonest origin: encrypts a modified plaintext under the same key, with nonces for `segments` segments.
     fn forge(&mut self, segments: u64, change: impl Fn(&mut [u8])) {
         let keys = self.audience.object_key(&self.header).unwrap().envelope_keys().unwrap();
         let cipher = |segments| SegmentCipher::new(&keys.key, self.header.prefix(), segments).unwrap();
@@ -198,7 +198,7 @@ impl Sample {
         self.name_body();
     }
 
-    /// Binds a header that names the body as it is.
+    /// Updates header and leaf to match the current body.
     fn name_body(&mut self) {
         let root = SegmentDigests::of_body(&self.header.terms().layout(), &self.body).unwrap().root();
         let terms = self.header.terms().clone();
@@ -207,7 +207,7 @@ impl Sample {
     }
 }
 
-/// Reads until something is wrong: what came out, and the error, which comes again at each further try.
+/// Returns the bytes read before the first error, and the error, which every later read must repeat.
 fn read_until_error<R: Read>(mut payload: PayloadReader<R>) -> (Vec<u8>, OpenError) {
     let mut out = Vec::new();
     let error = OpenError::from(payload.read_to_end(&mut out).unwrap_err());
@@ -277,7 +277,7 @@ fn no_octet_of_padding_says_anything() {
         forged.forge(segments, |plaintext| *plaintext.last_mut().unwrap() = 1);
         let malformed = OpenError::Content(ContentError::Padding);
         match forged.open() {
-            // Whoever reads exactly the payload and not its end learns it, too.
+            // A caller that reads exactly the payload length, without reaching EOF, also gets the error.
             Ok(opened) => {
                 let mut out = vec![0; len];
                 let mut payload = opened.payload;
@@ -292,7 +292,7 @@ fn no_octet_of_padding_says_anything() {
     }
 }
 
-/// It was right when the envelope was opened, so the origin is not to blame.
+/// The body was valid when the envelope was opened, so the origin is not to blame.
 #[test]
 fn a_body_that_changes_while_it_is_read_is_noticed() {
     let sample = sample(&octets(200_000));
