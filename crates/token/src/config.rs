@@ -16,7 +16,7 @@ pub use crate::settings::{FileConfig, KeyStoreConfig, Pkcs11Config, TokenSelecto
 /// Opens the configured key store, reading the PIN and logging in once.
 ///
 /// # Errors
-/// [`KeyStoreError`] when the store cannot be used; [`KeyStoreError::PinRefused`] must not be answered with another try.
+/// [`KeyStoreError`] if the store cannot be used. Never retry after [`KeyStoreError::PinRefused`].
 pub fn open(config: &KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
     match config {
         KeyStoreConfig::File(file) => Ok(Arc::new(FileKeyStore::open(&file.directory)?)),
@@ -30,15 +30,14 @@ pub fn open(config: &KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError>
     }
 }
 
-/// The same for a process that is to outlive a module that crashes or hangs: unless the configuration says otherwise, a token's
-/// module runs in another one. `signer` gives the command for that, a program that calls [`serve`](crate::isolated::serve). This process
-/// keeps keys or a PIN from here on, and writes no core file.
+/// Like [`open`], but by default runs the PKCS#11 module in a child process, so that the caller survives a crash or hang. `signer`
+/// builds the command for a program that calls [`serve`](crate::isolated::serve). Also disables core dumps.
 ///
 /// # Errors
-/// As [`open`], and [`KeyStoreError::Signer`] when the other process does not get as far as the token.
+/// As [`open`], and [`KeyStoreError::Signer`] if the child process fails before it opens the token.
 pub fn open_isolated(config: &KeyStoreConfig, signer: fn() -> Command) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
-        tracing::warn!(%error, "a core file of this process would hold secrets");
+        tracing::warn!(%error, "cannot disable core dumps, which could contain secrets");
     }
     match config {
         KeyStoreConfig::Pkcs11(pkcs11) if pkcs11.isolated => {

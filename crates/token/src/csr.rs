@@ -39,7 +39,7 @@ impl HubKeyNames {
     /// The names that every hub uses: `tls`, `auth`, `log-p384`, `log-ml-dsa`, `wrap`.
     ///
     /// # Errors
-    /// Never for these names; the checked constructor is the only one.
+    /// Never fails, because the standard names are valid.
     pub fn standard() -> Result<Self, KeyStoreError> {
         Ok(Self {
             tls: KeyName::new("tls")?,
@@ -67,7 +67,7 @@ pub fn certificate_request(store: &dyn KeyStore, key: &KeyName, domain: &str) ->
 /// Signs the request's digest with every signing key of the hub.
 ///
 /// # Errors
-/// As the key store's.
+/// The key store fails to sign.
 pub fn prove_possession(
     store: &dyn KeyStore,
     names: &HubKeyNames,

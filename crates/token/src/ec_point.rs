@@ -16,7 +16,7 @@ pub(crate) fn ec_point(value: &[u8]) -> Option<P384PublicKey> {
     P384PublicKey::try_from(point).ok()
 }
 
-/// Which of them a token uses.
+/// How a token encodes CKA_EC_POINT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PointEncoding {
     /// In an OCTET STRING, as PKCS#11 has it.

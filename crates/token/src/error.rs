@@ -1,4 +1,4 @@
-//! Why a key store did not do what it was asked.
+//! Key store errors.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::pin::PinError;
 #[derive(Debug, thiserror::Error)]
 pub enum KeyStoreError {
     /// A key name with characters or a length that is not allowed.
-    #[error("key name `{name}` is not 1 to 32 lower-case letters, digits and hyphens")]
+    #[error("invalid key name `{name}`: use 1 to 32 lower-case letters, digits and hyphens")]
     BadName {
         /// The name offered.
         name: String,
@@ -40,14 +40,14 @@ pub enum KeyStoreError {
         /// The name asked for.
         name: String,
     },
-    /// The token would let the private key out.
+    /// The private key can be extracted from the token.
     #[error("the token holds `{name}` as extractable or not sensitive")]
     Unprotected {
         /// The key.
         name: String,
     },
     /// The store returned a signature that does not verify, or key material of the wrong form. It was not released.
-    #[error("the store returned a wrong {what} for `{name}`")]
+    #[error("the key store returned an invalid {what} for `{name}`")]
     Faulty {
         /// The key.
         name: String,
@@ -61,7 +61,7 @@ pub enum KeyStoreError {
         what: &'static str,
     },
     /// A wrapped secret that was changed, or wrapped for another context or by another key.
-    #[error("the wrapped secret does not open with the key `{name}` in this context")]
+    #[error("cannot unwrap the secret with key `{name}`: wrong key, wrong context or corrupt data")]
     NotAuthentic {
         /// The wrapping key.
         name: String,
@@ -119,18 +119,18 @@ pub enum KeyStoreError {
         /// The name.
         name: String,
     },
-    /// A profile file that says something else than a profile.
-    #[error("the device profile `{path}` is wrong: {reason}")]
+    /// A malformed profile file.
+    #[error("invalid device profile `{path}`: {reason}")]
     BadProfile {
         /// Its path.
         path: PathBuf,
         /// What is wrong.
         reason: String,
     },
-    /// What the process that runs the token's module said, where it has no other name here.
+    /// An error from the module's child process that has no more specific variant.
     #[error("{said}")]
     Signer {
-        /// Its words.
+        /// The error message.
         said: String,
     },
     /// Recovery failed; the store refuses work until the back-off ends.
@@ -142,8 +142,8 @@ pub enum KeyStoreError {
     /// All sessions stayed in use.
     #[error("all token sessions are busy")]
     Busy,
-    /// The token answered with an error that no recovery helps against.
-    #[error("the token answered `{code}`")]
+    /// The token returned an unrecoverable error.
+    #[error("the token returned the error `{code}`")]
     Token {
         /// PKCS#11 return value by name.
         code: String,
@@ -165,12 +165,12 @@ pub enum KeyStoreError {
         mode: u32,
     },
     /// A key file that does not hold what its name says.
-    #[error("`{path}` does not hold a key of its kind")]
+    #[error("`{path}` does not contain a valid key of the expected type")]
     BadKeyFile {
         /// The path.
         path: PathBuf,
     },
-    /// The cryptographic library refused.
+    /// The cryptographic library failed.
     #[error("the cryptographic library failed at {what}")]
     Library {
         /// The operation.
@@ -184,7 +184,7 @@ impl KeyStoreError {
         matches!(self, Self::Unavailable { .. } | Self::Busy)
     }
 
-    /// Whether another login may lock the token: nobody tries again before a person has looked at it.
+    /// Whether another login could lock the token. If so, do not retry until an operator has checked it.
     pub fn forbids_login(&self) -> bool {
         matches!(self, Self::PinRefused | Self::PinLocked | Self::LoginUnanswered)
     }

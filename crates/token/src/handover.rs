@@ -1,4 +1,4 @@
-//! A hub that moves from one token to another: new keys are made on the new one, and the old ones work until their time is over.
+//! Migration between tokens: new keys are generated on the new token, and old keys stay usable until they are retired.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use crate::error::KeyStoreError;
 use crate::keystore::{KeyName, KeyStore};
 
-/// Two stores that look like one. A name stands for one key, whichever store has it.
+/// Combines a new and a former key store. Keys are looked up in the new store first.
 pub struct HandoverKeyStore {
     next: Arc<dyn KeyStore>,
     former: Arc<dyn KeyStore>,
@@ -31,7 +31,7 @@ impl HandoverKeyStore {
     }
 }
 
-/// Refuses a name that the former store still has: two keys would answer to it.
+/// Fails if the former store has a key of this name, which would become ambiguous.
 fn free<K>(name: &KeyName, former: Result<K, KeyStoreError>) -> Result<(), KeyStoreError> {
     match former {
         Ok(_) => Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }),
@@ -64,7 +64,7 @@ impl KeyStore for HandoverKeyStore {
         self.next.generate_ml_dsa_87(name)
     }
 
-    /// Beside that of the former store, which opens what it has wrapped.
+    /// The former store may keep a wrapping key of the same name, to unwrap older secrets.
     fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError> {
         self.next.generate_wrapping(name)
     }

@@ -15,7 +15,7 @@ use crate::error::KeyStoreError;
 pub trait KeyStore: Send + Sync {
     /// Where ML-DSA keys of this store live.
     fn pq_custody(&self) -> PqCustody;
-    /// What is wrong with the store, in words for people; `None` while it works. Never waits for a token.
+    /// A description of the store's current problem, or `None` if it is healthy. Never waits for a token.
     fn trouble(&self) -> Option<&'static str> {
         None
     }
@@ -60,7 +60,7 @@ impl KeyName {
     /// Checks the name.
     ///
     /// # Errors
-    /// [`KeyStoreError::BadName`] for anything else.
+    /// [`KeyStoreError::BadName`] for an invalid length or character.
     pub fn new(name: impl Into<String>) -> Result<Self, KeyStoreError> {
         let name = name.into();
         let allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';

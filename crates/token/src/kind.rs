@@ -2,7 +2,6 @@
 
 use minicbor::{CborLen, Decode, Encode};
 
-/// Kind of a stored key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, CborLen)]
 #[cbor(index_only)]
 pub(crate) enum KeyKind {

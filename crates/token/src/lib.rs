@@ -1,10 +1,10 @@
 //! The [`KeyStore`]: private keys behind one interface, on a PKCS#11 token or in key files.
 //!
 //! Invariants:
-//! - No signature leaves a store that its own public key does not verify: a faulty token must not publish.
+//! - Every signature is verified before it is returned, so that a faulty token cannot publish.
 //! - A PIN that a token refused is never submitted again.
 //! - A store that cannot recover fails closed and stays closed for a back-off; it never falls back to another key.
-//! - Private halves are never returned. The one secret that leaves is what [`KeyStore::unwrap`] was asked to decrypt.
+//! - Private keys are never returned. Only [`KeyStore::unwrap`] returns a secret.
 //!
 //! Deliberately absent: knowledge of logs, rosters and envelopes; certificates; asynchronous code (a token call blocks,
 //! so callers use a bounded pool of threads); encryption keys, which live in `cresset-crypto` and are only wrapped here.

@@ -8,7 +8,7 @@ use crate::error::KeyStoreError;
 /// How long a caller waits for another operation to end.
 const WAIT: Duration = Duration::from_secs(30);
 
-/// Who may begin.
+/// A blocking counting semaphore.
 pub(crate) struct Permits {
     free: Mutex<u16>,
     returned: Condvar,
@@ -18,7 +18,7 @@ pub(crate) struct Permits {
 pub(crate) struct Permit<'a>(&'a Permits);
 
 impl Permits {
-    /// So many at a time, and always one.
+    /// Allows `count` concurrent operations, and at least one.
     pub(crate) fn new(count: u16) -> Self {
         Self { free: Mutex::new(count.max(1)), returned: Condvar::new() }
     }

@@ -49,7 +49,7 @@ impl fmt::Debug for Pin {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "source", rename_all = "kebab-case")]
 pub enum PinSource {
-    /// An open file descriptor that the parent process left to us.
+    /// A file descriptor inherited from the parent process.
     Fd(FdSource),
     /// A file readable by its owner only.
     File(FileSource),
@@ -97,7 +97,7 @@ impl PinSource {
     /// Reads the PIN. A descriptor can be read only once. `what` names the token in a prompt.
     ///
     /// # Errors
-    /// [`PinError`] when it cannot be read, others may read it, or it is no PIN.
+    /// [`PinError`] if the PIN is unreadable or invalid, or its file is accessible to other users.
     pub fn read(&self, what: &str) -> Result<Pin, PinError> {
         match self {
             Self::Fd(source) => read_path(Path::new(&format!("/dev/fd/{}", source.fd))),
@@ -118,7 +118,7 @@ impl PinSource {
 #[derive(Debug, thiserror::Error)]
 pub enum PinError {
     /// Empty, or longer than any token accepts.
-    #[error("a PIN has 1 to {PIN_BYTES_MAX} bytes")]
+    #[error("a PIN must be 1 to {PIN_BYTES_MAX} bytes long")]
     Length,
     /// Not UTF-8.
     #[error("the PIN is not UTF-8 text")]
@@ -139,7 +139,7 @@ pub enum PinError {
         /// Its mode bits.
         mode: u32,
     },
-    /// The service manager passed no credentials, or the name is no file name.
+    /// The service manager passed no credentials, or the name is not a valid file name.
     #[error("no systemd credential named `{name}`")]
     NoCredential {
         /// The name.

@@ -1,4 +1,4 @@
-//! The last gate: a signature is released only when the key's public half verifies it.
+//! Verifies every signature against its public key before the store returns it.
 
 use cresset_crypto::{Verifier, normalise_p384};
 use cresset_protocol::signing::{

@@ -1,4 +1,4 @@
-//! Private keys in memory, on aws-lc: the whole of a file store, and the ML-DSA half of a token that has none.
+//! In-memory private keys (aws-lc): all keys of a file store, and the ML-DSA keys of a token without ML-DSA.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::rand::{SystemRandom, fill};
@@ -41,7 +41,7 @@ pub(crate) fn generate_secret(kind: KeyKind) -> Result<Zeroizing<Vec<u8>>, KeySt
 }
 
 impl SoftwareKey {
-    /// Loads the stored form; `None` when the bytes are no key of the kind.
+    /// Parses the stored form. Returns `None` if the bytes are not a valid key of this kind.
     pub(crate) fn from_secret(kind: KeyKind, secret: &[u8]) -> Option<Self> {
         Some(match kind {
             KeyKind::P384 => Self::P384(EcdsaKeyPair::from_pkcs8(&ECDSA_P384_SHA384_FIXED_SIGNING, secret).ok()?),
@@ -98,7 +98,6 @@ impl SoftwareKey {
     }
 }
 
-/// A wrapped secret taken apart.
 pub(crate) struct WrappedParts<'a> {
     pub(crate) nonce: [u8; NONCE_LEN],
     /// Ciphertext and tag.

@@ -11,7 +11,6 @@ use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 use crate::kind::KeyKind;
 
-/// Longest key file, in bytes.
 const KEY_FILE_BYTES_MAX: u64 = 4 << 10;
 /// Serialises writers of all processes.
 const LOCK_FILE: &str = ".lock";
@@ -46,7 +45,6 @@ impl KeyDirectory {
         Ok(WriteLock { _file: file })
     }
 
-    /// Kind of the key of that name, if there is one.
     pub(crate) fn kind_of(&self, name: &KeyName) -> Result<Option<KeyKind>, KeyStoreError> {
         for kind in KeyKind::ALL {
             let path = self.key_path(name, kind);
@@ -103,7 +101,6 @@ impl KeyDirectory {
         self.sync()
     }
 
-    /// Where the key of that name and kind is.
     pub(crate) fn key_path(&self, name: &KeyName, kind: KeyKind) -> PathBuf {
         self.path.join(format!("{}.{}.key", name.as_str(), kind.as_str()))
     }

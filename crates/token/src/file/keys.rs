@@ -1,4 +1,4 @@
-//! Keys in a [`KeyDirectory`], loaded once: as they are in a file store, sealed by a token key otherwise.
+//! Loads and caches the keys of a [`KeyDirectory`]. Key files are plaintext in a file store, and wrapped in a token store.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -13,7 +13,6 @@ use crate::keystore::KeyName;
 use crate::kind::KeyKind;
 use crate::software::{SoftwareKey, generate_secret};
 
-/// Key files and the keys loaded from them.
 pub(crate) struct KeyFiles {
     directory: KeyDirectory,
     loaded: Mutex<BTreeMap<KeyName, (KeyKind, Arc<SoftwareKey>)>>,
@@ -36,7 +35,7 @@ impl KeyFiles {
         }
     }
 
-    /// Makes a key and writes what `seal` makes of it.
+    /// Generates a key, passes it through `seal` and stores the result.
     pub(crate) fn generate(
         &self,
         name: &KeyName,
@@ -82,7 +81,6 @@ impl KeyFiles {
     }
 }
 
-/// The error for a name that holds a key of another kind.
 pub(crate) fn wrong_kind(name: &KeyName, kind: KeyKind) -> KeyStoreError {
     KeyStoreError::WrongKind { name: name.as_str().to_owned(), expected: kind.as_str() }
 }

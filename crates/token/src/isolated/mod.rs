@@ -1,8 +1,8 @@
 //! The PKCS#11 module in a process of its own: a vendor's library that crashes or hangs takes that process down, not the hub.
 //!
-//! The hub starts its own program once more, with one end of a socket pair as standard input. Over it go the choice of the token,
-//! then the PIN, once the module has shown that it works, and then the calls of a [`KeyStore`](crate::KeyStore). Nothing secret is in
-//! arguments or environment. The process ends with the socket.
+//! The hub starts a copy of itself, the signer, with a socket as standard input. It sends the token's configuration, then the PIN
+//! once the module has loaded, and then [`KeyStore`](crate::KeyStore) calls. Arguments and environment contain no secrets. The
+//! signer exits when the socket closes.
 
 mod process;
 mod serve;

@@ -1,4 +1,4 @@
-//! A running signer, and the calls that wait for its answers.
+//! Starts the signer process and matches its responses to pending calls.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,44 +17,42 @@ use crate::pin::Pin;
 use crate::pkcs11::FailedTries;
 use crate::settings::Pkcs11Config;
 
-/// Longest silence before the module counts as hanging, and its process is ended. A network HSM answers in 50 ms; one that comes back
-/// after a restart of its own may take seconds.
+/// The signer is killed if a call takes longer. A network HSM needs 50 ms, but may need seconds after a restart.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(12);
 
-/// Processes that were killed and have not ended. One that hangs in the kernel stays for as long as its device does not answer.
+/// The number of killed signers that have not exited yet. A process blocked in the kernel lingers until its device responds.
 static ENDING: AtomicUsize = AtomicUsize::new(0);
-/// No further one is started beyond so many.
+/// No new signer is started while this many linger.
 const ENDING_MAX: usize = 8;
 
 /// A process with an open token. Dropping it ends the process.
 pub(super) struct Signer {
     socket: Mutex<UnixStream>,
-    /// Whoever waits for one has not called yet: a slow token is not taken for a hanging one.
+    /// Acquired before the deadline starts, so that queueing for a slow token is not mistaken for a hang.
     permits: Permits,
     calls: Arc<Calls>,
     number: AtomicU64,
 }
 
-/// How the login before went.
+/// The outcome of the previous login.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum LastLogin {
-    /// The token took the PIN, or there was none.
+    /// The token accepted the PIN, or there was no login yet.
     #[default]
     Answered,
-    /// Nobody knows.
+    /// The signer was lost, so the outcome is unknown.
     Unanswered,
 }
 
-/// Why there is no signer.
 #[derive(Debug)]
 pub(super) enum StartFault {
-    /// The token or its module said no before it had the PIN.
+    /// The token or module returned an error before the PIN was sent.
     Refused(KeyStoreError),
-    /// It said no to the PIN, or to what came after.
+    /// The token or module returned an error after the PIN was sent.
     RefusedWithPin(KeyStoreError),
     /// The process ended or hung before it had the PIN.
     Lost,
-    /// It ended or hung with the PIN: the token may have counted a try.
+    /// The process ended or hung after the PIN was sent, so the token may have counted a failed attempt.
     LostWithPin,
 }
 
@@ -62,16 +60,16 @@ pub(super) enum StartFault {
 #[derive(Debug)]
 pub(super) struct Lost;
 
-/// What the process shares with the thread that hears it.
+/// State shared between callers and the thread that reads responses.
 struct Calls {
     /// `None` once it is killed.
     process: Mutex<Option<Child>>,
-    /// Who waits for which answer; `None` once there will be no more.
+    /// Pending calls by request number; `None` once the process is gone.
     waiting: Mutex<Option<BTreeMap<u64, SyncSender<Frame>>>>,
 }
 
 impl Signer {
-    /// Starts a process and lets it open the token. Gives its answer to the PIN as well.
+    /// Starts a signer process and has it log in to the token.
     pub(super) fn start(
         config: &Pkcs11Config,
         pin: &Pin,
@@ -109,7 +107,6 @@ impl Signer {
         }
     }
 
-    /// Makes a call and waits for the answer.
     pub(super) fn call(&self, request: Request<'_>) -> Result<Result<Frame, KeyStoreError>, Lost> {
         let number = self.number.fetch_add(1, Ordering::Relaxed);
         let ready = encode(&Request { number, ..request }).and_then(|frame| Ok((frame, self.permits.take()?)));
@@ -122,14 +119,13 @@ impl Signer {
         let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), &frame);
         let answer = written.ok().and_then(|()| answer.recv_timeout(ANSWER_DEADLINE).ok());
         let Some(answer) = answer else {
-            // Whatever it still does, it does too late.
+            // The signer crashed or timed out.
             self.calls.end();
             return Err(Lost);
         };
         Ok(content(&answer))
     }
 
-    /// Whether the process is gone.
     pub(super) fn has_ended(&self) -> bool {
         self.calls.waiting().is_none()
     }
@@ -142,12 +138,12 @@ impl Drop for Signer {
 }
 
 impl Calls {
-    /// Hands out answers until the process is gone.
+    /// Dispatches responses to their callers until the process is gone.
     fn hear(&self, mut socket: UnixStream) {
         while let Ok(frame) = read_frame(&mut socket) {
             let Ok(Reply { number, .. }) = minicbor::decode(&frame) else { break };
             let caller = self.waiting().as_mut().and_then(|waiting| waiting.remove(&number));
-            // A caller that is gone had given up.
+            // Sending fails only if the caller has timed out.
             let _ = caller.map(|caller| caller.send(frame));
         }
         self.end();
@@ -170,7 +166,7 @@ impl Calls {
         };
         if let Err(error) = std::thread::Builder::new().name("signer-end".into()).spawn(reap) {
             ENDING.fetch_sub(1, Ordering::Relaxed);
-            tracing::warn!(%error, "nobody waits for the end of the token's process");
+            tracing::warn!(%error, "cannot start a thread to reap the token's process");
         }
     }
 
@@ -179,8 +175,8 @@ impl Calls {
     }
 }
 
-/// Names the token, and hands over the PIN once the module has found it. After a login without an answer only a token that counts no
-/// failed try gets it.
+/// Sends the token's configuration, then the PIN. If the previous login got no response, sends the PIN only if the token reports no
+/// failed attempt.
 fn open(
     socket: &mut UnixStream,
     config: &Pkcs11Config,
@@ -210,5 +206,5 @@ fn content(frame: &Frame) -> Result<Frame, KeyStoreError> {
 }
 
 fn garbled() -> KeyStoreError {
-    KeyStoreError::Signer { said: "the process of the token's module gave a garbled answer".into() }
+    KeyStoreError::Signer { said: "the process of the token's module sent a malformed response".into() }
 }

@@ -20,22 +20,21 @@ use crate::pin::Pin;
 use crate::pkcs11::Pkcs11KeyStore;
 use crate::settings::Pkcs11Config;
 
-/// Most calls at a time.
 const WORKERS_MAX: u16 = 16;
 
-/// The signer cannot serve.
+/// An error in the signer process.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// Somebody else than a hub started it.
+    /// The process was not started by a hub.
     #[error("standard input is not a socket: only a running hub starts this")]
     NotStartedByHub,
     /// The socket failed before the token was open.
-    #[error("the hub is gone")]
+    #[error("lost the connection to the hub")]
     Gone(#[from] io::Error),
-    /// The hub said something else than was expected.
-    #[error("the hub speaks another language")]
+    /// The hub sent a malformed message.
+    #[error("the hub sent a malformed message")]
     Garbled,
-    /// The token is not to be had; the hub has been told why.
+    /// The token cannot be opened. The error has been sent to the hub.
     #[error("the token cannot be opened")]
     Token(#[from] KeyStoreError),
 }
@@ -44,13 +43,13 @@ pub enum ServeError {
 /// process has to end without waiting for anything.
 ///
 /// # Errors
-/// [`ServeError`] when it does not get that far.
+/// [`ServeError`] if start-up or login fails.
 pub fn serve() -> Result<(), ServeError> {
     // A core file of this process would hold the PIN and what the module keeps of the keys.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(io::Error::from)?;
     let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.peer_addr().map_err(|_| ServeError::NotStartedByHub)?;
-    // A vendor's module may start programs of its own. They must not inherit the way to the hub, nor keep it open.
+    // Programs started by the vendor's module must not inherit the hub's socket or keep it open.
     dup2_stdin(File::open("/dev/null")?).map_err(io::Error::from)?;
     let opening: Opening = minicbor::decode(&read_frame(&mut socket)?).map_err(|_| ServeError::Garbled)?;
     let config = Pkcs11Config::from(opening);
@@ -70,12 +69,12 @@ pub fn serve() -> Result<(), ServeError> {
         let ended = ended.clone();
         std::thread::Builder::new().name("signer".into()).spawn(move || signer.work(&ended))?;
     }
-    // An error means that every worker is gone, which is an end as well.
+    // An error means that all workers have exited, so stop in either case.
     let _ = end.recv();
     Ok(())
 }
 
-/// Answers the opening or the PIN; a refusal is the end.
+/// Replies to the configuration or PIN frame, and propagates any error.
 fn tell(socket: &mut UnixStream, result: Result<Frame, KeyStoreError>) -> Result<(), ServeError> {
     write_frame(socket, &encode(&Reply { number: 0, outcome: Outcome::of(&result) })?)?;
     Ok(result.map(drop)?)
@@ -97,7 +96,7 @@ impl Signer {
     /// Takes calls in turn with the other workers until the hub is gone.
     fn work(&self, ended: &SyncSender<()>) {
         while self.answer_one().is_ok() {}
-        // Another worker may have said so.
+        // The channel is full if another worker has already signalled.
         let _ = ended.try_send(());
     }
 

@@ -22,10 +22,9 @@ use crate::pkcs11::backoff::Backoff;
 use crate::release;
 use crate::settings::Pkcs11Config;
 
-/// Processes that one call may cost: most crashes happen once, and every call is safe to repeat.
+/// Attempts per call, each with a new process after a crash. Most crashes are transient, and calls are safe to repeat.
 const ATTEMPTS: usize = 2;
-/// Pause after a second login in a row without an answer. PKCS#11 cannot tell whether the token counted them, and an HSM that hangs
-/// may need long.
+/// Pause after two unanswered logins in a row. PKCS#11 cannot report whether they counted, and a hung HSM may recover slowly.
 const LOGIN_PAUSE: Duration = Duration::from_secs(300);
 
 /// A token whose module runs in a process of its own, which is started anew when it crashes or hangs.
@@ -36,7 +35,7 @@ pub struct IsolatedKeyStore {
     custody: PqCustody,
     state: Mutex<State>,
     health: Health,
-    /// Public halves as the token gave them first: what comes back signed has to fit them.
+    /// Cached public keys, against which returned signatures are verified.
     public: Mutex<BTreeMap<(KeyName, KeyKind), Vec<u8>>>,
 }
 
@@ -45,9 +44,9 @@ struct State {
     signer: Option<Arc<Signer>>,
     backoff: Backoff,
     last_login: LastLogin,
-    /// The token counts a failed try after a login without an answer. Over once a person has logged in by hand.
+    /// The token reports a failed attempt after an unanswered login. Clears once an operator has logged in by hand.
     is_pin_withheld: bool,
-    /// For good, as in a store of this process.
+    /// Never cleared: a rejected PIN is not submitted again.
     is_pin_refused: bool,
 }
 
@@ -55,13 +54,13 @@ impl IsolatedKeyStore {
     /// Starts the process and lets it log in once.
     ///
     /// # Errors
-    /// What the token or its module say, [`KeyStoreError::LoginUnanswered`] if the process ends or hangs with the PIN, and
-    /// [`KeyStoreError::Signer`] if it does so before.
+    /// Any error of the token or module; [`KeyStoreError::LoginUnanswered`] if the process ends or hangs after receiving the PIN,
+    /// and [`KeyStoreError::Signer`] if it does so earlier.
     pub fn open(config: &Pkcs11Config, pin: Pin, command: fn() -> Command) -> Result<Self, KeyStoreError> {
         let started = Signer::start(config, &pin, LastLogin::Answered, command);
         let (signer, opened) = started.map_err(|fault| match fault {
             StartFault::Refused(error) | StartFault::RefusedWithPin(error) => error,
-            // Whoever starts this program again would try the same PIN again.
+            // A distinct error, because an automatic restart would submit the same PIN again.
             StartFault::LostWithPin => KeyStoreError::LoginUnanswered,
             StartFault::Lost => KeyStoreError::Signer {
                 said: format!("the PKCS#11 module `{}` crashes or hangs when it is started", config.module.display()),
@@ -99,7 +98,7 @@ impl IsolatedKeyStore {
         Err(KeyStoreError::Unavailable { retry_after: self.state().backoff.close(Instant::now()) })
     }
 
-    /// The running process, or a new one. Whoever comes meanwhile waits for it.
+    /// Returns the running signer or starts a new one. Concurrent callers wait.
     fn signer(&self) -> Result<Arc<Signer>, KeyStoreError> {
         let mut state = self.state();
         if state.is_pin_refused {
@@ -132,7 +131,10 @@ impl IsolatedKeyStore {
                 return Err(KeyStoreError::PinRefused);
             }
             StartFault::LostWithPin if state.last_login == LastLogin::Unanswered => {
-                tracing::error!(pause_s = LOGIN_PAUSE.as_secs(), "the token does not answer logins; leaving it alone");
+                tracing::error!(
+                    pause_s = LOGIN_PAUSE.as_secs(),
+                    "the token does not respond to logins; pausing login attempts"
+                );
                 state.backoff.close_for(Instant::now(), LOGIN_PAUSE)
             }
             StartFault::LostWithPin => {
@@ -163,7 +165,7 @@ impl IsolatedKeyStore {
         Ok(key)
     }
 
-    /// Asks for the public half anew next time: somebody may have made another key of that name.
+    /// Drops the cached public key, because the key may have been replaced.
     fn forget(&self, name: &KeyName) {
         self.known().retain(|(known, _), _| known != name);
     }

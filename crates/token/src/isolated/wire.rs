@@ -1,5 +1,4 @@
-//! What the hub and its signer say to each other: frames of a length (4 octets, big-endian) and CBOR. Both ends are the same file on
-//! disk, so the form has no versions.
+//! The protocol between hub and signer: CBOR frames with a 4-byte big-endian length. Unversioned, since both run one binary.
 
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
@@ -19,7 +18,7 @@ pub(super) const FRAME_BYTES_MAX: usize = 1 << 20;
 /// A frame's content, which may hold a PIN or a key.
 pub(super) type Frame = Zeroizing<Vec<u8>>;
 
-/// The first frame: which token. The PIN follows as a frame of its own.
+/// The first frame, which selects the token. The PIN follows in its own frame.
 #[derive(Debug, Encode, Decode, CborLen)]
 pub(super) struct Opening {
     #[n(0)]
@@ -34,17 +33,16 @@ pub(super) struct Opening {
     sessions: Option<u16>,
 }
 
-/// The answer to the PIN.
+/// The response to a successful login.
 #[derive(Debug, Encode, Decode, CborLen)]
 pub(super) struct Opened {
     #[n(0)]
     pub(super) has_pq_keys: bool,
-    /// Calls that it works on at a time.
+    /// Maximum number of concurrent calls.
     #[n(1)]
     pub(super) calls: u16,
 }
 
-/// A call.
 #[derive(Debug, Encode, Decode, CborLen)]
 pub(super) struct Request<'a> {
     #[n(0)]
@@ -61,7 +59,6 @@ pub(super) struct Request<'a> {
     pub(super) content: &'a [u8],
 }
 
-/// What a call asks for.
 #[derive(Clone, Copy, Debug, Encode, Decode, CborLen)]
 pub(super) enum Action {
     #[n(0)]
@@ -78,7 +75,7 @@ pub(super) enum Action {
     Destroy,
 }
 
-/// The answer to a call, to the opening and to the PIN (both number 0).
+/// The response to a request. Responses to the configuration and PIN frames have number 0.
 #[derive(Debug, Encode, Decode, CborLen)]
 pub(super) struct Reply<'a> {
     #[n(0)]
@@ -104,7 +101,7 @@ impl<'a> Outcome<'a> {
     }
 }
 
-/// A [`KeyStoreError`], as far as callers tell them apart.
+/// The wire form of [`KeyStoreError`], with the variants that callers distinguish.
 #[derive(Debug, Encode, Decode, CborLen)]
 pub(super) enum Refusal {
     #[n(0)]
@@ -196,7 +193,7 @@ impl From<Refusal> for KeyStoreError {
     }
 }
 
-/// Encodes a message. The room is there from the start: a growing buffer would leave copies of secrets in freed memory.
+/// Encodes into a preallocated buffer, because reallocation would leave copies of secrets in freed memory.
 pub(super) fn encode(message: &(impl Encode<()> + CborLen<()>)) -> Result<Frame, KeyStoreError> {
     let len = minicbor::len(message);
     if len > FRAME_BYTES_MAX {
@@ -207,7 +204,6 @@ pub(super) fn encode(message: &(impl Encode<()> + CborLen<()>)) -> Result<Frame,
     Ok(frame)
 }
 
-/// Writes a frame.
 pub(super) fn write_frame(to: &mut impl Write, frame: &[u8]) -> io::Result<()> {
     let len = u32::try_from(frame.len()).ok().filter(|_| frame.len() <= FRAME_BYTES_MAX);
     to.write_all(&len.ok_or_else(too_long)?.to_be_bytes())?;

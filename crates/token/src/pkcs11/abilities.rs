@@ -7,7 +7,6 @@ use cryptoki::slot::Slot;
 use crate::pkcs11::module::Entered;
 use crate::pkcs11::profile::{MlDsaUse, Profile};
 
-/// What a token can do under a profile.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Abilities {
     /// New ML-DSA keys are generated on the token.

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 /// First pause after recovery failed.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Longest pause: a hub signs again within 5 s of its token's return. A try costs little, and no PIN unless the token is there.
+/// Longest pause, so that signing resumes within 5 s of the token's return. Retries send no PIN while the token is absent.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
-/// Closed periods that double with every failure in a row.
+/// Exponential back-off. While the store is closed, calls fail immediately.
 #[derive(Default)]
 pub(crate) struct Backoff {
     closed: Option<(Instant, Duration)>,
@@ -30,18 +30,16 @@ impl Backoff {
         pause
     }
 
-    /// Closes the store for a time of the caller's choice.
     pub(crate) fn close_for(&mut self, now: Instant, pause: Duration) -> Duration {
         self.closed = Some((now + pause, PAUSE_MAX));
         pause
     }
 
-    /// Whether the last try failed: what is said then has been said before.
+    /// Whether the last attempt failed. Used to avoid repeating log messages.
     pub(crate) fn has_failed(&self) -> bool {
         self.closed.is_some()
     }
 
-    /// Forgets all failures.
     pub(crate) fn reset(&mut self) {
         self.closed = None;
     }

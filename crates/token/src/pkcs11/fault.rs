@@ -1,14 +1,13 @@
-//! What went wrong inside one attempt, and how far up the recovery ladder it sends us.
+//! Classifies a failed token operation and selects the next recovery step.
 
 use cryptoki::error::{Error, RvError};
 
 use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 
-/// A failed attempt.
 #[derive(Debug)]
 pub(crate) enum Fault {
-    /// No recovery helps: the request is at fault, or the PIN.
+    /// Not recoverable: the request or the PIN is wrong.
     Final(KeyStoreError),
     /// The module answered with an error.
     Token(Error),
@@ -16,11 +15,11 @@ pub(crate) enum Fault {
     NotLoggedIn,
     /// The configured token is not there. It may come back.
     NoToken(KeyStoreError),
-    /// A key that was there is not there any more: somebody destroyed it, or the module lost sight of its storage.
+    /// A known key is missing: it was destroyed, or the module lost access to its storage.
     Vanished(KeyName),
 }
 
-/// How an attempt starts. Each failure goes at least one rung up; past the last one the store fails closed.
+/// The recovery action before an attempt. Each failure escalates at least one step; after the last, the store fails closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rung {
     /// With a pooled session.
@@ -34,7 +33,7 @@ pub(crate) enum Rung {
 }
 
 impl Fault {
-    /// The rung for the next attempt, or `None` when there is none.
+    /// The recovery step for the next attempt, or `None` to give up.
     pub(crate) fn next(&self, tried: Rung) -> Option<Rung> {
         let wanted = match self {
             Self::Final(_) => return None,
@@ -56,7 +55,6 @@ impl Fault {
         }
     }
 
-    /// The fault as the caller sees it.
     pub(crate) fn into_error(self) -> KeyStoreError {
         match self {
             Self::Final(error) | Self::NoToken(error) => error,
@@ -85,11 +83,11 @@ pub(crate) fn code_name(error: &Error) -> String {
         Error::Pkcs11(code, function) => format!("{code:?} in {function:?}"),
         Error::NullFunctionPointer => "a function is missing".into(),
         Error::LibraryLoading(_) | Error::MissingSymbol(_) => "not a PKCS#11 module".into(),
-        _ => "a malformed answer".into(),
+        _ => "a malformed response".into(),
     }
 }
 
-/// The lowest rung that can help, or `None` when the request itself is at fault.
+/// The mildest recovery step that can help, or `None` if the request itself is invalid.
 fn wanted(code: RvError) -> Option<Rung> {
     match code {
         RvError::SessionClosed
@@ -107,7 +105,7 @@ fn wanted(code: RvError) -> Option<Rung> {
         | RvError::TokenNotRecognized
         | RvError::DeviceRemoved
         | RvError::SlotIdInvalid => Some(Rung::Initialise),
-        // Says nothing: kryoptic reports a logout this way, SoftHSM lost storage. Every rung in turn.
+        // Unspecific codes: kryoptic reports a logout this way, and SoftHSM lost storage. Try every step in turn.
         RvError::GeneralError
         | RvError::FunctionFailed
         | RvError::DeviceError

@@ -14,7 +14,7 @@ use crate::pkcs11::login::find_token;
 use crate::pkcs11::module::{Entered, Module};
 use crate::settings::TokenSelector;
 
-/// An empty token and what it is to become.
+/// Parameters for initialising an empty token.
 pub struct InitToken<'a> {
     /// Absolute path of the module.
     pub module: &'a Path,
@@ -37,7 +37,7 @@ pub struct InitialisedToken {
     pub serial: String,
 }
 
-/// Initialises an empty token. One that holds anything is never touched.
+/// Initialises an empty token. Never overwrites an initialised one.
 ///
 /// # Errors
 /// [`KeyStoreError::TokenInUse`] when the token is initialised already, [`KeyStoreError::NoToken`] when there is no empty

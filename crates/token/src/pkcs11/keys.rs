@@ -22,14 +22,13 @@ const P384_OID: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
 /// AES-256.
 const WRAPPING_KEY_BYTES: u64 = 32;
 
-/// What an operation works with.
+/// The session and key cache available to one token operation.
 pub(crate) struct Call<'a> {
     pub(crate) session: &'a Session,
     pub(crate) keys: &'a KeyCache,
     pub(crate) epoch: Epoch,
 }
 
-/// A key on the token.
 #[derive(Clone)]
 pub(crate) struct TokenKey {
     /// Private or secret key.
@@ -58,11 +57,11 @@ impl PublicHalf {
     }
 }
 
-/// Keys found before. Handles are good for one epoch.
+/// Cached key handles, each valid for one login epoch.
 #[derive(Default)]
 pub(crate) struct KeyCache {
     found: Mutex<BTreeMap<KeyName, (Epoch, TokenKey)>>,
-    /// Names seen before, whatever became of their handles.
+    /// Names of all keys seen so far. Outlives the handles, to detect a key that vanishes.
     known: Mutex<BTreeSet<KeyName>>,
 }
 
@@ -71,7 +70,6 @@ impl KeyCache {
         self.found.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    /// Stops expecting the key.
     pub(crate) fn forget(&self, name: &KeyName) {
         self.found.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
         self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
@@ -126,7 +124,7 @@ impl Call<'_> {
             }
             KeyKind::Wrapping => self.session.generate_key(&Mechanism::AesKeyGen, &private).map(drop)?,
         }
-        // Reading it back checks what the token really made of the template.
+        // Read the key back to check that the token honoured the template.
         match self.key(name, kind) {
             Err(Fault::Final(error)) => {
                 self.destroy(name)?;
@@ -140,7 +138,7 @@ impl Call<'_> {
     pub(crate) fn destroy(&self, name: &KeyName) -> Result<(), Fault> {
         let found = objects(self.session, name)?;
         if found.is_empty() {
-            // Without a login private keys are invisible, and "nothing to destroy" would be a lie.
+            // Private keys are invisible without a login, so an empty result counts only when logged in.
             logged_in(self.session)?;
         }
         for object in found {
@@ -201,7 +199,7 @@ fn wrapping_half(session: &Session, name: &KeyName, handle: ObjectHandle) -> Res
     }
 }
 
-/// A key that can be read out is no better than a file, and looks like more.
+/// Rejects an extractable key, which is no safer than a key file.
 fn check_protection(session: &Session, name: &KeyName, handle: ObjectHandle) -> Result<(), Fault> {
     let attributes = session.get_attributes(handle, &[AttributeType::Sensitive, AttributeType::Extractable])?;
     if attributes.contains(&Attribute::Sensitive(true)) && attributes.contains(&Attribute::Extractable(false)) {
@@ -210,7 +208,7 @@ fn check_protection(session: &Session, name: &KeyName, handle: ObjectHandle) -> 
     Err(Fault::Final(KeyStoreError::Unprotected { name: name.as_str().to_owned() }))
 }
 
-/// Tells "there is no such key" from "we may not see it": private objects are hidden without a login.
+/// Distinguishes a missing key from a hidden one: private objects are invisible without a login.
 fn logged_in(session: &Session) -> Result<(), Fault> {
     match session.get_session_info()?.session_state() {
         SessionState::RwUser | SessionState::RoUser => Ok(()),
@@ -277,7 +275,7 @@ fn private_template(name: &KeyName, kind: KeyKind, profile: &Profile) -> Vec<Att
     }
     template.push(Attribute::Sign(true));
     if kind == KeyKind::P384 {
-        // A signing key that also does key agreement is a second use of one key.
+        // Key separation: a signing key must not be usable for key agreement.
         template.extend(profile.keeps(OptionalAttribute::Derive).then_some(Attribute::Derive(false)));
     }
     template

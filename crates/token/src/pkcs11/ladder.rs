@@ -1,4 +1,4 @@
-//! Running one operation on the token, climbing the recovery ladder when it fails.
+//! Runs an operation on the token, with escalating recovery steps when it fails.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
@@ -29,7 +29,6 @@ impl Token {
         Self { module, login, pool, keys, backoff: Mutex::default(), health: Health::default() }
     }
 
-    /// What is wrong with the token, in words.
     pub(crate) fn trouble(&self) -> Option<&'static str> {
         self.health.trouble()
     }
@@ -65,7 +64,7 @@ impl Token {
                     None if fault.closes_store() => return Err(self.close(&fault)),
                     None => {
                         if let Fault::Vanished(name) = &fault {
-                            // A fresh module does not see it either: it was destroyed, and the next call need not ask.
+                            // The key is still missing after re-initialisation, so it was destroyed. Skip recovery next time.
                             self.keys.forget(name);
                         }
                         return Err(fault.into_error());
@@ -75,7 +74,7 @@ impl Token {
         }
     }
 
-    /// Runs the operation once, for the opening of a store: whoever opens wants to hear what is wrong, not to wait.
+    /// Runs the operation without recovery, so that opening a store reports errors immediately.
     pub(crate) fn run_once<T>(&self, operation: impl Fn(&Call<'_>) -> Result<T, Fault>) -> Result<T, KeyStoreError> {
         let permit = self.pool.permit()?;
         self.attempt(&permit, Rung::AsIs, &mut Epoch::default(), &operation).map_err(Fault::into_error)

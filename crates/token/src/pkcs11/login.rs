@@ -13,14 +13,13 @@ use crate::pkcs11::fault::{Fault, code_name};
 use crate::pkcs11::module::Entered;
 use crate::settings::TokenSelector;
 
-/// The login of one store.
 pub(crate) struct Login {
     selector: TokenSelector,
     pin: Pin,
     state: Mutex<State>,
 }
 
-/// Which login sessions and handles belong to. Those of an older one are not used.
+/// Identifies the login to which sessions and handles belong. Those of an earlier login are discarded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Epoch {
     pub(crate) generation: u64,
@@ -37,19 +36,18 @@ enum Standing {
     In {
         epoch: Epoch,
         slot: Slot,
-        /// Does no work: closing the last session of a token logs out, and this one stays open.
+        /// An idle session that is kept open, because closing a token's last session logs out.
         anchor: Session,
     },
-    /// A login that does not hold any more.
+    /// A login that is no longer valid.
     Stale {
         generation: u64,
         anchor: Session,
     },
-    /// The token refused the PIN, or may have. For good: each further try brings it closer to locking.
+    /// The token rejected the PIN, or may have. Permanent, because further attempts could lock the token.
     Refused,
 }
 
-/// What the answer to a submitted PIN means.
 #[derive(Debug)]
 enum Answer {
     LoggedIn,
@@ -64,7 +62,7 @@ impl Login {
         Self { selector, pin, state: Mutex::new(State { logins: 0, standing: Standing::Out }) }
     }
 
-    /// The slot and the epoch, logging in when this module generation has not seen us yet.
+    /// Returns the slot and epoch, first logging in unless already logged in since the module was last initialised.
     pub(crate) fn ensure(&self, entered: &Entered<'_>) -> Result<(Slot, Epoch), Fault> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         match &state.standing {
@@ -91,7 +89,7 @@ impl Login {
             Err(fault) => Some(fault),
         };
         if let Some(fault) = fault {
-            // The session never became an anchor; leaving it open would leak one session per failed attempt.
+            // Otherwise each failed login would leak a session.
             let _ = anchor.close();
             return Err(fault);
         }
@@ -126,8 +124,8 @@ impl Login {
     }
 }
 
-/// Reads the answer to C_Login. Tokens report a wrong PIN with all kinds of codes, so only those that cannot follow an
-/// evaluation of the PIN allow another try: a ladder of four rungs would lock a token that allows three.
+/// Classifies the result of C_Login. Tokens report a wrong PIN with many codes, so retry only if the PIN cannot have been checked:
+/// four recovery attempts would lock a token that allows three.
 fn judge(result: Result<(), Error>) -> Answer {
     match result {
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Answer::LoggedIn,
@@ -163,7 +161,7 @@ pub(crate) fn find_token(entered: &Entered<'_>, selector: &TokenSelector) -> Res
         TokenSelector::Slot(id) => return slots.iter().copied().find(|slot| slot.id() == *id).ok_or_else(missing),
         TokenSelector::Label(label) => label,
     };
-    // A slot that does not answer is not ours; the others must stay usable.
+    // Skip slots that return an error, so that the others stay usable.
     let labelled = |slot: &Slot| entered.pkcs11().get_token_info(*slot).is_ok_and(|token| token.label() == label);
     let mut found = slots.iter().copied().filter(labelled);
     let slot = found.next().ok_or_else(missing)?;

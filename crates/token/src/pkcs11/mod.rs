@@ -55,13 +55,11 @@ pub struct Pkcs11KeyStore {
     wrapped_keys: Option<KeyFiles>,
 }
 
-/// Whether a wrong PIN was submitted since the last login, as far as the token tells.
+/// Whether the token reports a wrong PIN since the last successful login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, CborLen)]
 pub(crate) enum FailedTries {
-    /// It tells of none.
     #[n(0)]
     Clear,
-    /// At least one.
     #[n(1)]
     Counted,
 }
@@ -70,7 +68,7 @@ impl Pkcs11KeyStore {
     /// Loads the module, finds the token and logs in once.
     ///
     /// # Errors
-    /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`] and whatever the token says.
+    /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`], or any error of the token.
     pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self, KeyStoreError> {
         let module = Module::load(&config.module)?;
         let (profile, abilities) = survey(&module.enter(), config).map_err(Fault::into_error)?;
@@ -93,7 +91,7 @@ impl Pkcs11KeyStore {
         Ok(Self { token, profile, sessions, abilities, wrapped_keys })
     }
 
-    /// Whether the module works and has the token, without a login. Says what the token tells of logins before.
+    /// Checks the module and token without logging in, and returns whether the token reports failed logins.
     pub(crate) fn look(config: &Pkcs11Config) -> Result<FailedTries, KeyStoreError> {
         let module = Module::load(&config.module)?;
         let entered = module.enter();
@@ -108,7 +106,7 @@ impl Pkcs11KeyStore {
         look().map_err(Fault::into_error)
     }
 
-    /// Operations that the token does at a time.
+    /// Maximum number of concurrent operations.
     pub(crate) fn sessions(&self) -> u16 {
         self.sessions
     }

@@ -20,7 +20,7 @@ pub(crate) struct Module {
     generation: RwLock<u64>,
 }
 
-/// The right to call the module; while it is held nobody re-initialises it.
+/// A guard for calling the module. The module is not re-initialised while it is held.
 pub(crate) struct Entered<'a> {
     pkcs11: &'a Pkcs11,
     generation: RwLockReadGuard<'a, u64>,
@@ -30,7 +30,7 @@ impl Module {
     /// Loads and initialises the module, or returns it if the process has it already.
     pub(crate) fn load(path: &Path) -> Result<Arc<Self>, KeyStoreError> {
         let failed = |reason| KeyStoreError::Module { path: path.to_owned(), reason };
-        // A bare name would be searched for in LD_LIBRARY_PATH, where a PIN thief could put his own.
+        // A bare name would be looked up in LD_LIBRARY_PATH, where an attacker could plant a module that steals the PIN.
         if !path.is_absolute() {
             return Err(failed("the path is not absolute"));
         }
@@ -46,7 +46,6 @@ impl Module {
         Ok(module)
     }
 
-    /// Enters the module for calls.
     pub(crate) fn enter(&self) -> Entered<'_> {
         let generation = self.generation.read().unwrap_or_else(PoisonError::into_inner);
         Entered { pkcs11: &self.pkcs11, generation }
@@ -63,7 +62,7 @@ impl Module {
         *generation += 1;
         match self.pkcs11.clone().finalize() {
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiNotInitialized, _)) => {}
-            Err(error) => tracing::warn!(code = super::fault::code_name(&error), "the module does not finalise"),
+            Err(error) => tracing::warn!(code = super::fault::code_name(&error), "cannot finalise the PKCS#11 module"),
         }
         initialise(&self.pkcs11)
     }

@@ -11,7 +11,6 @@ use crate::pkcs11::fault::{Fault, Rung};
 use crate::pkcs11::login::Epoch;
 use crate::pkcs11::module::Entered;
 
-/// The sessions of one store.
 pub(crate) struct Pool {
     permits: Permits,
     idle: Mutex<Vec<(Epoch, Session)>>,
@@ -28,14 +27,14 @@ impl Pool {
         Self { permits: Permits::new(sessions), idle: Mutex::default() }
     }
 
-    /// Waits for a permit. Taken before the module is entered, so that whoever waits here stops nobody.
+    /// Waits for a permit. Call this before `Module::enter`, so that waiting does not block re-initialisation.
     pub(crate) fn permit(&self) -> Result<Permit<'_>, KeyStoreError> {
         Ok(Permit { pool: self, _permit: self.permits.take()? })
     }
 }
 
 impl Permit<'_> {
-    /// A session of the epoch: an idle one on the first rung, a new one on every other.
+    /// Reuses an idle session on the first attempt, and opens a new one during recovery.
     pub(crate) fn session(
         &self,
         entered: &Entered<'_>,
@@ -48,7 +47,7 @@ impl Permit<'_> {
         {
             return Ok(session);
         }
-        // Not closed on drop: after a re-initialisation its number may belong to somebody else.
+        // Not closed on drop: after re-initialisation its handle may refer to another session.
         Ok(entered.pkcs11().open_rw_session_no_drop(slot)?)
     }
 
@@ -57,7 +56,7 @@ impl Permit<'_> {
         self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner).push((epoch, session));
     }
 
-    /// Closes a session that failed, while its generation lasts.
+    /// Closes a session, unless the module has been re-initialised since it was opened.
     pub(crate) fn discard(&self, entered: &Entered<'_>, epoch: Epoch, session: Session) {
         if epoch.generation == entered.generation() {
             // It failed, so it may well be gone already.

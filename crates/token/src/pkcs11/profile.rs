@@ -1,4 +1,4 @@
-//! How one make of token differs from the next, as data.
+//! Device profiles, which describe the quirks of each token model.
 
 use std::io::Read;
 use std::path::Path;
@@ -10,7 +10,6 @@ use serde::Deserialize;
 
 use crate::error::KeyStoreError;
 
-/// Largest profile file.
 const PROFILE_BYTES_MAX: u64 = 16 << 10;
 
 const PROFILES: [&str; 5] = [
@@ -36,12 +35,12 @@ pub(crate) struct Profile {
     pub(crate) sessions: u16,
     /// Attributes that the device refuses in templates.
     pub(crate) omit: Vec<OptionalAttribute>,
-    /// The device's own numbers for mechanisms that it had before PKCS#11 3.2 gave them theirs.
+    /// Vendor-defined numbers for mechanisms that the device supported before PKCS#11 3.2 standardised them.
     #[serde(default)]
     pub(crate) mechanisms: OwnMechanisms,
 }
 
-/// Mechanism numbers of a vendor; those of PKCS#11 3.2 where there are none.
+/// Vendor-defined mechanism numbers. `None` selects the PKCS#11 3.2 number.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OwnMechanisms {
@@ -58,7 +57,9 @@ impl TryFrom<u64> for VendorMechanism {
     type Error = &'static str;
 
     fn try_from(number: u64) -> Result<Self, Self::Error> {
-        MechanismType::new_vendor_defined(number).map(Self).map_err(|_| "a vendor's mechanism is 0x80000000 or more")
+        MechanismType::new_vendor_defined(number)
+            .map(Self)
+            .map_err(|_| "a vendor mechanism must be at least 0x80000000")
     }
 }
 
@@ -68,7 +69,6 @@ impl TryFrom<u64> for VendorMechanism {
 pub(crate) enum MlDsaUse {
     /// When its mechanism list has it.
     WhenListed,
-    /// Never.
     Never,
 }
 
@@ -76,11 +76,10 @@ pub(crate) enum MlDsaUse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum GcmNonce {
-    /// We do.
     Caller,
     /// The device writes it into the parameter.
     Token,
-    /// The device gets none, and appends 16 bytes of its own to the ciphertext.
+    /// The caller passes no nonce; the device appends its own 16 bytes to the ciphertext.
     Appended,
 }
 
@@ -114,7 +113,6 @@ impl Profile {
         !self.omit.contains(&attribute)
     }
 
-    /// What signs with ML-DSA.
     pub(crate) fn ml_dsa_signing(&self) -> Mechanism<'static> {
         match self.mechanisms.ml_dsa {
             Some(VendorMechanism(own)) => Mechanism::VendorDefined(VendorDefinedMechanism::new::<()>(own, None)),
@@ -122,7 +120,6 @@ impl Profile {
         }
     }
 
-    /// What makes ML-DSA keys.
     pub(crate) fn ml_dsa_generation(&self) -> Mechanism<'static> {
         match self.mechanisms.ml_dsa_key_pair_gen {
             Some(VendorMechanism(own)) => Mechanism::VendorDefined(VendorDefinedMechanism::new::<()>(own, None)),

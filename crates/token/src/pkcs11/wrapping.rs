@@ -41,7 +41,7 @@ const UNWRITTEN: [u8; NONCE_LEN] = [0; NONCE_LEN];
 pub(crate) enum Method {
     /// With its own AES-GCM.
     Gcm(GcmNonce),
-    /// It has no AES-GCM. It encrypts a random salt with AES-CBC, and HKDF turns the result into a key for one secret.
+    /// For tokens without AES-GCM: the token encrypts a random salt with AES-CBC, and HKDF derives a per-secret key from that.
     DerivedKey,
 }
 
@@ -74,7 +74,7 @@ impl<'a> Wrapped<'a> {
 }
 
 impl Call<'_> {
-    /// Wraps a secret and checks that it can be unwrapped: what is wrapped is often destroyed next.
+    /// Wraps a secret and verifies that it unwraps, because the caller often destroys the plaintext next.
     pub(crate) fn wrap(&self, name: &KeyName, by: Method, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, Fault> {
         let key = self.key(name, KeyKind::Wrapping)?.handle;
         let wrapped = self.encrypt(name, key, by, context, secret)?;
@@ -85,7 +85,6 @@ impl Call<'_> {
         }
     }
 
-    /// Unwraps a secret.
     pub(crate) fn unwrap(
         &self,
         name: &KeyName,
@@ -168,7 +167,7 @@ impl Call<'_> {
         }
     }
 
-    /// The key of one secret. The token only ever encrypts, and without padding, so it is no padding oracle.
+    /// Derives the key for one secret. The token only encrypts, without padding, so there is no padding oracle.
     fn derive(&self, name: &KeyName, key: ObjectHandle, salt: &[u8; SALT_BYTES]) -> Result<SoftwareKey, Fault> {
         let material = Zeroizing::new(self.session.encrypt(&Mechanism::AesCbc([0; 16]), key, salt)?);
         // The salt is public: a token that returns it, or an untouched buffer, would protect nothing.

@@ -11,7 +11,7 @@ use cresset_token::{
 /// Set in the processes that hold a module.
 const SIGNER: &str = "CRESSET_TOKEN_TEST_SIGNER";
 
-/// Not a test of its own: what [`signer`] starts.
+/// The entry point of the child process that [`signer`] starts; not a real test.
 #[test]
 fn signer_process() {
     if std::env::var_os(SIGNER).is_some() {
@@ -56,7 +56,7 @@ impl Faults {
         Pkcs11Config { software_keys: Some(self.module.directory.join("keys")), ..self.module.token("hub") }
     }
 
-    /// What every store gets over, wherever its module runs.
+    /// Checks recovery from the faults that both in-process and isolated stores must survive.
     fn are_outlived_by(&self, store: &dyn KeyStore) {
         let key = name("tls");
         store.generate_p384(&key).unwrap();
@@ -67,7 +67,7 @@ impl Faults {
         }
         self.begin("flip");
         let said = store.sign_p384(&key, b"message").unwrap_err().to_string();
-        assert!(said.contains("wrong signature"), "{said}");
+        assert!(said.contains("invalid signature"), "{said}");
         self.end();
         store.sign_p384(&key, b"message").unwrap();
         for lasting in ["fail", "away"] {
@@ -82,7 +82,7 @@ impl Faults {
     }
 }
 
-/// Comes back as often as the store asks for it.
+/// Retries signing for as long as the store reports a back-off.
 fn sign_again(store: &dyn KeyStore) {
     loop {
         match store.sign_p384(&name("tls"), b"message") {
@@ -158,7 +158,7 @@ mod softtoken {
         crashes_are_outlived(&Faults::before(module));
     }
 
-    /// The store in this process keeps what the other one learned: a new one does not get to try the PIN again.
+    /// The parent remembers the rejection, so a new signer process does not submit the PIN again.
     #[test]
     fn an_isolated_store_tries_a_refused_pin_once() {
         let Some(module) = softtoken() else { return };
@@ -170,7 +170,7 @@ mod softtoken {
         assert!(matches!(absent, Err(KeyStoreError::NoToken { .. })), "{absent:?}");
     }
 
-    /// The token may have counted a try: whoever starts the hub again by itself must not cost it the next one.
+    /// The token may have counted a failed attempt, so an automatic restart must not use up another.
     #[test]
     fn a_login_without_an_answer_is_no_reason_to_try_again() {
         let Some(module) = softtoken() else { return };

@@ -9,7 +9,7 @@ use cryptoki::session::UserType;
 use cryptoki::slot::Slot;
 use cryptoki::types::AuthPin;
 
-/// The same module as another part of the process sees it: what it does, it does behind the store's back.
+/// A second handle to the module, with which a test changes its state without the store noticing.
 fn behind_the_back(module: &TestModule, label: &str) -> (Pkcs11, Slot) {
     let pkcs11 = Pkcs11::new(&module.path).unwrap();
     let slots = pkcs11.get_slots_with_token().unwrap();
@@ -136,7 +136,7 @@ fn a_refused_pin_is_never_tried_again() {
     let refused = attempt().unwrap_err();
     assert!(matches!(refused, KeyStoreError::PinRefused));
     assert_eq!(refused.to_string(), "the token refused the PIN; it is probably mistyped");
-    // The right PIN still works, so one attempt was all that was made of the ten.
+    // The correct PIN still works, so the store did not exhaust the token's ten attempts.
     module.open(&config).generate_p384(&name("tls")).unwrap();
 
     // A PIN changed behind our back: the store submits the old one once, when it has to log in again, and then never.

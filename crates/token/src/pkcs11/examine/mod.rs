@@ -1,5 +1,4 @@
-//! What a token can do for Cresset, in words: first what it says of itself, then, after one login, what it does with keys made for
-//! the purpose and destroyed again.
+//! Token diagnostics: checks the reported capabilities, then logs in once and tests temporary keys.
 
 mod said;
 mod tried;
@@ -18,24 +17,24 @@ use crate::pkcs11::module::{Entered, Module};
 use crate::pkcs11::profile::Profile;
 use crate::settings::{Pkcs11Config, TokenSelector};
 
-/// How one check ended.
+/// The status of a diagnostic check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// As it should be.
+    /// The check passed.
     Ok,
-    /// Works, and should be better.
+    /// The token works, but needs attention.
     Warn,
     /// Does not work with Cresset.
     Fail,
 }
 
-/// One check.
+/// The result of one diagnostic check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Check {
-    /// What was looked at.
+    /// The name of the check.
     pub check: &'static str,
-    /// How it ended.
+    /// Whether the check passed.
     pub verdict: Verdict,
     /// What was found.
     pub finding: String,
@@ -73,10 +72,10 @@ impl Examination {
         &self.config.token
     }
 
-    /// What the token says of itself. No PIN is needed.
+    /// Checks the state and capabilities that the token reports. Needs no PIN.
     ///
     /// # Errors
-    /// [`KeyStoreError::NoToken`], and whatever the module says.
+    /// [`KeyStoreError::NoToken`], or any error of the module.
     pub fn look(&self) -> Result<Vec<Check>, KeyStoreError> {
         let entered = self.module.enter();
         let slot = find_token(&entered, &self.config.token).map_err(Fault::into_error)?;
@@ -106,7 +105,7 @@ impl Check {
     }
 }
 
-/// The token that needs no name: the only initialised one, or the first empty one.
+/// Selects a default token: the only initialised one, or else the first empty one.
 fn only_token(entered: &Entered<'_>) -> Result<TokenSelector, Fault> {
     let mut tokens: Vec<(Slot, TokenInfo)> = Vec::new();
     for slot in entered.pkcs11().get_slots_with_token()? {
@@ -120,7 +119,7 @@ fn only_token(entered: &Entered<'_>) -> Result<TokenSelector, Fault> {
         ([], None) => Err(Fault::Final(KeyStoreError::NoToken { selector: "this module".into() })),
         (several, _) => {
             let labels: Vec<_> = several.iter().map(|(_, token)| format!("`{}`", token.label())).collect();
-            let selector = format!("no label: there are {}", labels.join(", "));
+            let selector = format!("this module; choose one of {}", labels.join(", "));
             Err(Fault::Final(KeyStoreError::AmbiguousToken { selector }))
         }
     }

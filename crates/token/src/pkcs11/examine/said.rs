@@ -1,4 +1,4 @@
-//! What a token says of itself.
+//! Checks based on what a token reports without a login.
 
 use cryptoki::error::Error;
 use cryptoki::mechanism::MechanismType;
@@ -16,7 +16,7 @@ pub(super) fn checks(entered: &Entered<'_>, slot: Slot, profile: &Profile) -> Re
     let token = entered.pkcs11().get_token_info(slot)?;
     let mut checks = vec![module(entered, profile)?, identity(slot, &token)];
     if !token.token_initialized() {
-        // Some modules name no mechanisms yet.
+        // Some modules list no mechanisms for an uninitialised token.
         return Ok(checks);
     }
     checks.push(pin(&token));
@@ -60,37 +60,41 @@ fn identity(slot: Slot, token: &TokenInfo) -> Check {
         slot.id()
     );
     if !token.token_initialized() {
-        return Check::fail("token", format!("empty, in slot {}", slot.id()), "`cresset-pki token init` prepares it");
+        return Check::fail(
+            "token",
+            format!("empty, in slot {}", slot.id()),
+            "initialise it with `cresset-pki token init`",
+        );
     }
     if token.write_protected() {
-        return Check::fail("token", format!("{finding}: write-protected"), "keys cannot be made on it as it is");
+        return Check::fail(
+            "token",
+            format!("{finding}: write-protected"),
+            "remove the write protection, so that keys can be generated",
+        );
     }
     Check::ok("token", finding)
 }
 
-/// PKCS#11 tells in three flags how near the PIN is to its end, never a number.
+/// PKCS#11 reports the remaining PIN attempts only as three flags, not as a number.
 fn pin(token: &TokenInfo) -> Check {
     const BY_HAND: &str = "log in once by hand, with the right PIN: Cresset does not risk the last try";
     if !token.user_pin_initialized() {
         Check::fail("pin", "the token has no user PIN yet", "set one with the security officer's PIN")
     } else if token.user_pin_locked() {
-        Check::fail("pin", "locked", "the security officer's PIN unlocks it, with the device's own tools")
+        Check::fail("pin", "locked", "unlock it with the device's own tools and the security officer's PIN")
     } else if token.user_pin_final_try() {
         Check::fail("pin", "one try left before it locks", BY_HAND)
     } else if token.user_pin_to_be_changed() {
-        Check::fail("pin", "has to be changed before anything else", "change it with the device's own tools")
+        Check::fail("pin", "must be changed before use", "change it with the device's own tools")
     } else if token.protected_authentication_path() {
         Check::fail(
             "pin",
-            "typed on the device's own pad",
-            "Cresset logs in by itself: choose a mode of the device with a PIN by software",
+            "must be entered on the device's PIN pad",
+            "Cresset logs in unattended: configure the device to accept a PIN from software",
         )
     } else if token.user_pin_count_low() {
-        Check::warn(
-            "pin",
-            "a wrong one was tried since the last login",
-            "the next login with the right one clears that",
-        )
+        Check::warn("pin", "a wrong PIN was entered since the last login", "the next successful login clears this")
     } else {
         Check::ok("pin", "set; no failed login is recorded")
     }
@@ -100,31 +104,33 @@ fn pin(token: &TokenInfo) -> Check {
 fn sessions(token: &TokenInfo, profile: &Profile) -> Check {
     let wanted = u64::from(profile.sessions) + 1;
     match token.max_rw_session_count() {
-        Limit::Max(most) if most < 2 => {
-            Check::fail("sessions", format!("{most} at a time"), "Cresset needs two: one keeps the login, one works")
-        }
+        Limit::Max(most) if most < 2 => Check::fail(
+            "sessions",
+            format!("{most} at a time"),
+            "Cresset needs two sessions: one to stay logged in and one for operations",
+        ),
         Limit::Max(most) if most < wanted => Check::warn(
             "sessions",
             format!("{most} at a time, and Cresset would use {wanted}"),
             "set `sessions` in the configuration to one less than the token has",
         ),
         Limit::Max(most) => Check::ok("sessions", format!("{most} at a time")),
-        Limit::Infinite | Limit::Unavailable => Check::ok("sessions", "no limit named"),
+        Limit::Infinite | Limit::Unavailable => Check::ok("sessions", "no limit reported"),
     }
 }
 
 fn p384(entered: &Entered<'_>, slot: Slot, listed: &[MechanismType]) -> Result<Check, Error> {
     const NEEDED: [(MechanismType, &str); 2] =
         [(MechanismType::ECC_KEY_PAIR_GEN, "CKM_EC_KEY_PAIR_GEN"), (MechanismType::ECDSA, "CKM_ECDSA")];
-    const OTHER_DEVICE: &str = "every key of TLS, log and officers is P-384: this needs another device or firmware";
+    const OTHER_DEVICE: &str = "TLS, log and officer keys require P-384: use another device or firmware";
     if let Some(missing) = missing(listed, &NEEDED) {
         return Ok(Check::fail("p-384", format!("no {missing}"), OTHER_DEVICE));
     }
     for (mechanism, name) in NEEDED {
         let most = entered.pkcs11().get_mechanism_info(slot, mechanism)?.max_key_size();
-        // Some modules name no sizes.
+        // Some modules report no key sizes.
         if most != 0 && most < P384_BITS {
-            return Ok(Check::fail("p-384", format!("{name} ends at {most} bits"), OTHER_DEVICE));
+            return Ok(Check::fail("p-384", format!("{name} supports at most {most} bits"), OTHER_DEVICE));
         }
     }
     Ok(Check::ok("p-384", "CKM_EC_KEY_PAIR_GEN, CKM_ECDSA"))

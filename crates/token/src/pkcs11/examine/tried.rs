@@ -1,4 +1,4 @@
-//! What a token does: keys are made, used and destroyed through the product's own key store.
+//! Checks that generate, use and destroy temporary keys through the production key store.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,10 @@ use crate::pkcs11::profile::{GcmNonce, OptionalAttribute};
 use crate::settings::Pkcs11Config;
 
 const MESSAGE: &[u8] = b"cresset token doctor: not a message of any protocol";
-/// How long signatures are counted, and how many are enough.
+/// The signing rate is measured for this long, or until `ENOUGH` signatures are made.
 const COUNTING: Duration = Duration::from_secs(1);
 const ENOUGH: u32 = 500;
-/// A checkpoint needs two signatures; beyond this publishes feel it.
+/// Below this rate publishing is noticeably delayed, because each checkpoint needs two signatures.
 const SLOW_PER_SECOND: f64 = 4.0;
 
 /// Keys of the examination. Nothing else may use these names.
@@ -33,7 +33,7 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<Check> {
         Err(error) => return vec![Check::fail("login", error.to_string(), remedy(&error))],
     };
     let mut checks = vec![Check::ok("login", "accepted")];
-    // What an interrupted examination left.
+    // Remove keys left by an interrupted run.
     let mut left = names.destroy(&store);
     if left.is_ok() {
         checks.push(p384(&mut store, &names.p384));
@@ -44,7 +44,7 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<Check> {
         left = names.destroy(&store);
     }
     checks.push(match left {
-        Ok(()) => Check::ok("cleaning up", "the keys of this examination are destroyed"),
+        Ok(()) => Check::ok("cleaning up", "the test keys were destroyed"),
         Err(error) => Check::warn(
             "cleaning up",
             error.to_string(),
@@ -90,9 +90,9 @@ fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
     let encoding = match encoding {
         PointEncoding::Wrapped => "points in an OCTET STRING",
         PointEncoding::Bare => "bare points",
-        PointEncoding::Unknown => "points in a form of its own",
+        PointEncoding::Unknown => "points in an unknown encoding",
     };
-    let finding = format!("made, protected, {encoding}; {rate:.0} signatures a second, each verified");
+    let finding = format!("generated, not extractable, {encoding}; {rate:.0} signatures a second, each verified");
     if store.profile.omit.contains(&OptionalAttribute::Derive) {
         return Check::warn(CHECK, finding, "the token refuses CKA_DERIVE: use a profile with `omit = [\"derive\"]`");
     }
@@ -131,16 +131,18 @@ fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
             GcmNonce::Appended => {
                 "the token appends its own nonce: use `profile = \"luna-fips\"`, or a profile with `gcm_nonce = \"appended\"`"
             }
-            GcmNonce::Caller => "the token wants its nonces given: use a profile with `gcm_nonce = \"caller\"`",
+            GcmNonce::Caller => {
+                "the token expects the caller to supply nonces: use a profile with `gcm_nonce = \"caller\"`"
+            }
         };
-        return Check::warn(CHECK, "made, wrap and unwrap", remedy);
+        return Check::warn(CHECK, "generated; wrapping and unwrapping work", remedy);
     }
     if store.profile.omit.contains(&OptionalAttribute::Wrap) {
         const OMIT: &str =
             "the token refuses CKA_WRAP or CKA_UNWRAP: use a profile with `omit = [\"wrap\", \"unwrap\"]`";
-        return Check::warn(CHECK, "made, wrap and unwrap", OMIT);
+        return Check::warn(CHECK, "generated; wrapping and unwrapping work", OMIT);
     }
-    Check::ok(CHECK, "made, wrap and unwrap; they never leave the token")
+    Check::ok(CHECK, "generated, not extractable; wrapping and unwrapping work")
 }
 
 fn ml_dsa(store: &Pkcs11KeyStore, names: &Names) -> Check {
@@ -153,7 +155,9 @@ fn ml_dsa(store: &Pkcs11KeyStore, names: &Names) -> Check {
     match used {
         Ok(rate) => speed(
             CHECK,
-            format!("ML-DSA-65 and -87 made and protected; {rate:.0} signatures a second (ML-DSA-65), each verified"),
+            format!(
+                "ML-DSA-65 and -87 generated, not extractable; {rate:.0} signatures a second (ML-DSA-65), each verified"
+            ),
             rate,
         ),
         Err(error) => Check::fail(
@@ -166,7 +170,11 @@ fn ml_dsa(store: &Pkcs11KeyStore, names: &Names) -> Check {
 
 fn speed(check: &'static str, finding: String, rate: f64) -> Check {
     if rate < SLOW_PER_SECOND {
-        return Check::warn(check, finding, "publishes wait for this; is the token far away or busy?");
+        return Check::warn(
+            check,
+            finding,
+            "slow signing delays publishing; check the token's load and network latency",
+        );
     }
     Check::ok(check, finding)
 }
@@ -186,9 +194,9 @@ fn remedy(error: &KeyStoreError) -> &'static str {
         KeyStoreError::PinRefused => "run the command again with the right PIN; this counted as one failed login",
         KeyStoreError::PinLocked => "log in once by hand with the right PIN, or let the security officer unlock it",
         KeyStoreError::Unprotected { .. } => {
-            "the token lets private keys out: choose its mode for keys that never leave it"
+            "private keys can be extracted: configure the token for non-extractable keys"
         }
-        KeyStoreError::Faulty { .. } => "do not use this token: what it gives back is wrong",
-        _ => "the device's own log may say more; a profile can leave out what it refuses",
+        KeyStoreError::Faulty { .. } => "do not use this token: it returns incorrect results",
+        _ => "check the device's own log; a profile can omit attributes that it rejects",
     }
 }

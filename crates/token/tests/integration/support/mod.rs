@@ -182,8 +182,8 @@ impl TestModule {
     }
 }
 
-/// Goes on in a child process with three empty slots of the software token, or skips. The module is that of `CRESSET_SOFTTOKEN`, or
-/// the one that `testnet/softtoken/build.sh` left for these sources.
+/// Continues the test in a child process with three empty software token slots, or skips it. Uses the module in
+/// `CRESSET_SOFTTOKEN`, or the one built by `testnet/softtoken/build.sh`.
 pub(crate) fn softtoken() -> Option<TestModule> {
     let built = || {
         let script = cresset_test_support::repository().join("testnet/softtoken/build.sh");
@@ -203,7 +203,7 @@ pub(crate) fn softtoken() -> Option<TestModule> {
     Some(TestModule { path, directory })
 }
 
-/// The same with SoftHSM 2, by `CRESSET_SOFTHSM` or where distributions put it.
+/// Like `softtoken`, for SoftHSM 2 from `CRESSET_SOFTHSM` or a standard library path.
 pub(crate) fn softhsm() -> Option<TestModule> {
     let usual =
         ["/usr/lib/softhsm/libsofthsm2.so", "/usr/lib64/softhsm/libsofthsm2.so", "/usr/lib64/pkcs11/libsofthsm2.so"];
