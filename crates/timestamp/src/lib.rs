@@ -27,7 +27,7 @@ const REASON_CHARS_MAX: usize = 200;
 /// The directory of a bundle that holds the responses.
 pub const DIRECTORY: &str = "timestamps";
 
-/// Where a bundle has the response for a checkpoint.
+/// The path of a checkpoint's time-stamp response in an audit bundle.
 pub fn path(log: &LogId, size: TreeSize) -> String {
     format!("{DIRECTORY}/{log}/{:015}.tsr", size.0)
 }
@@ -54,7 +54,7 @@ fn imprint(checkpoint: &Checkpoint) -> [u8; 32] {
     Sha256::digest(checkpoint.to_text()).into()
 }
 
-/// A token whose signature verifies under a certificate in it. Whose that is, [`Token::is_from`] tells.
+/// A time-stamp token verified against its embedded certificate. Use [`Token::is_from`] to check that the signer is trusted.
 #[derive(Clone, Debug)]
 pub struct Token {
     /// The authority's time, without fractions of a second.
@@ -137,11 +137,11 @@ fn whole_seconds(time: AnyRef<'_>) -> Result<UnixSeconds, TimestampError> {
     Ok(UnixSeconds(time.to_unix_duration().as_secs()))
 }
 
-/// Why a response proves nothing.
+/// An error from verifying a time-stamp response.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TimestampError {
-    /// Not DER, or of another shape.
+    /// The response is not DER with the expected structure.
     #[error("not an RFC 3161 response")]
     Malformed,
     /// The authority issued no token.
@@ -149,14 +149,14 @@ pub enum TimestampError {
     Refused {
         /// `PKIStatus`.
         status: u8,
-        /// Its own words.
+        /// The authority's status text.
         reason: String,
     },
     /// Altered, or signed with an algorithm that is not accepted.
     #[error("its signature does not verify (RSA or ECDSA with SHA-256, SHA-384 or SHA-512) under a certificate in it")]
     Signature,
-    /// The imprint is another.
-    #[error("it is over other data than this checkpoint")]
+    /// The message imprint does not match the checkpoint.
+    #[error("its message imprint does not match this checkpoint")]
     OtherData,
     /// No path to a given authority.
     #[error("its signer is not certified for time stamps by the given authority ({0})")]

@@ -26,7 +26,7 @@ const CONTENT_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113
 const MESSAGE_DIGEST: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.4");
 /// `id-kp-timeStamping`, 1.3.6.1.5.5.7.3.8.
 const TIME_STAMPING: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 8];
-/// Certificates of one token that are looked at.
+/// Maximum number of certificates read from a token.
 const CERTIFICATES_MAX: usize = 16;
 
 /// Certificates that an auditor trusts: of time-stamp authorities, or of those who certify them.

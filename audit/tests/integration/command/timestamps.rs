@@ -64,7 +64,7 @@ fn tokens_date_leaves_and_everything_else_is_a_gap_or_is_named() {
     with(&[], now, patient).expect(12, &["0 valid time stamps", "never stamped"]);
     with(&[(size, &all)], now, "--authority other/root.pem").expect(12, &["REJECTED", "not certified"]);
     with(&[(size, &all), (size + 1, &all)], now, patient).expect(12, &["leaves that the bundle lacks"]);
-    with(&[(size, &some)], now, patient).expect(40, &["over other data"]);
+    with(&[(size, &some)], now, patient).expect(40, &["imprint does not match"]);
     with(&[(size, &all[..all.len() - 1])], now, patient).expect(40, &["not an RFC 3161 response"]);
     with(&[(size, &all)], now, "--authority tsa/tsa.cnf").expect(2, &["no valid certificate", "hint"]);
 
