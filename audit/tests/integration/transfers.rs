@@ -153,7 +153,7 @@ fn a_transfer_record_has_the_items_of_its_audit_part() {
     let record = &closed.records()[0];
     let share = TransferShare { root: NodeHash([1; 32]), ..TransferShare::decode(&record.share).unwrap() };
     bridge.north.story.record(BRIDGE, LeafKind::Private, &share.to_bytes(), &record.audit);
-    expect(&north(&mut bridge, &[BRIDGE]), Verdict::Invalid, "the items are not those of the Transfer record");
+    expect(&north(&mut bridge, &[BRIDGE]), Verdict::Invalid, "the items do not match the Transfer record");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Withdrawals from a sender that no longer knows what it has sent (18.7). Only a receiver that got the object can recognise one.
+//! Withdrawals from a sender that has lost track of what it sent (spec 18.7). Only a receiver with the object can match one.
 
 use cresset_protocol::domain;
 use cresset_protocol::ids::{NodeHash, ObjectRoot};
@@ -29,7 +29,7 @@ pub struct BlindWithdrawal {
     /// The publication.
     #[n(0)]
     pub publication: PublicationDigest,
-    /// The owner's class.
+    /// The withdrawal class that the owner chose.
     #[n(1)]
     pub class: WithdrawCode,
 }

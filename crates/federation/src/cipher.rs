@@ -1,4 +1,4 @@
-//! The outside of a file: a header with the encrypted key, then segments as in chapter 3 (18.5).
+//! Encryption of transfer files: a header with the encrypted key, then segments as in an envelope (spec 18.5).
 
 use std::io::{self, Read, Write};
 use std::ops::Range;
@@ -15,7 +15,7 @@ use crate::limits::FILE_BYTES_MAX;
 
 const MAGIC: [u8; 4] = *b"CRT1";
 
-/// The key of one file on its way through the segments.
+/// The cipher state for the segments of one file.
 struct Segments {
     key: LessSafeKey,
     number: u32,
@@ -33,7 +33,6 @@ impl Segments {
         self.left.min(SEGMENT_BYTES.into()) as usize
     }
 
-    /// Uses the next segment's number up.
     fn next_nonce(&mut self) -> Nonce {
         self.left -= self.next_len() as u64;
         self.number += 1;
@@ -41,7 +40,7 @@ impl Segments {
     }
 }
 
-/// What the file's key is bound to.
+/// The HPKE context that the file's key is bound to.
 fn context(fingerprint: &Fingerprint, padded: u64) -> Vec<u8> {
     domain::TRANSFER.message(&[&[1], &fingerprint.0, &padded.to_be_bytes()])
 }
@@ -110,7 +109,7 @@ impl<R: Read> Decrypted<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// It is no transfer file, is too large, or is not encrypted to this key.
+    /// The input is not a transfer file, is too large, or is not encrypted to this key.
     pub fn open(mut file: R, key: &ReceiverKeyPair) -> Result<Self, FileError> {
         if array::<4>(&mut file)? != MAGIC {
             return Err(Foreign::Format.into());

@@ -1,4 +1,4 @@
-//! The plaintext of a file: a sequence of CBOR byte strings, and what each of them holds (18.6).
+//! The plaintext of a transfer file: a sequence of CBOR byte strings (spec 18.6).
 
 use std::io::{self, Read, Write};
 
@@ -21,15 +21,15 @@ const BYTE_STRING: u8 = 0x40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
 pub struct Numbers {
-    /// The lowest.
+    /// The first file number.
     #[n(0)]
     pub first: u64,
-    /// The highest.
+    /// The last file number.
     #[n(1)]
     pub last: u64,
 }
 
-/// Everything that a file says. Each of its records has the digest of this.
+/// Describes the contents of a file. Each of the file's log records contains the manifest's digest.
 #[derive(Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Manifest {
@@ -38,7 +38,7 @@ pub(crate) struct Manifest {
     /// The version in force at the sender.
     #[n(1)]
     pub(crate) roster: RosterVersion,
-    /// The roster versions that follow.
+    /// Digests of the roster versions included in the file.
     #[n(2)]
     pub(crate) rosters: Vec<RosterDigest>,
     /// The audit part of each record.
@@ -49,14 +49,14 @@ pub(crate) struct Manifest {
     pub(crate) repeated: Vec<Withdrawal>,
     #[n(5)]
     pub(crate) fills: Option<Numbers>,
-    /// This and the next are extensions, which release 0.3.0 ignores.
+    /// Fields from 1000 up are extensions, which release 0.3.0 ignores.
     #[n(1000)]
     pub(crate) blind_withdrawals: Option<Vec<BlindWithdrawal>>,
     #[n(1001)]
     pub(crate) suspensions: Option<Vec<SignedSuspension>>,
 }
 
-/// What can only be made once the records are logged. It proves itself.
+/// Checkpoints and inclusion proofs. They exist only after the records are logged, so the manifest does not cover them.
 #[derive(Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Proofs {
@@ -66,7 +66,7 @@ pub(crate) struct Proofs {
     pub(crate) records: Vec<Included>,
 }
 
-/// The one checkpoint of a log in a file.
+/// A log's checkpoint, with consistency proofs from earlier sizes. A file has one per log.
 #[derive(Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct LogProof {
@@ -78,7 +78,7 @@ pub(crate) struct LogProof {
     pub(crate) earlier: Vec<Consistency>,
 }
 
-/// A consistency proof with its seed: it shows the earlier root, so a difference proves two histories and cannot be feigned.
+/// A consistency proof from which the earlier root can be recomputed, so a mismatch is unforgeable evidence of a fork.
 #[derive(Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Consistency {
@@ -88,14 +88,14 @@ pub(crate) struct Consistency {
     pub(crate) hashes: Vec<NodeHash>,
 }
 
-/// What precedes a view.
+/// The metadata that precedes each view in a file.
 #[derive(Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct ObjectFront {
-    /// A share that describes the view as it crosses.
+    /// The encoded `PublishShare` of the view as transferred.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub(crate) share: Vec<u8>,
-    /// The origin's PUBLISH, unless the sender is the origin.
+    /// The origin's PUBLISH record, unless the sender is the origin.
     #[n(1)]
     pub(crate) origin: Option<Included>,
 }
@@ -108,7 +108,7 @@ pub(crate) fn view_digest(share: &[u8], view: &[u8]) -> [u8; 32] {
     domain::TRANSFER.digest(&[&[3], &sha256(&[share]), view])
 }
 
-/// The head of a byte string is that of its length, with another major type.
+/// Encodes a CBOR byte string head: the length as an unsigned integer, with the major type changed.
 fn head(len: usize) -> Vec<u8> {
     let mut head = codec::encode(&(len as u64));
     if let Some(first) = head.first_mut() {
@@ -117,7 +117,7 @@ fn head(len: usize) -> Vec<u8> {
     head
 }
 
-/// Bytes that a part takes of the plaintext.
+/// The encoded length of a part, including its CBOR head.
 pub(crate) fn part_len(part: &[u8]) -> u64 {
     (head(part.len()).len() + part.len()) as u64
 }
@@ -127,7 +127,6 @@ pub(crate) fn write_part(out: &mut impl Write, part: &[u8]) -> io::Result<()> {
     out.write_all(part)
 }
 
-/// Reads a plaintext part by part.
 pub(crate) struct Parts<R>(pub(crate) R);
 
 impl<R: Read> Parts<R> {
@@ -148,7 +147,6 @@ impl<R: Read> Parts<R> {
         self.exactly(what, len as usize)
     }
 
-    /// The next part, decoded.
     pub(crate) fn item<T>(&mut self, what: &'static str, max: usize) -> Result<T, FileError>
     where
         T: Encode<()> + for<'b> Decode<'b, ()>,

@@ -1,7 +1,7 @@
-//! A file on its way out: filled, closed, logged, written.
+//! Builds an outgoing transfer file: add items, close it, log its records, then write it.
 //!
-//! A draft holds its views in memory, at most 64 MiB or one object. The records can so stand in front of what they cover, and a receiver
-//! refuses a foreign file before it has read any view.
+//! A draft holds its views in memory, at most 64 MiB or one object. The records can therefore precede the views, and a receiver can
+//! reject a file from the wrong sender before reading any view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -35,9 +35,9 @@ use crate::limits::{
 use crate::partners::Link;
 use crate::record::{Item, ObjectItem, RecordError, TransferAudit, TransferShare, Withdrawal};
 
-/// More than an object takes beside its view and shares: its item, a leaf and a path.
+/// Upper bound on an object's size beyond its view and shares: its item, a leaf and an inclusion path.
 const OBJECT_OVERHEAD_BYTES: usize = 2 << 10;
-/// More than an audit part takes beside its items.
+/// Upper bound on an audit part's size beyond its items.
 const AUDIT_OVERHEAD_BYTES: usize = 64;
 
 /// A file that is being filled. One that stays empty is a heartbeat.
@@ -59,18 +59,18 @@ struct Outgoing {
     origin: Option<Logged>,
 }
 
-/// What a file says about itself.
+/// The metadata of an outgoing file.
 #[derive(Clone, Copy, Debug)]
 pub struct Header<'a> {
-    /// Whom it is for.
+    /// The receiver's public key.
     pub to: &'a ReceiverKey,
     /// [`Link::of`] the sending hub.
     pub link: Link,
     /// The roster in force at the sender.
     pub roster: &'a VerifiedRoster,
-    /// From 1, ascending by one.
+    /// The file's sequence number, starting at 1.
     pub number: u64,
-    /// Now.
+    /// The creation time.
     pub time: UnixSeconds,
     /// In the last file of a resend: the earlier files that the receiver no longer needs.
     pub fills: Option<Numbers>,
@@ -109,11 +109,12 @@ impl Draft {
         self.items.is_empty()
     }
 
-    /// Adds a view. `share` crosses without its parents and origin proof, so **its marking must be the strictest of this view**, not that of
-    /// the view from which it was cut. `origin` is the PUBLISH under which the sender received the object; `None` for its own.
+    /// Adds a view. `share` is sent without its parents and origin proof, so **its marking must be the strictest of this view**,
+    /// not that of the unfiltered view. `origin` is the PUBLISH record of the originating hub, or `None` for the sender's own
+    /// object.
     ///
     /// # Errors
-    /// [`DraftError::Full`], or why no file can carry this object. The draft is then unchanged.
+    /// [`DraftError::Full`], or the object is too large or malformed. The draft is then unchanged.
     pub fn add_object(
         &mut self,
         mut share: PublishShare,
@@ -133,7 +134,7 @@ impl Draft {
             return Err(DraftError::Full);
         }
         let item = ObjectItem::new(&share, view_digest(&share_bytes, &view), origin.as_ref().map(Logged::reference));
-        // What a receiver refuses would take the whole file with it.
+        // One invalid share would make the receiver reject the whole file.
         let is_sound = |bytes: &[u8]| PublishShare::from_bytes(bytes).is_ok_and(|share| item.describes(&share));
         if !is_sound(&share_bytes) || origin.as_ref().is_some_and(|origin| !is_sound(&origin.opening.share)) {
             return Err(DraftError::Share);
@@ -157,7 +158,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Repeats withdrawals of earlier files, which are not logged again, and says how many of them it took: all, up to [`FILE_REPEATS_MAX`].
+    /// Repeats up to [`FILE_REPEATS_MAX`] withdrawals of earlier files, without logging them again. Returns the number added.
     pub fn repeat_withdrawals(&mut self, withdrawals: impl IntoIterator<Item = Withdrawal>) -> usize {
         let before = self.repeated.len();
         self.repeated.extend(withdrawals.into_iter().take(FILE_REPEATS_MAX - before));
@@ -169,12 +170,12 @@ impl Draft {
         self.blind_withdrawals = withdrawals.iter().take(FILE_BLIND_WITHDRAWALS_MAX).copied().collect();
     }
 
-    /// Sets the officers' statements about the sender: the first [`FILE_SUSPENSIONS_MAX`] of these.
+    /// Sets the officers' suspension statements about the sender, keeping at most [`FILE_SUSPENSIONS_MAX`].
     pub fn set_suspensions(&mut self, suspensions: &[SignedSuspension]) {
         self.suspensions = suspensions.iter().take(FILE_SUSPENSIONS_MAX).cloned().collect();
     }
 
-    /// Makes the records, at least one.
+    /// Fixes the file's contents and creates its log records, at least one.
     ///
     /// # Errors
     /// [`DraftError::Randomness`].
@@ -222,7 +223,7 @@ fn roster_len(roster: &VerifiedRoster) -> u64 {
     part_len(&codec::encode(roster.signed()))
 }
 
-/// Cuts items into records, by number and by the size of an audit part.
+/// Splits items into batches that fit a record's limits on count and size.
 fn batches(items: Vec<Item>) -> Vec<Vec<Item>> {
     let mut full = Vec::new();
     let mut open = Vec::new();
@@ -240,7 +241,7 @@ fn batches(items: Vec<Item>) -> Vec<Vec<Item>> {
     full
 }
 
-/// A Transfer record, to be logged behind a PRIVATE leaf with a random X.
+/// A Transfer record, to be logged as a PRIVATE leaf with a random binding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// Bytes of a [`TransferShare`].
@@ -249,11 +250,11 @@ pub struct Record {
     pub audit: Vec<u8>,
 }
 
-/// One log as the sender holds it.
+/// The sender's copy of a log, from which proofs are built.
 pub struct LogState<'a> {
     /// The log.
     pub log: LogId,
-    /// A checkpoint that covers every leaf of this log that the file shows.
+    /// A checkpoint that covers every leaf of this log included in the file.
     pub note: String,
     /// Its tree.
     pub nodes: &'a dyn NodeSource,
@@ -272,7 +273,7 @@ pub struct Closed {
 }
 
 impl Closed {
-    /// What to log before the file is written.
+    /// The records to log before the file is written.
     pub fn records(&self) -> &[Record] {
         &self.records
     }
@@ -316,7 +317,7 @@ impl Closed {
         Ok(())
     }
 
-    /// The encoded proofs, and what precedes each view.
+    /// Encodes the proofs and each view's `ObjectFront`.
     fn prove(&self, records: &[Logged], logs: &[LogState<'_>]) -> Result<(Vec<u8>, Vec<Vec<u8>>), DraftError> {
         if !records.iter().map(|logged| &logged.opening.share).eq(self.records.iter().map(|record| &record.share)) {
             return Err(DraftError::Records);
@@ -352,37 +353,37 @@ fn log_proof(state: &LogState<'_>, now: TreeSize) -> Result<LogProof, ProveError
     Ok(LogProof { log: state.log, note: state.note.clone(), earlier })
 }
 
-/// Why something does not go into a file, or the file is not written.
+/// An error from building or writing a transfer file.
 #[derive(Debug, Error)]
 pub enum DraftError {
-    /// It goes into the next file.
+    /// The file is full; add the item to the next one.
     #[error("the file is full")]
     Full,
-    /// No file can carry it.
+    /// The object exceeds the size limit of a file.
     #[error("the object, its marking or the proof of its origin is too large for a transfer")]
     Object,
-    /// The share is malformed, or the origin's is of another object.
+    /// The share is malformed, or the origin's share describes a different object.
     #[error("the object's share is malformed or differs from its origin's")]
     Share,
-    /// No file can carry them.
-    #[error("the roster versions have {0} bytes where a file takes {OBJECT_BYTES_MAX}")]
+    /// The rosters exceed the size limit of a file.
+    #[error("the roster versions total {0} bytes, but the limit for a file is {OBJECT_BYTES_MAX}")]
     Rosters(u64),
     /// The logged records are not the file's.
-    #[error("the logged records are not those of this file")]
+    #[error("the logged records do not match this file")]
     Records,
-    /// A log that the file shows was not given.
+    /// A log that the file refers to was not supplied.
     #[error("there is no checkpoint of log {0}")]
     Log(LogId),
-    /// A note is malformed.
+    /// A signed checkpoint is malformed.
     #[error("a checkpoint cannot be read: {0}")]
     Note(#[from] NoteError),
     /// A checkpoint does not cover a leaf, or a node is missing.
-    #[error("a proof cannot be made: {0}")]
+    #[error("cannot build a proof: {0}")]
     Prove(#[from] ProveError),
     /// A record is over its limit.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// No randomness.
+    /// The random generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
     /// Encryption or the writer failed.

@@ -14,23 +14,23 @@ use crate::origin::OriginError;
 use crate::partners::Link;
 use crate::record::{Receiver, RecordError};
 
-/// Why a file gives no transfer. Nothing of it may be used.
+/// Why a transfer file was rejected. None of its content may be used.
 #[derive(Debug, Error)]
 pub enum FileError {
     /// The file system failed.
     #[error("the file cannot be read: {0}")]
     Unreadable(io::Error),
-    /// It is shorter than it says; it may still be arriving.
+    /// The file is shorter than its header declares; it may still be arriving.
     #[error("the file ends too soon")]
     Incomplete,
-    /// It is not what its sender wrote, or its sender broke the format.
+    /// The file was modified, or its sender violated the format.
     #[error("the file is damaged: {0}")]
     Damaged(#[from] Damage),
-    /// It is not from this partner to this hub.
-    #[error("the file is foreign: {0}")]
+    /// The file was not sent by this partner to this hub.
+    #[error("the file does not belong to this import: {0}")]
     Foreign(#[from] Foreign),
-    /// It or a part of it is over a limit.
-    #[error("the file is too large: {what}: {len} where at most {max} are allowed")]
+    /// The file or one of its parts exceeds a limit.
+    #[error("the file is too large: {what}: {len} exceeds the limit of {max}")]
     TooLarge {
         /// What was counted.
         what: &'static str,
@@ -39,13 +39,13 @@ pub enum FileError {
         /// The limit.
         max: u64,
     },
-    /// It cannot be verified with the roster versions that are known. Anybody can make such a file, so keep only so many.
+    /// The known roster versions cannot verify the file. Anyone can forge such a file, so limit how many are kept.
     #[error("the file needs version {0} of the partner's roster, which has not arrived")]
     MissingRoster(RosterVersion),
-    /// It has a roster version that was issued after our clock.
-    #[error("version {0} of the partner's roster was issued after the time of this hub's clock")]
+    /// The file contains a roster version whose issue time is in the future.
+    #[error("version {0} of the partner's roster has an issue time in the future")]
     EarlyRoster(RosterVersion),
-    /// A log of the partner signed two trees that cannot both be true.
+    /// A log of the partner has forked: it signed two inconsistent checkpoints.
     #[error(
         "log `{origin}` of the partner has two histories: its first {size} leaves differ from those of an earlier file"
     )]
@@ -64,13 +64,13 @@ pub enum FileError {
 pub enum Cause {
     /// Try again.
     Unreadable,
-    /// Try again while the file grows, then set it aside.
+    /// Retry while the file grows, then quarantine it.
     Incomplete,
-    /// Set it aside.
+    /// Quarantine the file.
     Damaged,
-    /// Set it aside.
+    /// Quarantine the file.
     Foreign,
-    /// Set it aside.
+    /// Quarantine the file.
     TooLarge,
     /// Keep it, and try again when the partner's chain has grown or time has passed.
     MissingRoster,
@@ -79,7 +79,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// A word for metrics and JSON.
+    /// The name used in metrics and JSON.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Unreadable => "unreadable",
@@ -94,7 +94,7 @@ impl Cause {
 }
 
 impl FileError {
-    /// Its kind.
+    /// The kind of this error.
     pub const fn cause(&self) -> Cause {
         match self {
             Self::Unreadable(_) => Cause::Unreadable,
@@ -112,7 +112,7 @@ impl FileError {
     }
 }
 
-/// A refusal that went through [`io::Read`] comes out as it was.
+/// Recovers a `FileError` that passed through [`io::Read`] wrapped in an I/O error.
 impl From<io::Error> for FileError {
     fn from(error: io::Error) -> Self {
         match error.downcast::<Self>() {
@@ -150,25 +150,25 @@ impl Diagnostic for FileError {
 /// What is wrong with a damaged file.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Damage {
-    /// The encrypted key does not open.
+    /// The file key cannot be decrypted.
     #[error("its header does not decrypt")]
     Header,
-    /// A segment does not open.
+    /// A segment cannot be decrypted.
     #[error("segment {0} does not decrypt")]
     Segment(u32),
     /// Bytes follow the last segment, or the last part.
-    #[error("something follows its end")]
+    #[error("it has unexpected trailing data")]
     Surplus,
-    /// A part is absent or no byte string.
+    /// A part is missing or is not a CBOR byte string.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// A part is not canonical or of another shape.
+    /// A part is not canonical CBOR of the expected type.
     #[error("{0} cannot be read: {1}")]
     Codec(&'static str, CodecError),
     /// A roster version is refused.
-    #[error("a version of the partner's roster is refused: {0}")]
+    #[error("a version of the partner's roster is invalid: {0}")]
     Roster(RosterError),
-    /// A checkpoint or record is not the partner's.
+    /// A checkpoint or inclusion proof fails verification.
     #[error(transparent)]
     Proof(#[from] ProofError),
     /// A record is malformed.
@@ -177,8 +177,8 @@ pub enum Damage {
     /// A part is not the one that the sender logged.
     #[error("{0} is not what the sender logged")]
     NotLogged(&'static str),
-    /// A consistency proof leads to another checkpoint than the file's, or a log has two entries.
-    #[error("the proofs about log {0} do not fit its checkpoint")]
+    /// A consistency proof does not match the file's checkpoint, or a log is listed twice.
+    #[error("the proofs for log {0} do not match its checkpoint")]
     Consistency(LogId),
     /// Keys that were replaced have signed further leaves.
     #[error("log {0} was continued with retired keys")]
@@ -191,11 +191,11 @@ pub enum Damage {
     Origin(ObjectUuid, OriginError),
 }
 
-/// Whose a foreign file is.
+/// Why a file does not belong to this import.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Foreign {
-    /// It does not begin as a transfer file of this version.
-    #[error("it is no transfer file")]
+    /// The file does not start with this version's magic bytes.
+    #[error("it is not a transfer file")]
     Format,
     /// It is encrypted to another key.
     #[error("it is encrypted to the key with the fingerprint {0}")]
@@ -207,7 +207,7 @@ pub enum Foreign {
     #[error("it was written for hub {} of consortium {}", .0.hub, .0.consortium)]
     Receiver(Receiver),
     /// The two ends disagree about the link.
-    #[error("its sender wrote it for another kind of link ({0}) than our roster names")]
+    #[error("its link type ({0}) differs from the one in our roster")]
     Link(Link),
     /// Its sender is not active, has the wrong role, or is not the one that our roster names.
     #[error("hub {0} of the partner may not send over this link")]

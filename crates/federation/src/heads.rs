@@ -1,4 +1,4 @@
-//! What a receiver remembers of the partner's logs, to notice two histories of one.
+//! The latest known checkpoints of a partner's logs, kept to detect forks.
 
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{LogId, NodeHash, TreeSize, UnixSeconds};
@@ -42,7 +42,7 @@ impl Heads {
     /// Reads stored bytes.
     ///
     /// # Errors
-    /// They are not those of [`Heads::to_bytes`].
+    /// The bytes were not produced by [`Heads::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         // A head is smaller than its log's entry in the roster.
         codec::decode(bytes, ROSTER_BYTES_MAX).map(Self)
@@ -53,12 +53,12 @@ impl Heads {
         &self.0
     }
 
-    /// Forgets a log, so that its next checkpoint is believed: how an operator goes on after two histories.
+    /// Forgets a log, so that its next checkpoint is trusted. Lets an operator resume imports after a fork.
     pub fn forget(&mut self, log: &LogId) {
         self.0.retain(|head| head.log != *log);
     }
 
-    /// Compares a checkpoint with the known one as far as the proofs allow, and keeps the larger. After a lost file none may fit.
+    /// Checks a checkpoint against the known one and keeps the larger. After a lost file, there may be no proof to check.
     pub(crate) fn advance(&mut self, signed: &Signed<'_>, earlier: &[Consistency]) -> Result<(), FileError> {
         let tree = &signed.checkpoint.checkpoint;
         let log = signed.log.id;

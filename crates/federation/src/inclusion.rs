@@ -12,20 +12,20 @@ use cresset_protocol::signing::{LogKeys, SignatureVerifier};
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-/// A leaf with its place and its opening.
+/// A leaf with its position in a log and its opening.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Logged {
     /// The log.
     #[n(0)]
     pub log: LogId,
-    /// Index in it.
+    /// The leaf's index in the log.
     #[n(1)]
     pub index: LeafIndex,
     /// The leaf.
     #[n(2)]
     pub leaf: Leaf,
-    /// What it says.
+    /// The data that reveals the leaf's record.
     #[n(3)]
     pub opening: Opening,
 }
@@ -36,7 +36,7 @@ impl Logged {
     }
 }
 
-/// An opened leaf with its path to a checkpoint that travels beside it.
+/// An opened leaf with its inclusion proof. The checkpoint is sent separately.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Included {
@@ -46,7 +46,7 @@ pub(crate) struct Included {
     pub(crate) path: Vec<NodeHash>,
 }
 
-/// A checkpoint whose signatures are those of a log of the roster.
+/// A checkpoint whose signatures have been verified against the roster.
 pub(crate) struct Signed<'r> {
     pub(crate) consortium: ConsortiumId,
     pub(crate) hub: &'r HubEntry,
@@ -73,12 +73,12 @@ impl<'r> Signed<'r> {
         Ok(Self { consortium: roster.consortium(), hub, log, checkpoint, keys })
     }
 
-    /// The note without the lines of any other key.
+    /// The checkpoint as a signed note, with only the log's own signatures.
     pub(crate) fn note(&self) -> String {
         self.checkpoint.to_note(self.keys)
     }
 
-    /// Checks that the leaf is under this checkpoint and says what its opening says, and gives its share.
+    /// Verifies the leaf's inclusion in this checkpoint and its opening, and returns the record's share.
     pub(crate) fn share_of<'i>(&self, included: &'i Included) -> Result<&'i [u8], ProofError> {
         let Included { logged, path } = included;
         let tree = &self.checkpoint.checkpoint;
@@ -91,7 +91,7 @@ impl<'r> Signed<'r> {
     }
 }
 
-/// Why a leaf is not shown to be in a log of the partner.
+/// An error from verifying that a leaf is in a partner's log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ProofError {
     /// The roster has no such log.
@@ -103,13 +103,13 @@ pub enum ProofError {
     /// The checkpoint is malformed or forged.
     #[error(transparent)]
     Note(#[from] NoteError),
-    /// The leaf is of a log whose checkpoint is not there.
+    /// No checkpoint was supplied for the leaf's log.
     #[error("there is no checkpoint of log {0}")]
     OtherLog(LogId),
-    /// The path leads elsewhere.
-    #[error("the leaf is not under the checkpoint: {0}")]
+    /// The inclusion proof does not lead to the checkpoint's root.
+    #[error("the leaf is not included in the checkpoint: {0}")]
     Path(#[from] MerkleError),
-    /// The opening of another leaf.
+    /// The opening does not match the leaf.
     #[error(transparent)]
     Opening(#[from] OpeningError),
 }

@@ -1,4 +1,4 @@
-//! An import that goes to no other hub has no PUBLISH. Its RELEASE then shows the auditor the share with the origin proof (18.10).
+//! An import that is not forwarded has no PUBLISH record, so its RELEASE record stores the origin proof for audits (spec 18.10).
 
 use cresset_protocol::codec;
 use cresset_protocol::object::publish_share::PublishShare;
@@ -24,7 +24,7 @@ pub fn add_kept_share(table: &mut Vec<u8>, share: &PublishShare) {
     }
 }
 
-/// The bytes of that share, if a decision table has them.
+/// Returns the encoded share that [`add_kept_share`] added to a decision table, if any.
 pub fn kept_share(table: &[u8]) -> Option<Vec<u8>> {
     minicbor::decode::<Extensions>(table).ok()?.share.map(Vec::from)
 }

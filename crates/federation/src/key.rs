@@ -1,4 +1,4 @@
-//! The key to which files are encrypted, and the file in which it goes to the sender (18.4).
+//! The receiver's encryption key, and the key file that is given to the sender (spec 18.4).
 
 use std::fmt;
 use std::str::SplitWhitespace;
@@ -14,7 +14,7 @@ use crate::record::Receiver;
 
 const FIRST_LINE: &str = "cresset-transfer-key/1";
 
-/// What two administrators compare: a digest of the receiver and its key. It prints in hexadecimal.
+/// A digest of the receiver and its key, which administrators compare out of band. Displays as hexadecimal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fingerprint(pub [u8; 32]);
 
@@ -49,7 +49,7 @@ impl ReceiverKey {
     /// Reads a key file, also after a mail program or an editor has changed its white space or added a byte order mark.
     ///
     /// # Errors
-    /// The first line that is not as it must be.
+    /// The text is too large, or a line is missing or malformed.
     pub fn parse(text: &str) -> Result<Self, KeyFileError> {
         if text.len() > KEY_FILE_BYTES_MAX {
             return Err(KeyFileError::TooLarge);
@@ -86,13 +86,13 @@ pub struct ReceiverKeyPair {
 }
 
 impl ReceiverKeyPair {
-    /// What goes to the sender.
+    /// The public key to give to the sender.
     pub fn public(&self) -> ReceiverKey {
         ReceiverKey { receiver: self.receiver, key: self.pair.public().clone() }
     }
 }
 
-/// Why text is no key file.
+/// An error from parsing a key file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KeyFileError {
     /// Over the limit.

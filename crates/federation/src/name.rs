@@ -1,4 +1,4 @@
-//! Names of transfer files. They sort by number, and tell the importer nothing that it relies on.
+//! Names of transfer files. They sort by file number; the importer does not trust them.
 
 use cresset_protocol::ids::HubId;
 
@@ -11,12 +11,12 @@ pub fn file_name(sender: &HubId, receiver: &Receiver, number: u64) -> String {
     format!("{:.8}-{:.8}-{number:012}{ENDING}", sender.to_string(), receiver.hub.to_string())
 }
 
-/// The name of the same file while it is written. Importers pass over it.
+/// The temporary name of a file that is being written. Importers skip it.
 pub fn partial_file_name(sender: &HubId, receiver: &Receiver, number: u64) -> String {
     format!(".{}.part", file_name(sender, receiver, number))
 }
 
-/// Whether an importer reads a file of this name. Programs that move files may add to the front of a name, and hide a file until it is whole.
+/// Whether an importer reads a file of this name. Transfer tools may add a prefix, and hide a file until it is complete.
 pub fn is_file_name(name: &str) -> bool {
     name.ends_with(ENDING) && !name.starts_with('.')
 }

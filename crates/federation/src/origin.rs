@@ -1,4 +1,4 @@
-//! The proof that a hub of another consortium stands behind an object's root (18.3).
+//! Proof that a hub of another consortium logged an object's Merkle root (spec 18.3).
 
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, LeafIndex, UnixSeconds};
@@ -14,7 +14,7 @@ use crate::inclusion::{Included, ProofError, Signed};
 use crate::limits::ORIGIN_PROOF_BYTES_MAX;
 use crate::record::{Item, ObjectItem, ProvenItem, Receiver, RecordError, TransferShare};
 
-/// The origin's PUBLISH, or one item of the origin's Transfer record, under a signed checkpoint. Nothing in it is verified yet.
+/// Unverified evidence of an object's origin: its PUBLISH record or Transfer item, with a signed checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct OriginProof {
@@ -28,7 +28,7 @@ pub struct OriginProof {
     pub(crate) item: Option<ProvenItem>,
 }
 
-/// Who stands behind an object that came by transfer.
+/// The verified origin of an imported object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// The hub's consortium.
@@ -47,9 +47,9 @@ pub struct Origin {
     pub index: LeafIndex,
     /// Time of that leaf.
     pub time: UnixSeconds,
-    /// Where the leaf is a Transfer record: whom its file was for.
+    /// The file's receiver, if the leaf is a Transfer record.
     pub sent_to: Option<Receiver>,
-    /// Where the leaf is a PUBLISH of an imported object: the consortium that the hub says it came from. That is not verified.
+    /// The consortium from which the origin hub claims to have imported the object, if any. Not verified.
     pub imported_from: Option<ConsortiumId>,
 }
 
@@ -75,7 +75,7 @@ impl OriginProof {
         share.origin_proof.as_ref().map(|bytes| Self::decode(bytes)).transpose()
     }
 
-    /// The consortium that it claims, by which to find the partner and its roster chain.
+    /// The claimed consortium, used to look up the partner and its roster chain.
     pub const fn consortium(&self) -> ConsortiumId {
         self.consortium
     }
@@ -117,7 +117,7 @@ impl OriginProof {
     }
 }
 
-/// The checks of a proof whose checkpoint is verified.
+/// Verifies an origin proof against an already verified checkpoint.
 pub(crate) fn origin_of(
     share: &PublishShare,
     signed: &Signed<'_>,
@@ -158,32 +158,32 @@ pub(crate) fn origin_of(
     })
 }
 
-/// Why a proof shows no origin.
+/// An error from verifying an origin proof.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum OriginError {
-    /// Not canonical, of another shape or too large.
+    /// The encoding is malformed, not canonical or too large.
     #[error("the origin proof cannot be read: {0}")]
     Codec(#[from] CodecError),
     /// The chain is another consortium's.
-    #[error("the origin proof is of another consortium, {0}")]
+    #[error("the origin proof belongs to another consortium, {0}")]
     Consortium(ConsortiumId),
     /// The leaf is not in a log of the partner.
     #[error(transparent)]
     Proof(#[from] ProofError),
-    /// The leaf opens to no PUBLISH.
+    /// The leaf's record is not a valid PUBLISH.
     #[error(transparent)]
     Share(#[from] PublishShareError),
-    /// The leaf opens to no Transfer record with this item.
+    /// The leaf's record is not a Transfer record containing this item.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The leaf or item does not claim an object for its hub.
-    #[error("the leaf in the origin proof publishes no object of its hub")]
+    /// The leaf or item does not name its hub as the origin of an object.
+    #[error("the leaf in the origin proof does not show that its hub published the object")]
     NoOrigin,
     /// UUID, version, root, padded count or media type differ.
     #[error("the origin published another object, version or root")]
     OtherObject,
     /// Marking and proof together are too large.
-    #[error("with its origin proof the share has {0} bytes where at most {SHARE_BYTES_MAX} are allowed")]
+    #[error("the share is {0} bytes long with its origin proof, but the limit is {SHARE_BYTES_MAX}")]
     NoRoom(usize),
 }
 

@@ -19,7 +19,7 @@ pub const BRIDGE_ROLE: &str = "bridge";
 /// Key of the partners in the map of a roster body.
 const EXTENSION_KEY: u64 = 1000;
 
-/// What joins two consortia.
+/// The kind of link between two consortia.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Link {
@@ -32,12 +32,12 @@ pub enum Link {
 }
 
 impl Link {
-    /// The only kind of link that this hub may be an end of.
+    /// The kind of link that this hub's roles allow.
     pub fn of(hub: &HubEntry) -> Self {
         if hub.roles.contains(BRIDGE_ROLE) { Self::Bridge } else { Self::AirGap }
     }
 
-    /// The highest label that may cross.
+    /// The strictest TLP label that this kind of link may carry.
     pub const fn ceiling_max(self) -> Tlp {
         match self {
             Self::Bridge => Tlp::Amber,
@@ -45,7 +45,7 @@ impl Link {
         }
     }
 
-    /// Lower-case words for people.
+    /// The lower-case display name.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Bridge => "bridge",
@@ -60,11 +60,11 @@ impl fmt::Display for Link {
     }
 }
 
-/// Another consortium, and the terms on which objects cross.
+/// Another consortium, and the terms on which objects are exchanged with it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Partner {
-    /// Our name for it, of the syntax of a role.
+    /// Our name for the partner, with the same syntax as a role name.
     #[n(0)]
     pub name: String,
     /// Its consortium id.
@@ -73,25 +73,25 @@ pub struct Partner {
     /// Our hub that exchanges files with it.
     #[n(2)]
     pub hub: HubId,
-    /// Stated, so that a hub that loses the role `bridge` does not become the end of an air gap.
+    /// The kind of link. Explicit, so that a hub that loses the role `bridge` does not become the end of an air gap.
     #[n(3)]
     pub link: Link,
     /// SHA-256 of the agreement.
     #[cbor(n(4), with = "minicbor::bytes")]
     pub agreement: [u8; 32],
-    /// The highest label that crosses.
+    /// The strictest TLP label that may be transferred.
     #[n(5)]
     pub ceiling: Tlp,
-    /// The first second at which no object crosses. Withdrawals still do.
+    /// When the agreement expires. From then on, only withdrawals are transferred.
     #[n(6)]
     pub until: UnixSeconds,
-    /// The only hub of the partner whose files count, if the officers name one.
+    /// If set, files are accepted only from this hub of the partner.
     #[n(7)]
     pub sender: Option<HubId>,
 }
 
 impl Partner {
-    /// Whether objects still cross.
+    /// Whether the agreement has not yet expired.
     pub fn is_in_force(&self, now: UnixSeconds) -> bool {
         now < self.until
     }
@@ -99,7 +99,7 @@ impl Partner {
     /// Checks that the roster lets the entry be used: our hub is active, and has the role that the link needs.
     ///
     /// # Errors
-    /// What does not fit.
+    /// The entry names our own consortium, or our hub is inactive or has the wrong role.
     pub fn check(&self, body: &RosterBody) -> Result<(), PartnersError> {
         if body.consortium == Some(self.consortium) {
             return Err(PartnersError::Ourselves(self.name.clone()));
@@ -113,7 +113,7 @@ impl Partner {
         }
     }
 
-    /// Why the agreement keeps a unit or view with this marking from crossing now, if it does.
+    /// Returns why the agreement forbids transferring content with this marking, or `None` if it is allowed.
     pub fn bars(&self, marking: &Marking, now: UnixSeconds) -> Option<Barred> {
         let ceiling = self.ceiling.min(self.link.ceiling_max());
         let names_members = marking.groups.is_some() || !marking.not_releasable_to_hubs.is_empty();
@@ -127,13 +127,13 @@ impl Partner {
     }
 }
 
-/// Why an object may not cross, although its file is sound.
+/// Why an object may not be transferred, even in a valid file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Barred {
     /// The agreement has ended.
     #[error("the agreement with the partner has ended")]
     Ended,
-    /// Its label is too high.
+    /// The object's TLP label is stricter than the ceiling.
     #[error("{tlp} is above the partner's ceiling, {ceiling}")]
     AboveCeiling {
         /// Its label.
@@ -144,7 +144,7 @@ pub enum Barred {
     /// Ids of hubs and groups mean nothing across a bridge.
     #[error("its marking names hubs or groups of another consortium")]
     NamesMembers,
-    /// It came by transfer before, and a bridge is one hop.
+    /// The object was itself imported, and a bridge allows only one hop.
     #[error("it came from a third consortium")]
     SecondHop,
     /// The partner's newest known roster expired more than 14 days ago.
@@ -152,7 +152,7 @@ pub enum Barred {
     RosterExpired,
 }
 
-/// The partners of one roster version, in ascending name.
+/// The partners of one roster version, sorted by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partners(Vec<Partner>);
 
@@ -169,7 +169,7 @@ impl Partners {
     /// The partners in the bytes of a roster body.
     ///
     /// # Errors
-    /// Why the extension is malformed. The roster is valid all the same, and has no partners.
+    /// The extension is malformed. The roster is still valid, but has no partners.
     pub fn of(body: &[u8]) -> Result<Self, PartnersError> {
         match entries(body)?.get(&EXTENSION_KEY) {
             Some(value) => Self::checked(codec::decode(value, PARTNERS_BYTES_MAX)?),
@@ -185,7 +185,7 @@ impl Partners {
         Self::of(&roster.signed().body)
     }
 
-    /// The partners in force. While twins are unresolved, those that the version before and all twins state alike.
+    /// The partners in force. During a roster conflict, only those on which the previous and all conflicting versions agree.
     ///
     /// # Errors
     /// As [`Partners::of`].
@@ -214,10 +214,10 @@ impl Partners {
         Ok(partner.clone())
     }
 
-    /// The bytes of a roster body with these partners in place of any that it had. Without partners it has no such extension.
+    /// Returns the encoded roster body with its partners replaced by these. An empty list removes the extension.
     ///
     /// # Errors
-    /// `body` is no CBOR map.
+    /// `body` is not a CBOR map.
     pub fn append_to(&self, body: &[u8]) -> Result<Vec<u8>, PartnersError> {
         let own = codec::encode(&self.0);
         let mut entries = entries(body)?;
@@ -244,7 +244,7 @@ impl Partners {
         self.0.iter().find(|partner| partner.consortium == *consortium)
     }
 
-    /// All, in ascending name.
+    /// All partners, sorted by name.
     pub fn all(&self) -> &[Partner] {
         &self.0
     }
@@ -269,7 +269,6 @@ impl Partners {
     }
 }
 
-/// The encoded values of a map, by key.
 fn entries(map: &[u8]) -> Result<BTreeMap<u64, &[u8]>, CodecError> {
     codec::check_canonical(map)?;
     let shape = |error: minicbor::decode::Error| CodecError::Shape(error.to_string());
@@ -284,20 +283,20 @@ fn entries(map: &[u8]) -> Result<BTreeMap<u64, &[u8]>, CodecError> {
     Ok(entries)
 }
 
-/// Why a roster has no partners, or an entry cannot be used.
+/// An invalid partner list, or an entry that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PartnersError {
     /// Not a list of partners.
     #[error("the roster's list of partners cannot be read: {0}")]
     Codec(#[from] CodecError),
     /// Over the limit.
-    #[error("{0} partners where at most {PARTNERS_MAX} are allowed")]
+    #[error("the roster lists {0} partners, but the limit is {PARTNERS_MAX}")]
     TooMany(usize),
     /// A malformed name.
-    #[error("{0:?} is no name for a partner: use at most 32 lower-case letters, digits and inner hyphens")]
+    #[error("invalid partner name {0:?}: use at most 32 lower-case letters, digits and inner hyphens")]
     Name(String),
     /// Names repeat or are out of order.
-    #[error("the names of the partners repeat or do not ascend")]
+    #[error("partner names must be unique and sorted")]
     Order,
     /// Two entries for one consortium.
     #[error("consortium {0} is listed as a partner twice")]
@@ -324,7 +323,7 @@ pub enum PartnersError {
         /// The hub that the entry names.
         hub: HubId,
     },
-    /// Our hub for it is unknown, suspended or gone.
+    /// Our hub for this partner is unknown, suspended or removed.
     #[error("hub {hub}, which the roster names for partner `{name}`, is not active")]
     HubNotActive {
         /// The partner.
@@ -334,7 +333,7 @@ pub enum PartnersError {
     },
     /// Our hub's role contradicts the link.
     #[error(
-        "`{domain}` cannot serve the {link} to partner `{name}`: a hub has the role `bridge` for bridges, and only for them"
+        "`{domain}` cannot serve the {link} to partner `{name}`: a bridge requires the role `bridge`, and an air gap forbids it"
     )]
     Role {
         /// The partner.

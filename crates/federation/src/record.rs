@@ -1,6 +1,6 @@
 //! The Transfer record: what a hub logs about a file before it writes it (18.2).
 //!
-//! The share has a root over salted items and the audit part has the items, so that one item can be shown without the others.
+//! The share holds a Merkle root over the salted items in the audit part, so one item can be proven without revealing others.
 
 use aws_lc_rs::hmac;
 use cresset_protocol::codec::{self, CodecError};
@@ -22,7 +22,7 @@ use thiserror::Error;
 use crate::limits::RECORD_ITEMS_MAX;
 use crate::partners::Link;
 
-/// Leaves of every record's tree, so that a path does not tell the number of items.
+/// Every record's tree is padded to this size, so that an inclusion proof does not reveal the number of items.
 const TREE_LEAVES: u64 = 128;
 
 /// The hub that a file is for.
@@ -47,10 +47,10 @@ pub struct TransferShare {
     /// Suite.
     #[n(1)]
     pub suite: Suite,
-    /// Whom the file is for.
+    /// The hub that the file is for.
     #[n(2)]
     pub receiver: Receiver,
-    /// What the sender takes the link for.
+    /// The kind of link, according to the sender.
     #[n(3)]
     pub link: Link,
     /// Number of the file among those from this sender to this receiver, from 1.
@@ -62,7 +62,7 @@ pub struct TransferShare {
     /// Number of this record in the file, from 0.
     #[n(6)]
     pub part: u32,
-    /// Records of the file.
+    /// The total number of records in the file.
     #[n(7)]
     pub parts: u32,
     /// Digest of the file's manifest.
@@ -82,14 +82,14 @@ impl TransferShare {
     /// Decodes canonical bytes.
     ///
     /// # Errors
-    /// Anything but the one encoding of a part of a numbered file.
+    /// The encoding is not canonical, the file number is 0, or `part` is out of range.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let share: Self = codec::decode(bytes, SHARE_BYTES_MAX)?;
         if share.number > 0 && share.part < share.parts { Ok(share) } else { Err(RecordError::Numbers) }
     }
 }
 
-/// One thing that crosses.
+/// An entry of a Transfer record.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
 pub enum Item {
@@ -101,7 +101,7 @@ pub enum Item {
     Withdrawal(#[n(0)] Withdrawal),
 }
 
-/// An object that crosses.
+/// A transferred object.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ObjectItem {
@@ -114,13 +114,13 @@ pub struct ObjectItem {
     /// Root of its attribute tree.
     #[n(2)]
     pub object_root: ObjectRoot,
-    /// Leaves of that tree.
+    /// The padded number of leaves in the attribute tree.
     #[n(3)]
     pub padded_count: u64,
     /// Media type of the native document.
     #[n(4)]
     pub media_type: String,
-    /// Digest of exactly the share and the view that cross.
+    /// Digest of the share and view as transferred.
     #[cbor(n(5), with = "minicbor::bytes")]
     pub view: [u8; 32],
     /// The origin's PUBLISH; absent where the sender is the origin.
@@ -140,7 +140,7 @@ impl ObjectItem {
     }
 }
 
-/// Takes back an object, up to and including a version.
+/// Withdraws an object, up to and including a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Withdrawal {
@@ -183,13 +183,13 @@ impl TransferAudit {
     /// Decodes an audit part, and checks that it has the items that the share commits to.
     ///
     /// # Errors
-    /// Anything but the one encoding of those items.
+    /// The encoding is not canonical, or the items do not match the share's root.
     pub fn open(bytes: &[u8], share: &TransferShare) -> Result<Self, RecordError> {
         let audit: Self = codec::decode(bytes, AUDIT_BYTES_MAX)?;
         if audit.root()? == share.root { Ok(audit) } else { Err(RecordError::Root) }
     }
 
-    /// The root that the share names.
+    /// Computes the Merkle root over the salted items.
     ///
     /// # Errors
     /// [`RecordError::Items`].
@@ -216,10 +216,10 @@ impl TransferAudit {
     }
 }
 
-/// The tree of one record, in ascending hash.
+/// The Merkle tree over one record's items, sorted by hash.
 pub(crate) struct ItemTree {
     tree: MemoryTree,
-    /// Salt and place of each item.
+    /// The salt and leaf index of each item.
     places: Vec<([u8; 32], LeafIndex)>,
 }
 
@@ -228,7 +228,6 @@ impl ItemTree {
         self.tree.root()
     }
 
-    /// The record's items, each with its path.
     pub(crate) fn prove(&self, items: Vec<Item>) -> impl Iterator<Item = ProvenItem> {
         self.places.iter().zip(items).map(|(&(salt, index), item)| {
             let path = prove_inclusion(&self.tree, index, TreeSize(TREE_LEAVES)).expect("the tree has all its leaves");
@@ -237,7 +236,7 @@ impl ItemTree {
     }
 }
 
-/// One item with its way to the root of its record.
+/// An item with its inclusion proof in the record's tree.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct ProvenItem {
@@ -260,24 +259,24 @@ impl ProvenItem {
     }
 }
 
-/// Padding has no item.
+/// `item` is `None` for a padding leaf.
 fn item_hash(salt: &[u8; 32], item: Option<&Item>) -> NodeHash {
     leaf_hash(&domain::TRANSFER_ITEM.message(&[salt, &item.map(codec::encode).unwrap_or_default()]))
 }
 
-/// Why bytes are no Transfer record.
+/// An invalid Transfer record.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RecordError {
-    /// Not canonical, or of another shape.
+    /// The encoding is malformed or not canonical.
     #[error("the Transfer record cannot be read: {0}")]
     Codec(#[from] CodecError),
     /// File number 0, or a part beyond the last.
-    #[error("the Transfer record names no part of a numbered file")]
+    #[error("the Transfer record has an invalid file or part number")]
     Numbers,
     /// Over the limit.
-    #[error("a Transfer record has {0} items where at most {RECORD_ITEMS_MAX} are allowed")]
+    #[error("a Transfer record has {0} items, but the limit is {RECORD_ITEMS_MAX}")]
     Items(usize),
-    /// Other items than the share commits to.
-    #[error("the items are not those of the Transfer record")]
+    /// The items do not match the share's root.
+    #[error("the items do not match the Transfer record")]
     Root,
 }

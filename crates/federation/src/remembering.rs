@@ -10,15 +10,15 @@ use cresset_protocol::signing::{
     SignatureVerifier,
 };
 
-/// Signatures that are remembered; then all are forgotten.
+/// The cache is cleared when it reaches this size.
 const REMEMBERED_MAX: usize = 4_096;
 
-/// The product's verifier, with a memory of the log signatures that it found valid.
+/// A signature verifier that caches valid log signatures.
 #[derive(Debug, Default)]
 pub struct RememberingVerifier(Mutex<BTreeSet<[u8; 32]>>);
 
 impl RememberingVerifier {
-    /// Keys and signatures have one length for each algorithm, so the parts cannot be cut in two ways.
+    /// Keys and signatures have a fixed length per algorithm, so their concatenation is unambiguous.
     fn once(&self, algorithm: u8, [key, signature, message]: [&[u8]; 3], verify: impl FnOnce() -> bool) -> bool {
         let digest = sha256(&[&[algorithm], key, signature, message]);
         let valid = || self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! A file on its way in: all of it is verified before any of it is given out (18.8).
+//! Verifies an incoming transfer file completely before returning any of its content (spec 18.8).
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -39,11 +39,11 @@ use crate::record::{Item, ItemTree, ObjectItem, ProvenItem, Receiver, TransferSh
 pub struct Known<'a> {
     /// Our roster's entry, from `Partners::entry_for`.
     pub partner: &'a Partner,
-    /// The partner's roster chain, once a file has brought it.
+    /// The partner's roster chain, or `None` before the first import.
     pub chain: Option<&'a RosterChain>,
     /// The heads of the partner's logs.
     pub heads: &'a Heads,
-    /// Now.
+    /// The current time.
     pub now: UnixSeconds,
     /// Verifies signatures.
     pub verifier: &'a dyn SignatureVerifier,
@@ -60,30 +60,30 @@ pub struct Sender {
     pub domain: String,
 }
 
-/// A file that its sender's log vouches for in full.
+/// A transfer file whose whole content has been verified against its sender's log.
 #[derive(Debug)]
 pub struct Transfer {
-    /// Who wrote it. It may be suspended, and then only its withdrawals may be applied.
+    /// The sending hub. If it is suspended, only the file's withdrawals may be applied.
     pub sender: Sender,
     /// Its number, from 1.
     pub number: u64,
     /// When it was closed, by the sender's clock.
     pub time: UnixSeconds,
-    /// Digest of its manifest: the same only for a copy of this file.
+    /// Digest of the manifest, which uniquely identifies the file.
     pub digest: [u8; 32],
     /// Earlier files that are no longer needed.
     pub fills: Option<Numbers>,
     /// The partner's chain with what the file added.
     pub chain: RosterChain,
-    /// Whether the file added to the chain, which is then to be stored.
+    /// Whether the file extended the chain. If so, the caller must store it.
     pub chain_changed: bool,
-    /// A version in force at the sender that has not arrived. The file did not need it.
+    /// The sender's current roster version, if it is unknown here. Verification succeeded without it.
     pub missing_roster: Option<RosterVersion>,
     /// The heads to store.
     pub heads: Heads,
-    /// Withdrawals, new and repeated. They come before the objects.
+    /// New and repeated withdrawals. Apply them before the objects.
     pub withdrawals: Vec<Withdrawal>,
-    /// Withdrawals of what a restored sender may have sent.
+    /// Withdrawals of objects that a sender restored from backup may have sent.
     pub blind_withdrawals: Vec<BlindWithdrawal>,
     /// Officers' statements about the sender. Their signatures are not verified yet.
     pub suspensions: Vec<SignedSuspension>,
@@ -93,15 +93,15 @@ pub struct Transfer {
 
 /// An object of a verified file.
 pub struct Arrived {
-    /// Describes the view as it crossed; it has neither parents nor proof.
+    /// Describes the view as transferred, without parents or origin proof.
     pub share: PublishShare,
-    /// Exactly the payload that the sender logged. `object::view::verify` with the share reads it, and may refuse it.
+    /// The payload that the sender logged. It must still pass `object::view::verify` with the share.
     pub view: Vec<u8>,
-    /// Who stands behind its root.
+    /// The hub that originally published the object.
     pub origin: Origin,
     /// The sender's Transfer record that lists it.
     pub record: ParentRef,
-    /// Why it must not be imported, if so.
+    /// Why the object must not be imported, or `None` if it may be.
     pub barred: Option<Barred>,
     included: Included,
     note: Arc<str>,
@@ -109,7 +109,7 @@ pub struct Arrived {
 }
 
 impl Arrived {
-    /// What a blind withdrawal of it would name.
+    /// The digest by which a blind withdrawal identifies this object.
     pub fn publication(&self) -> PublicationDigest {
         match self.item {
             Some(_) => PublicationDigest::of_root(&self.share.object_root),
@@ -139,7 +139,7 @@ pub fn verify(file: impl Read, key: &ReceiverKeyPair, known: &Known<'_>) -> Resu
     verify_plaintext(Decrypted::open(file, key)?, &key.receiver, known)
 }
 
-/// [`verify`] for what [`Decrypted`] gives.
+/// Like [`verify`], for plaintext already read through [`Decrypted`].
 ///
 /// # Errors
 /// As [`verify`].
@@ -217,7 +217,7 @@ fn check_counts(manifest: &Manifest, proofs: &Proofs) -> Result<(), FileError> {
     counts.into_iter().try_for_each(|(what, len, max)| FileError::at_most(what, len as u64, max as u64))
 }
 
-/// The known chain with the versions of the file that continue it, and whether there were any.
+/// Extends the known chain with the file's roster versions. Also returns whether the chain changed.
 fn read_rosters(
     parts: &mut Parts<impl Read>,
     manifest: &Manifest,
@@ -235,7 +235,7 @@ fn read_rosters(
     Ok((chain.ok_or(FileError::MissingRoster(RosterVersion(0)))?, changed))
 }
 
-/// Passes over a version whose predecessors were in a lost file: the rest of the file may not need it.
+/// Skips a version whose predecessors were in a lost file, because the rest of this file may not need it.
 fn accept_roster(chain: &mut Option<RosterChain>, signed: &SignedRoster, known: &Known<'_>) -> Result<bool, FileError> {
     let accepted = match chain {
         Some(chain) => {
@@ -258,7 +258,6 @@ fn accept_roster(chain: &mut Option<RosterChain>, signed: &SignedRoster, known: 
     }
 }
 
-/// The verified checkpoints of a file, each with its note.
 struct Logs<'r>(BTreeMap<LogId, (Signed<'r>, Arc<str>)>);
 
 impl<'r> Logs<'r> {
@@ -288,7 +287,7 @@ impl<'r> Logs<'r> {
     }
 }
 
-/// Checks that one log has a record for each part of exactly this manifest. Gives its hub, the first share and the trees.
+/// Checks that one log has a record for each part of this manifest. Returns the log's hub, the first share and the item trees.
 fn check_records<'r>(
     proofs: &Proofs,
     manifest: &Manifest,

@@ -11,7 +11,7 @@ use crate::{
     Transfer, file_name, is_file_name, partial_file_name,
 };
 
-/// One own object, one of the member, a new withdrawal and a repeated one.
+/// A draft with an object of the sender, an object of another member, a new withdrawal and a repeated one.
 fn mixed(north: &mut North, view: &[u8]) -> Draft {
     let mut draft = Draft::default();
     draft.add_object(share(1, Tlp::Green), view.to_vec(), None).unwrap();
@@ -126,7 +126,7 @@ fn a_file_of_other_ends_is_foreign() {
     let other = ReceiverKeyPair { receiver: Receiver { hub: HubId([9; 16]), ..SOUTH }, pair };
     let file = north.send(Draft::default(), &other);
     assert_eq!(foreign(south.import(&file)), Foreign::Key(other.public().fingerprint()));
-    // Its receiver encrypts it anew for us.
+    // The intended receiver re-encrypts the file to our key.
     let plaintext = South { key: other, ..South::of(&north) }.decrypt(&file);
     assert_eq!(foreign(south.read(&plaintext)), Foreign::Receiver(Receiver { hub: HubId([9; 16]), ..SOUTH }));
 

@@ -67,7 +67,6 @@ fn sign(body: &RosterBody, bytes: Vec<u8>) -> SignedRoster {
     SignedRoster::new(bytes, vec![RosterSignature { role: "officer-1".into(), signatures }])
 }
 
-/// A hub with its log.
 #[derive(Clone)]
 pub(super) struct Hub {
     pub(super) entry: HubEntry,
@@ -139,7 +138,7 @@ pub(super) struct North {
     pub(super) chain: RosterChain,
     pub(super) sender: Hub,
     pub(super) member: Hub,
-    /// What its files say about the link.
+    /// The kind of link that the sender's files declare.
     pub(super) link: Link,
     number: u64,
 }
@@ -201,7 +200,6 @@ impl North {
         draft
     }
 
-    /// The member publishes.
     pub(super) fn publish(&mut self, share: &PublishShare) -> Logged {
         let id = self.id();
         self.member.append(id, LeafKind::Publish, share.to_bytes())
@@ -229,7 +227,6 @@ impl North {
     }
 }
 
-/// The importer.
 pub(super) struct South {
     pub(super) key: ReceiverKeyPair,
     pub(super) partner: Partner,
@@ -268,7 +265,7 @@ impl South {
     }
 }
 
-/// Two ends, after a first file with the whole chain.
+/// A sender and a receiver that has already imported the whole roster chain.
 pub(super) fn linked(link: Link) -> (North, South) {
     let mut north = North::new(link);
     let mut south = South::of(&north);

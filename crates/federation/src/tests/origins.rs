@@ -17,7 +17,6 @@ fn arrived() -> (North, Vec<Arrived>) {
     (north, objects)
 }
 
-/// What the importer logs.
 fn republished(object: &Arrived) -> PublishShare {
     PublishShare::from_bytes(&object.origin_proof().attach(object.share.clone()).unwrap().to_bytes()).unwrap()
 }

@@ -34,8 +34,8 @@ fn a_malformed_list_leaves_the_roster_valid_and_without_partners() {
     let red = Partner { ceiling: Tlp::Red, link: Link::AirGap, ..entry("west", 1) };
     let cases = [
         (codec::encode(&"text"), "cannot be read"),
-        (codec::encode(&vec![entry("West", 1)]), "is no name"),
-        (codec::encode(&vec![entry("west", 1), entry("east", 2)]), "do not ascend"),
+        (codec::encode(&vec![entry("West", 1)]), "invalid partner name"),
+        (codec::encode(&vec![entry("west", 1), entry("east", 2)]), "unique and sorted"),
         (codec::encode(&vec![entry("east", 1), entry("west", 1)]), "twice"),
         (codec::encode(&vec![strict]), "above TLP:AMBER,"),
         (codec::encode(&vec![red]), "above TLP:AMBER+STRICT"),

@@ -175,7 +175,7 @@ impl Scene<'_> {
         truncated.truncate(damaged.len() / 2);
         let bad = [
             ("damaged", damaged, "is damaged: segment"),
-            ("foreign", foreign[0].bytes.clone(), "is foreign: it is encrypted to the key"),
+            ("foreign", foreign[0].bytes.clone(), "does not belong to this import: it is encrypted to the key"),
             ("truncated", truncated, "ends too soon"),
         ];
         for (name, bytes, _) in &bad {

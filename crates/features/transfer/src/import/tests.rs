@@ -281,7 +281,8 @@ async fn damaged_and_foreign_files_are_set_aside_and_change_nothing() {
     let status = receiver.after(10);
     let causes = Vec::from_iter(status.set_aside.iter().map(|file| &file.cause));
     assert_eq!(causes.len(), 4, "{causes:?}");
-    for (cause, expected) in causes.iter().zip(["does not decrypt", "too large", "from consortium", "no transfer file"])
+    for (cause, expected) in
+        causes.iter().zip(["does not decrypt", "too large", "from consortium", "not a transfer file"])
     {
         assert!(cause.contains(expected), "{cause}");
     }
