@@ -235,7 +235,7 @@ async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
                 .contains("not that of this plan")
         );
         assert_eq!(second.post(&plan, &approve).await.status, StatusCode::SEE_OTHER);
-        assert!(second.post(&plan, &release).await.text().contains("only the one who publishes it"));
+        assert!(second.post(&plan, &release).await.text().contains("only the publisher"));
         assert!(bench.record(number).is_none());
 
         assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));

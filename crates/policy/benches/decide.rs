@@ -19,7 +19,7 @@ fn country(code: &str) -> Country {
     Country::parse(code).expect("two capitals")
 }
 
-/// 100 marking classes x 30 hubs: what one publish of a large event asks.
+/// The decisions needed to publish one large event: 100 marking classes x 30 hubs.
 fn inputs() -> Vec<DecisionInput> {
     let hub = |n: u8| HubPrincipal {
         hub: HubId([n; 16]),
@@ -88,7 +88,7 @@ fn decisions(c: &mut Criterion) {
     c.bench_function("policy/decide_uncached", |b| {
         b.iter(|| engine.evaluate(black_box(next.next().expect("a cycle"))))
     });
-    // The gate: a million decisions, of which the first 3,000 are new.
+    // A million decisions, of which the first 3,000 miss the cache.
     c.bench_function("policy/million_decisions", |b| {
         b.iter(|| {
             let engine = Engine::baseline().expect("the shipped baseline loads");

@@ -7,7 +7,7 @@ use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Encoded size of a bundle.
+/// Maximum size of an encoded bundle.
 pub const BUNDLE_BYTES_MAX: usize = 1 << 20;
 
 const BASELINE_SCHEMA: &str = include_str!("schema.cedarschema");
@@ -21,7 +21,7 @@ pub enum Layer {
     /// Shipped with the program.
     #[n(0)]
     Baseline,
-    /// Agreed by the consortium; its digest stands in the roster.
+    /// Agreed by the consortium; the roster contains its digest.
     #[n(1)]
     Consortium,
     /// A hub's own.
@@ -30,7 +30,7 @@ pub enum Layer {
 }
 
 impl Layer {
-    /// Its name, as people and scripts see it.
+    /// The layer's name in text and JSON output.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Baseline => "baseline",
@@ -40,20 +40,20 @@ impl Layer {
     }
 }
 
-/// A set of policies that comes into force as one.
+/// A set of policies that take effect together.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PolicyBundle {
-    /// Name, for people.
+    /// A human-readable name.
     #[n(0)]
     pub name: String,
-    /// Ascends with each change.
+    /// Increases with each change.
     #[n(1)]
     pub version: u64,
     /// Layer.
     #[n(2)]
     pub layer: Layer,
-    /// Cedar schema that the policies were written for; above the baseline it informs, and the baseline's counts.
+    /// The Cedar schema that the policies were written for. Only the baseline's is enforced; in other layers it is informational.
     #[n(3)]
     pub schema: String,
     /// Cedar policies.
@@ -73,7 +73,7 @@ impl PolicyBundle {
         }
     }
 
-    /// A bundle of ours for the baseline's schema.
+    /// Creates a consortium or national bundle with the baseline's schema.
     pub fn overlay(name: &str, version: u64, layer: Layer, policies: &str) -> Self {
         let name = name.to_owned();
         let policies = policies.to_owned();
@@ -88,7 +88,7 @@ impl PolicyBundle {
     /// Decodes canonical bytes from outside.
     ///
     /// # Errors
-    /// Anything but the one encoding of a bundle within [`BUNDLE_BYTES_MAX`].
+    /// The bytes are not a canonically encoded bundle, or exceed [`BUNDLE_BYTES_MAX`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode(bytes, BUNDLE_BYTES_MAX)
     }

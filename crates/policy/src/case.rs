@@ -1,6 +1,6 @@
-//! Cases that people write beside their policies: an input, and the answer that it has to get.
+//! Test cases for policies: a decision input and the expected decision.
 //!
-//! An input is written with the names of the schema (`resource.tlp = "GREEN"`), which are also those of explanations.
+//! Inputs use the schema's attribute names (`resource.tlp = "GREEN"`), as explanations do.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,25 +22,25 @@ use crate::obligation::Obligation;
 
 mod fields;
 
-/// One question with the answer that is expected.
+/// A policy test case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
-    /// What it is about, in the author's words.
+    /// The author's description of the case.
     pub what: String,
-    /// The question.
+    /// The input to decide.
     pub input: DecisionInput,
-    /// The answer.
+    /// The expected decision.
     pub expected: Expected,
 }
 
-/// An answer as far as the author cares.
+/// The expected decision. Fields that are `None` are not checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expected {
     /// Released or held.
     pub outcome: Outcome,
-    /// A rule among those that decided.
+    /// The id of a rule that must be among the deciding rules.
     pub rule: Option<String>,
-    /// What has to be done, exactly.
+    /// The exact set of obligations.
     pub obligations: Option<BTreeSet<Obligation>>,
 }
 
@@ -48,7 +48,7 @@ impl Case {
     /// Reads a case.
     ///
     /// # Errors
-    /// The first key or value that means nothing.
+    /// The first missing key, unknown key or invalid value.
     pub fn read(case: &Map<String, Value>) -> Result<Self, CaseError> {
         let mut fields = Fields::of("", case);
         let what = fields.text("what")?.unwrap_or_default();
@@ -108,7 +108,7 @@ impl fmt::Display for Expected {
     }
 }
 
-/// `expect = "held by RULE"`, and `obligations = [...]` where they matter.
+/// Parses `expect = "held by RULE"` and the optional `obligations = [...]`.
 fn expected(fields: &mut Fields<'_>) -> Result<Expected, CaseError> {
     let text = fields.text("expect")?.ok_or_else(|| CaseError::Missing { name: "expect".to_owned() })?;
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -130,13 +130,13 @@ fn not_an_answer(text: &str) -> CaseError {
     CaseError::Value { name: "expect".to_owned(), value: text.to_owned(), expected }
 }
 
-/// What is exported goes through something, and enrichment asks outsiders.
+/// An export needs `context.surface`. Enrichment queries third parties, so its client kind must be `anyone`.
 fn check_export(input: &DecisionInput) -> Result<(), CaseError> {
     match (&input.principal, input.situation.surface) {
         _ if input.is_sound() => Ok(()),
         (Principal::Client(client), Some(surface)) => Err(CaseError::Value {
             name: "principal.kind".to_owned(),
-            value: format!("{} for {}", client.kind.word(), surface.word()),
+            value: format!("{} (with {})", client.kind.word(), surface.word()),
             expected: ClientKind::Anyone.word().to_owned(),
         }),
         _ => Err(CaseError::Missing { name: "context.surface".to_owned() }),
@@ -165,7 +165,7 @@ fn situation(mut context: Fields<'_>) -> Result<Situation, CaseError> {
     Ok(situation)
 }
 
-/// The beginning of 2026, for cases to which time does not matter.
+/// The default time of a case: the start of 2026.
 const NOW: UnixSeconds = UnixSeconds(1_767_225_600);
 
 fn marking(mut resource: Fields<'_>, situation: &mut Situation) -> Result<MarkingClass, CaseError> {
@@ -211,7 +211,7 @@ fn marking(mut resource: Fields<'_>, situation: &mut Situation) -> Result<Markin
     Ok(class)
 }
 
-/// A hub of which a case says nothing.
+/// The default hub id of a case.
 const SOMEBODY: HubId = HubId([0; 16]);
 
 fn hub(mut principal: Fields<'_>) -> Result<HubPrincipal, CaseError> {
@@ -253,32 +253,32 @@ fn client(mut principal: Fields<'_>) -> Result<Client, CaseError> {
     Ok(client)
 }
 
-/// Why a case cannot be asked.
+/// An error from parsing a test case.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum CaseError {
-    /// A key that no input has.
-    #[error("`{name}` is nothing that policies know here; they know {known}")]
+    /// An unknown key.
+    #[error("unknown key `{name}`: expected one of {known}")]
     Unknown {
         /// The key.
         name: String,
-        /// Keys that there are.
+        /// The valid keys.
         known: String,
     },
-    /// A key that every case needs.
+    /// A required key is missing.
     #[error("`{name}` is missing")]
     Missing {
         /// The key.
         name: String,
     },
-    /// A value that the key never has.
-    #[error("`{name}` is never {value}: it is {expected}")]
+    /// An invalid value.
+    #[error("invalid value {value} for `{name}`: expected {expected}")]
     Value {
         /// The key.
         name: String,
-        /// What was written.
+        /// The value given.
         value: String,
-        /// What it can be.
+        /// A description of the valid values.
         expected: String,
     },
 }

@@ -17,12 +17,12 @@ use crate::input::{
     Situation,
 };
 
-/// The one id of a CtiObject: rules are about classes, never about one object.
+/// The entity id of every `CtiObject`: rules decide about marking classes, never about individual objects.
 pub(crate) const CLASS: &str = "class";
-/// The one id of what a source left unlabelled.
+/// The entity id of all unlabelled content.
 pub(crate) const CONTENT: &str = "content";
 
-/// Names parsed once.
+/// Builds Cedar entities from type names that are parsed only once.
 pub(crate) struct Vocabulary {
     hub: EntityTypeName,
     carrier: EntityTypeName,
@@ -31,11 +31,11 @@ pub(crate) struct Vocabulary {
     action: EntityTypeName,
     resource: EntityUid,
     unlabelled: EntityUid,
-    /// What was asked about last.
+    /// Caches the most recent resource entity.
     last: Mutex<Option<(Asked, Entity)>>,
 }
 
-/// All that the attributes of a question's resource are made from.
+/// The inputs that determine a resource entity's attributes.
 struct Asked {
     class: MarkingClass,
     object: ObjectFacts,
@@ -59,7 +59,7 @@ impl Asked {
         }
     }
 
-    /// Whether it was made of this.
+    /// Whether `input` would produce the same resource entity.
     fn is(&self, input: &DecisionInput, with: Identifier) -> bool {
         let Self { class, object, own_country, embargoed: early, expired: late, identifier } = self;
         let marking = &input.marking;
@@ -70,26 +70,24 @@ impl Asked {
     }
 }
 
-/// A decision input in Cedar's terms, for as many questions as it takes.
+/// A decision input converted for Cedar, reusable for several actions.
 pub(crate) struct Case {
     principal: EntityUid,
     resource: EntityUid,
     context: Context,
-    /// What the attributes of both are.
+    /// The principal and resource with their attributes.
     pub(crate) entities: Entities,
 }
 
-/// In which form an identifier would be handed out.
+/// The form in which an identifier would be released.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Identifier {
-    /// As it is.
     Exact,
-    /// In a coarser form only.
     Generalised,
 }
 
 impl Case {
-    /// The request for `action`; a schema makes Cedar check our own context (tests).
+    /// Builds the request for `action`. Tests pass a schema so that Cedar validates the context.
     pub(crate) fn request(&self, action: &EntityUid, schema: Option<&Schema>) -> Result<Request, EngineError> {
         let principal = self.principal.clone();
         let resource = self.resource.clone();
@@ -116,7 +114,7 @@ impl Vocabulary {
         uid(&self.action, name)
     }
 
-    /// A schema makes Cedar check our own attributes (tests).
+    /// Converts an input. Tests pass a schema so that Cedar validates the attributes.
     pub(crate) fn case(
         &self,
         input: &DecisionInput,
@@ -134,7 +132,6 @@ impl Vocabulary {
         })
     }
 
-    /// Content that a source left unlabelled.
     pub(crate) fn unlabelled(&self, source: &str) -> Case {
         Case {
             principal: uid(&self.source, source),
@@ -152,7 +149,7 @@ impl Vocabulary {
         }
     }
 
-    /// The entity of what is asked about: a plan asks about the same for one hub after the other.
+    /// Returns the resource entity. It is cached because a plan evaluates the same resource for each hub in turn.
     fn resource(&self, input: &DecisionInput, identifier: Identifier) -> Result<Entity, EngineError> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((asked, entity)) = last.as_ref()
@@ -208,7 +205,7 @@ impl Vocabulary {
         attributes
     }
 
-    /// What the schema lists for the question, and nothing else.
+    /// Builds exactly the context attributes that the schema declares for the action.
     fn context(&self, input: &DecisionInput) -> Vec<(String, Expr)> {
         let situation = &input.situation;
         let mut context = record([
@@ -246,18 +243,16 @@ impl Vocabulary {
     }
 }
 
-/// Its not-before time has not come.
 pub(crate) fn embargoed(class: &MarkingClass, situation: &Situation) -> bool {
     class.not_before.is_some_and(|time| situation.now < time)
 }
 
-/// Its destroy-by time has come.
 pub(crate) fn expired(class: &MarkingClass, situation: &Situation) -> bool {
     class.destroy_by.is_some_and(|time| time <= situation.now)
 }
 
-/// The contribution tier as far as it may count. What every member is owed shows no hub's tier, so that no layer can write a
-/// rule that withholds it for one: alerts, TLP:GREEN, TLP:CLEAR, and what has a victim in the recipient's country.
+/// The contribution tier that rules see. Every member is entitled to alerts, TLP:GREEN, TLP:CLEAR and content about victims in its
+/// own country, so for those every hub gets the top tier and no rule can withhold them by tier.
 fn counted_tier(input: &DecisionInput, hub: &HubPrincipal) -> u8 {
     let owed = input.question == Question::Release
         && (input.situation.lane == Lane::Urgent
@@ -309,7 +304,7 @@ fn word(value: impl Word) -> Expr {
     text(value.word())
 }
 
-/// Cedar's integers are signed; a time beyond them is as far away as they can say.
+/// Saturates at `i64::MAX`, because Cedar's integers are signed.
 fn seconds(value: u64) -> Expr {
     Expr::new_long(i64::try_from(value).unwrap_or(i64::MAX))
 }

@@ -1,6 +1,6 @@
-//! Every fault of policies that somebody writes, with its place and what to do, before they are a bundle.
+//! Checks policy source files, and reports each problem with its location and a hint.
 //!
-//! What passes here loads: each policy goes through the same door as a bundle's.
+//! Policies that pass will also load as a bundle, because the check uses the same loader.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,30 +17,30 @@ use crate::statement::{Statement, statements};
 
 mod dead;
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// The bundle does not load, or a rule does not say what it seems to say.
     Error,
-    /// It loads, and a rule changes nothing.
+    /// The bundle loads, but a rule has no effect.
     Warning,
 }
 
 /// Something wrong with the policies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// How bad.
+    /// Error or warning.
     pub severity: Severity,
-    /// What.
+    /// A description of the problem.
     pub message: String,
-    /// What to do.
+    /// How to fix the problem.
     pub hint: String,
-    /// Where.
+    /// The location in the source.
     pub place: Place,
 }
 
-/// A stretch of one line.
+/// A span within one source line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Place {
     /// The file.
@@ -49,18 +49,18 @@ pub struct Place {
     pub line: usize,
     /// Column in characters, from 1.
     pub column: usize,
-    /// Characters, at least 1.
+    /// Length in characters, at least 1.
     pub length: usize,
     /// The whole line.
     pub source: String,
 }
 
-/// What a check comes to.
+/// The result of checking a policy layer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Checked {
     /// Rules that load, in the order of the files.
     pub rules: Vec<Arc<Rule>>,
-    /// What is wrong, in the order of the files.
+    /// Errors and warnings, in source order.
     pub findings: Vec<Finding>,
 }
 
@@ -71,7 +71,7 @@ impl Checked {
     }
 }
 
-/// Checks the policies of one layer above the bundles that they will stand on, baseline first.
+/// Checks the policies of one layer on top of the bundles in `below`, which starts with the baseline.
 ///
 /// # Errors
 /// The bundles below do not load.
@@ -84,7 +84,7 @@ fn check_here(source: &Source, layer: Layer, below: &[PolicyBundle]) -> Result<C
     let mut known = Vec::new();
     for bundle in below {
         loading.add(bundle)?;
-        // What the consortium agrees today may be gone tomorrow: a hub that repeats it has its reasons.
+        // Look for redundancy only against the baseline: a hub may repeat a consortium rule in case it is removed.
         if bundle.layer == Layer::Baseline {
             known.extend(bundle.policies.parse::<PolicySet>().iter().flat_map(PolicySet::policies).cloned());
         }
@@ -101,12 +101,11 @@ fn check_here(source: &Source, layer: Layer, below: &[PolicyBundle]) -> Result<C
     })
 }
 
-/// A finding before its place is looked up.
+/// A finding whose byte range has not yet been resolved to a file and line.
 struct Fault {
     severity: Severity,
     message: String,
     hint: String,
-    /// Bytes of the source's text.
     range: Range<usize>,
 }
 
@@ -118,7 +117,7 @@ impl Fault {
     }
 }
 
-/// The place of a range of bytes, as far as it stands on one line.
+/// Resolves a byte range to a location, truncated to its first line.
 fn place(source: &Source, range: Range<usize>) -> Place {
     let text = source.text();
     let before = text.get(..range.start).unwrap_or(text);
@@ -134,19 +133,19 @@ fn place(source: &Source, range: Range<usize>) -> Place {
     }
 }
 
-/// A policy that loads, and where it stands.
+/// A successfully loaded policy with its source statement.
 struct Written<'a> {
     statement: Statement<'a>,
     policy: Policy,
 }
 
 impl Statement<'_> {
-    /// Its `permit` or `forbid`.
+    /// The range of the `permit` or `forbid` keyword.
     fn head(&self) -> Range<usize> {
         self.effect..self.effect + "forbid".len()
     }
 
-    /// A text that its condition compares with.
+    /// The range of the string literal `word` in the condition, or else of the keyword.
     fn find(&self, word: &str) -> Range<usize> {
         let condition = self.text.get(self.effect - self.start..).unwrap_or_default();
         let quoted = format!("\"{word}\"");
@@ -199,7 +198,7 @@ impl<'a> Checking<'a> {
         }
     }
 
-    /// Cedar's own words. Its first error may carry others.
+    /// Records a Cedar diagnostic and those related to it.
     fn add_cedar(&mut self, severity: Severity, statement: Statement<'_>, error: &DetailedError) {
         let label = error.source_locations.first();
         let range = label.map_or(statement.head(), |at| statement.start + at.loc.start..statement.start + at.loc.end);
@@ -211,15 +210,14 @@ impl<'a> Checking<'a> {
 }
 
 const SPLIT: &str = "write one policy for each case instead";
-/// The hint where Cedar has none.
-const GUIDE: &str = "the guide write-your-policy.md says what rules can speak of";
+const GUIDE: &str = "see the guide write-your-policy.md for the attributes that rules can use";
 
-/// Cedar names a policy by its number in the text, which is always the first here and says nothing.
+/// Removes Cedar's generated policy name, which is always `policy0` because statements are parsed one at a time.
 fn tidy(message: &str) -> String {
     message.replace("for policy `policy0`, ", "").replace("policy `policy0`", "this policy")
 }
 
-/// A refusal without the names that its place makes needless, and what to do.
+/// Returns a message and hint for an error. Omits the bundle and rule names, since the finding has a location.
 fn words(error: &EngineError) -> (String, String) {
     let (message, hint) = match error {
         EngineError::Annotation { fault, .. } => (fault.to_string(), annotation_hint(*fault)),
@@ -227,28 +225,29 @@ fn words(error: &EngineError) -> (String, String) {
             "a rule here can only tighten; this one could release more, or lift an obligation".to_owned(),
             r#"say what must not happen: forbid (principal, action == Action::"release", resource) when { ... };"#,
         ),
-        EngineError::Withdrawal { .. } => {
-            ("an owner can always take back".to_owned(), "name the actions that the rule is about, without `withdraw`")
-        }
+        EngineError::Withdrawal { .. } => (
+            "a rule cannot forbid an owner's withdrawal".to_owned(),
+            "name the actions that the rule is about, without `withdraw`",
+        ),
         EngineError::Word { attribute, word, known, .. } => {
-            return (format!("`{attribute}` is never \"{word}\""), format!("it is {known}"));
+            return (format!("invalid value \"{word}\" for `{attribute}`"), format!("expected {known}"));
         }
         EngineError::Text { reason, .. } => (reason.clone(), SPLIT),
-        other => (other.to_string(), "this is not about your text; please report it"),
+        other => (other.to_string(), "this is an internal error; please report it"),
     };
     (message, hint.to_owned())
 }
 
 const fn annotation_hint(fault: AnnotationFault) -> &'static str {
     match fault {
-        AnnotationFault::Id => r#"write @id("its-name") above it: records name it by that"#,
+        AnnotationFault::Id => r#"write @id("its-name") above it: log records refer to the rule by this id"#,
         AnnotationFault::IdTwice => "choose another name",
         AnnotationFault::Words => r#"write @words("why, in one line") above it: every plan shows them"#,
-        AnnotationFault::Rank => r#"@rank("30") speaks before @rank("40"), and both before a rule without"#,
+        AnnotationFault::Rank => r#"@rank("30") is reported before @rank("40"), and unranked rules come last"#,
         AnnotationFault::ObligationUnknown => "protocol-spec/06-policy.md lists the obligations",
         AnnotationFault::ObligationNational => "each hub decides about its own victims, in its national bundle",
         AnnotationFault::ObligationMisplaced => {
-            r#"permit (principal, action == Action::"oblige", resource) asks for one"#
+            r#"permit (principal, action == Action::"oblige", resource) adds an obligation"#
         }
         AnnotationFault::TlpUnknown | AnnotationFault::TlpMisplaced => {
             r#"permit (principal == Source::"its id", action == Action::"label", resource) labels what a source leaves unlabelled"#

@@ -1,4 +1,4 @@
-//! Conditions of rules taken apart: what must hold for a rule to apply, and which inputs decided it.
+//! Analyses rule conditions: what must hold for a rule to apply, and which inputs were decisive.
 //!
 //! Cedar itself evaluates each part; nothing here knows what an operator means, except for `!`, `&&`, `||` and `!=`.
 
@@ -10,14 +10,14 @@ use cedar_policy::pst::{BinaryOp, Clause, Expr, UnaryOp, Var};
 use cedar_policy::{Entities, EvalResult, Expression, Policy, Request, eval_expression};
 use serde_json::Value;
 
-/// A part of a condition that must come out as `holds` for the rule to apply.
+/// A subexpression that must evaluate to `holds` for the rule to apply.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Term {
     pub(crate) expr: Arc<Expr>,
     pub(crate) holds: bool,
 }
 
-/// Everything that must hold at once for a policy to apply. `None` if Cedar does not give its form.
+/// Splits a policy's condition into a conjunction of terms. Returns `None` if Cedar cannot produce a syntax tree.
 pub(crate) fn terms(policy: &Policy) -> Option<Vec<Term>> {
     let mut terms = Vec::new();
     for clause in policy.to_pst().ok()?.body().clauses().clone() {
@@ -49,7 +49,7 @@ fn split(expr: &Arc<Expr>, holds: bool, terms: &mut Vec<Term>) {
     }
 }
 
-/// `resource.tlp` and the like, if the expression is exactly that.
+/// The attribute's name, such as `resource.tlp`, if the expression is a plain attribute access.
 pub(crate) fn attribute(expr: &Expr) -> Option<String> {
     match expr {
         Expr::GetAttr { expr, attr } => Some(format!("{}.{attr}", variable(expr)?)),
@@ -66,7 +66,7 @@ fn variable(expr: &Expr) -> Option<&'static str> {
     }
 }
 
-/// One question as Cedar takes it, to look at the parts of conditions.
+/// A Cedar request with its entities, against which subexpressions are evaluated.
 pub(crate) struct Asked<'a> {
     pub(crate) request: &'a Request,
     pub(crate) entities: &'a Entities,
@@ -125,7 +125,7 @@ impl Asked<'_> {
     }
 }
 
-/// A value as JSON has it, which is also how cases write it.
+/// Converts a Cedar value to the JSON form that test cases use.
 fn json(value: &EvalResult) -> Value {
     match value {
         EvalResult::Bool(flag) => Value::from(*flag),

@@ -1,4 +1,4 @@
-//! Answers: permit or forbid, by which rules, in words.
+//! Policy decisions: the outcome, the deciding rules and the obligations.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,43 +14,42 @@ use crate::obligation::Obligation;
 #[cbor(index_only)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// No.
+    /// The action is denied.
     #[n(0)]
     Forbid,
-    /// Yes, subject to the obligations.
+    /// The action is allowed, subject to the obligations.
     #[n(1)]
     Permit,
 }
 
-/// A rule as people know it.
+/// A rule's metadata, from its annotations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Rule {
-    /// `@id`.
+    /// `@id`: the rule's unique name.
     pub id: String,
-    /// `@words`.
+    /// `@words`: the reason shown to users.
     pub words: String,
     /// `@clause`: article of the consortium agreement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clause: Option<String>,
-    /// `@review`: it waits for a person rather than being refused for good.
+    /// `@review`: content that this rule forbids is held for review instead of being denied outright.
     pub review: bool,
-    /// `@rank`: which rule speaks first when several forbid.
+    /// `@rank`: when several rules forbid, the lowest rank is reported first.
     #[serde(skip)]
     pub rank: u32,
-    /// Whose rule it is.
+    /// The layer that defines the rule.
     pub layer: Layer,
 }
 
-/// Rule that holds a unit whose container the hub does not get.
+/// Id of the rule that withholds a unit because the recipient does not get the object's container.
 pub const CONTAINER_HELD: &str = "container-held";
 
-/// Rule that speaks when nothing permits and nothing forbids.
+/// Id of the rule that is reported when no rule permits or forbids.
 pub const DEFAULT_DENY: &str = "default-deny";
-/// Rule that speaks when a policy could not be evaluated: an unevaluated `forbid` must not widen anything.
+/// Id of the rule that denies when evaluation fails, so that a skipped `forbid` cannot release anything.
 pub const EVALUATION_FAILED: &str = "evaluation-failed";
 
 impl Rule {
-    /// The rules that no bundle holds.
     pub(crate) fn built_in() -> [Self; 3] {
         let rule = |id: &str, words: &str, review, rank| Self {
             id: id.to_owned(),
@@ -68,14 +67,14 @@ impl Rule {
     }
 }
 
-/// The answer to one decision input.
+/// The result of evaluating one decision input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// Permit or forbid.
     pub outcome: Outcome,
-    /// The rules that decided, the one that speaks first in front. Never empty.
+    /// The deciding rules, ordered by rank. Never empty.
     pub rules: Vec<Arc<Rule>>,
-    /// What must be done; empty for a refusal.
+    /// The obligations attached to a permit; empty for a denial.
     pub obligations: BTreeSet<Obligation>,
 }
 
@@ -85,17 +84,17 @@ impl Decision {
         self.outcome == Outcome::Permit
     }
 
-    /// Whether a person's word would change it: every rule that refuses asks for a look, and none says no for good.
+    /// Whether a reviewer can lift the denial, which requires every forbidding rule to have `@review`.
     pub fn waits_for_review(&self) -> bool {
         self.outcome == Outcome::Forbid && self.rules.iter().all(|rule| rule.review)
     }
 
-    /// The rule that speaks first.
+    /// The first deciding rule by rank.
     pub fn rule(&self) -> Option<&Arc<Rule>> {
         self.rules.first()
     }
 
-    /// The answer for people: the words of the rule that speaks first.
+    /// The reason shown to users: the `@words` of the first deciding rule.
     pub fn words(&self) -> &str {
         self.rule().map_or("", |rule| rule.words.as_str())
     }

@@ -23,20 +23,20 @@ mod unlabelled;
 pub use crate::error::{AnnotationFault, EngineError};
 pub(crate) use load::{Loading, is_among, never_applies};
 
-/// Name of the evaluator, as recorded with every decision. It names behaviour, not a dependency: it stays through a Cedar update
-/// that `tests/released_engines.rs` passes. If an answer changes, see [`mod@crate::replay`].
+/// The engine version recorded with every decision. It identifies behaviour, so it is kept across a Cedar update that passes the
+/// `released_engines` test. If any decision changes, see [`mod@crate::replay`].
 pub const ENGINE_VERSION: &str = "cedar-policy/4.14 cresset-policy/3";
 
-/// Decisions kept; a full cache is emptied, which costs one evaluation each and never an answer.
+/// Maximum number of cached decisions. A full cache is cleared, which affects only speed.
 pub const DECISIONS_CACHED_MAX: usize = 1 << 16;
 
-/// The bundles in force and what they answer.
+/// Evaluates decision inputs against a set of loaded bundles.
 pub struct Engine {
     rulebooks: BTreeMap<&'static str, Rulebook>,
     schema: Schema,
     rules: BTreeMap<String, Arc<Rule>>,
     obligations: BTreeMap<String, Obligation>,
-    /// Whether any of them generalises.
+    /// Whether any obligation generalises identifiers.
     generalises: bool,
     /// TLP agreed for unlabelled content, by rule.
     defaults: BTreeMap<String, Tlp>,
@@ -48,13 +48,13 @@ pub struct Engine {
     cache: RwLock<HashMap<[u8; 32], Arc<Decision>>>,
 }
 
-/// The policies of one action, so that a question meets its own rules only: Cedar evaluates every policy of a set.
+/// The policies of one action. Split by action because Cedar evaluates every policy in a set.
 struct Rulebook {
     action: EntityUid,
     policies: PolicySet,
 }
 
-/// What obligations are asked about, and what the question itself is about where they leave less of it.
+/// Obligations are evaluated on `exact`. The action is evaluated on `generalised` if they generalise the identifier.
 struct Cases {
     exact: Case,
     generalised: Option<Case>,
@@ -93,13 +93,13 @@ impl Engine {
         self.rules.get(id)
     }
 
-    /// What a rule obliges to, if it does.
+    /// The obligation that a rule imposes, if any.
     pub fn obligation(&self, rule: &str) -> Option<Obligation> {
         self.obligations.get(rule).copied()
     }
 
-    /// Whether every rule by which another engine wants a second person stands here as well, word for word. Nothing else lifts an
-    /// obligation, so whoever needed a second person there needs one here.
+    /// Whether this engine has every `second-person` rule of `other`, unchanged. If so, every release that needed approval under
+    /// `other` still does, because no rule can lift an obligation.
     pub fn keeps_second_person(&self, other: &Self) -> bool {
         let text = |engine: &Self, rule: &str| {
             engine.rulebooks.get(load::OBLIGE)?.policies.policy(&PolicyId::new(rule))?.to_json().ok()
@@ -113,7 +113,7 @@ impl Engine {
         self.rules.values()
     }
 
-    /// A rule's policy with its action, the question's own or the one of obligations, and the case that it was asked about.
+    /// Returns a rule's action (the input's, or `oblige`), its policy, and the Cedar input that it was evaluated on.
     pub(crate) fn asked(&self, input: &DecisionInput, rule: &str) -> Option<(&EntityUid, &Policy, Case)> {
         let id = PolicyId::new(rule);
         let find = |action: &str| {
@@ -127,7 +127,7 @@ impl Engine {
         }
     }
 
-    /// Answers, from the cache where the same question was asked before.
+    /// Decides an input, using the cache.
     pub fn decide(&self, input: &DecisionInput) -> Arc<Decision> {
         let key = self.cache_key(input);
         let cached = self.cache.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
@@ -142,7 +142,7 @@ impl Engine {
         })
     }
 
-    /// Answers without the cache.
+    /// Decides an input without the cache.
     pub fn evaluate(&self, input: &DecisionInput) -> Decision {
         self.evaluate_checked(input, None)
     }
@@ -152,7 +152,7 @@ impl Engine {
         let may_carry = |scope: CarrierScope| {
             self.decide(&DecisionInput::relay(marking.clone(), scope, situation.clone())).is_permit()
         };
-        // All members include the EU and EEA ones, so the wide answer needs both.
+        // `All` includes the EEA hubs, so it requires both permits.
         match (may_carry(CarrierScope::Eea), may_carry(CarrierScope::All)) {
             (false, _) => CarrierScope::Nobody,
             (true, false) => CarrierScope::Eea,
@@ -181,7 +181,7 @@ impl Engine {
             CedarDecision::Deny => return Some(self.refusal(ids)),
             CedarDecision::Allow => {}
         }
-        // Its context is a part of every question's.
+        // The context of `oblige` is a subset of every action's context, so the input can be reused.
         let obliging = if question.hands_out() { Some(self.ask(&exact, load::OBLIGE, None)?) } else { None };
         let duties = obliging.as_ref().map(reasons).unwrap_or_default();
         let obligations = self.duties(&duties);
@@ -189,7 +189,7 @@ impl Engine {
         Some(Decision { outcome: Outcome::Permit, rules: self.ranked(ids), obligations })
     }
 
-    /// An input in Cedar's terms. `None` as for [`Engine::ask`].
+    /// Converts an input for Cedar. Returns `None` if conversion or evaluation fails.
     fn cases(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<Cases> {
         let exact = self.vocabulary.case(input, Identifier::Exact, schema).ok()?;
         let generalised = match self.leaves_generalised(input, &exact)? {
@@ -199,8 +199,7 @@ impl Engine {
         Some(Cases { exact, generalised })
     }
 
-    /// Whether rules oblige to generalise an identifier that needs protecting, and something is left of it then. The question is
-    /// about what is left. `None` as for [`Engine::ask`].
+    /// Whether obligations generalise the identifier to a form that it has. Returns `None` if evaluation fails.
     fn leaves_generalised(&self, input: &DecisionInput, case: &Case) -> Option<bool> {
         let coarser = &input.marking.findings.coarser;
         if !self.generalises || coarser.is_empty() || !input.question.hands_out() {
@@ -214,7 +213,7 @@ impl Engine {
         rules.iter().filter_map(|id| self.obligations.get(*id).copied()).collect()
     }
 
-    /// `None` if any policy failed to evaluate: Cedar skips it, and a skipped `forbid` would widen.
+    /// Returns `None` if any policy fails to evaluate: Cedar skips it, and a skipped `forbid` could release too much.
     fn ask(&self, case: &Case, action: &str, schema: Option<&Schema>) -> Option<Response> {
         let rulebook = self.rulebooks.get(action)?;
         let request = case.request(&rulebook.action, schema).ok()?;
@@ -233,8 +232,8 @@ impl Engine {
         rules
     }
 
-    /// SHA-256 over the canonical input, with the clock reduced to what it changes: unless a policy reads `context.now` or when the object
-    /// was logged, that is whether the embargo is over and whether the retention has ended.
+    /// Hashes the canonical input. Unless a policy reads `context.now` or `resource.logged`, the time is reduced to whether the
+    /// embargo and the retention period have ended.
     fn cache_key(&self, input: &DecisionInput) -> [u8; 32] {
         let s = &input.situation;
         let phase = (embargoed(&input.marking, s), expired(&input.marking, s));

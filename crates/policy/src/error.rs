@@ -3,7 +3,7 @@
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use thiserror::Error;
 
-/// Why bundles do not make an engine.
+/// An error from loading policy bundles.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 #[error("{}", self.problem())]
@@ -14,12 +14,12 @@ pub enum EngineError {
     /// A baseline other than the one that this program ships.
     #[error("the baseline is not one that this program knows")]
     Baseline,
-    /// Cedar refused the text.
+    /// The policy text fails to parse or validate.
     #[error("bundle `{bundle}`: {reason}")]
     Text {
         /// The bundle.
         bundle: String,
-        /// Cedar's words, with the position.
+        /// The error message, with the position.
         reason: String,
     },
     /// An annotation is missing or wrong.
@@ -32,7 +32,7 @@ pub enum EngineError {
         /// What is wrong.
         fault: AnnotationFault,
     },
-    /// A layer above the baseline could widen.
+    /// A policy above the baseline could permit more than the layers below.
     #[error(
         "bundle `{bundle}`, policy `{policy}`: a layer above the baseline may only forbid (naming its actions), or oblige; the \
          consortium may also permit `relay` and `label`"
@@ -43,31 +43,31 @@ pub enum EngineError {
         /// The policy.
         policy: String,
     },
-    /// A layer above the baseline stands between an owner and its withdrawal.
-    #[error("bundle `{bundle}`, policy `{policy}`: an owner can always take back; no bundle may forbid `withdraw`")]
+    /// A policy above the baseline forbids `withdraw`.
+    #[error("bundle `{bundle}`, policy `{policy}`: an owner can always withdraw; no bundle may forbid `withdraw`")]
     Withdrawal {
         /// The bundle.
         bundle: String,
         /// The policy.
         policy: String,
     },
-    /// A comparison that never holds: a `forbid` with it would hold nothing.
+    /// A policy compares an attribute with a value that it can never have.
     Word {
         /// The bundle.
         bundle: String,
         /// The policy.
         policy: String,
-        /// What is compared.
+        /// The attribute.
         attribute: String,
-        /// With what.
+        /// The invalid value.
         word: String,
-        /// What it can be.
+        /// A description of the valid values.
         known: String,
     },
-    /// The system gives no thread to load them in.
-    #[error("policies cannot be loaded now")]
+    /// The loader thread could not be started.
+    #[error("cannot start a thread to load the policies")]
     Thread(#[source] std::io::Error),
-    /// An input that Cedar does not take.
+    /// Cedar rejected an input.
     #[error("cedar refused an input: {0}")]
     Input(String),
 }
@@ -76,8 +76,8 @@ impl Diagnostic for EngineError {
     fn problem(&self) -> Problem {
         match self {
             Self::Word { bundle, policy, attribute, word, known } => Problem::hinted(
-                format!("bundle `{bundle}`, policy `{policy}`: `{attribute}` is never `{word}`"),
-                format!("it is {known}"),
+                format!("bundle `{bundle}`, policy `{policy}`: invalid value `{word}` for `{attribute}`"),
+                format!("expected {known}"),
             ),
             Self::Layers
             | Self::Baseline
@@ -113,18 +113,18 @@ pub enum AnnotationFault {
     #[error("`@rank` is not a number")]
     Rank,
     /// An obligation that the publisher cannot carry out.
-    #[error("`@obligation` names one that nobody performs")]
+    #[error("`@obligation` names an unknown obligation")]
     ObligationUnknown,
     /// `@obligation` elsewhere, or missing where it belongs.
-    #[error("`@obligation` belongs to every `permit` of the action `oblige`, and to nothing else")]
+    #[error("`@obligation` is required on every `permit` of the action `oblige`, and not allowed elsewhere")]
     ObligationMisplaced,
     /// An obligation that only a national bundle may have.
-    #[error("generalising lets identifiers of victims leave: only a national bundle may oblige to it")]
+    #[error("only a national bundle may use a generalising obligation, because it releases data about victims")]
     ObligationNational,
-    /// A default label that is none.
-    #[error("`@tlp` is GREEN, AMBER, AMBER+STRICT or RED: what nobody labelled is never CLEAR")]
+    /// An invalid default label.
+    #[error("`@tlp` must be GREEN, AMBER, AMBER+STRICT or RED; unlabelled content cannot default to CLEAR")]
     TlpUnknown,
     /// `@tlp` elsewhere, or missing where it belongs.
-    #[error("`@tlp` belongs to every `permit` of the action `label`, and to nothing else")]
+    #[error("`@tlp` is required on every `permit` of the action `label`, and not allowed elsewhere")]
     TlpMisplaced,
 }

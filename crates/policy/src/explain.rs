@@ -17,16 +17,16 @@ use crate::release::ReleaseAudit;
 
 const STRIP: Obligation = Obligation::StripAttribution;
 
-/// What became of the units of one marking class, for one hub.
+/// The explained decision on one marking class for one hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explained {
     /// Positions of the units in the object, ascending.
     pub units: Vec<u32>,
     /// Whether the hub gets them.
     pub outcome: Outcome,
-    /// The rules that decided, the one that speaks first in front.
+    /// The deciding rules, ordered by rank.
     pub reasons: Vec<Reason>,
-    /// What is done to the units before they go.
+    /// The obligations applied to the units before release.
     pub obligations: BTreeSet<Obligation>,
 }
 
@@ -45,7 +45,7 @@ pub struct Reason {
 pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<Explained> {
     let released = table.released_classes(recipient);
     let duties_of = |class| table.answer(class, recipient).map(|answer| &answer.obligations);
-    // Whose information it is stands in the container, so that it is taken from everything if one unit asks for it.
+    // The container names the author, so if one unit requires stripping attribution, it is stripped from all.
     let strips = released.iter().filter_map(|class| duties_of(*class)).flatten().any(|duty| *duty == STRIP);
     let mut explained = Vec::new();
     for (class, units) in units_by_class(table) {

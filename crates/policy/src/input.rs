@@ -1,4 +1,4 @@
-//! What a decision is made on: classes and situations as canonical bytes, never raw values.
+//! The inputs of policy decisions. They have a canonical encoding and contain no attribute values.
 
 use cresset_protocol::codec;
 use cresset_protocol::domain;
@@ -18,29 +18,29 @@ pub use sector::Sector;
 pub(crate) use situation::Destination;
 pub use situation::{Anchoring, Lane, ObjectFacts, OriginHub, Situation, Surface};
 
-/// What is asked.
+/// The action that a decision is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Question {
-    /// May it leave for this hub?
+    /// May the content be sent to this hub?
     #[n(0)]
     Release,
     /// May hubs of this jurisdiction class carry its ciphertext?
     #[n(1)]
     Relay,
-    /// Do we take it from this hub?
+    /// May our hub accept the content from this hub?
     #[n(2)]
     Admit,
-    /// May this client of ours read it here?
+    /// May this client of our hub read the content?
     #[n(3)]
     Serve,
-    /// May this hub take it back?
+    /// May this hub withdraw the object?
     #[n(4)]
     Withdraw,
-    /// May this client take it in a form that machines act on? The situation names the [`Surface`].
+    /// May this client export the content for automated use? The situation names the [`Surface`].
     #[n(5)]
     Export,
-    /// May a model learn from it, whose answers go to this client?
+    /// May the content train a model whose output goes to this client?
     #[n(6)]
     Train,
     /// May this client, an auditor, read the records about it?
@@ -53,7 +53,7 @@ impl Question {
     pub const ALL: [Self; 8] =
         [Self::Release, Self::Relay, Self::Admit, Self::Serve, Self::Withdraw, Self::Export, Self::Train, Self::Read];
 
-    /// Whether somebody gets content by a permit, so that obligations apply.
+    /// Whether a permit discloses content, so that obligations apply.
     pub(crate) const fn hands_out(self) -> bool {
         matches!(self, Self::Release | Self::Serve | Self::Export | Self::Train)
     }
@@ -77,27 +77,27 @@ impl Question {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct DecisionInput {
-    /// What is asked.
+    /// The action.
     #[n(0)]
     pub question: Question,
-    /// About which marking class.
+    /// The marking class of the content.
     #[n(1)]
     pub marking: MarkingClass,
-    /// For whom.
+    /// The hub, carrier or client concerned.
     #[n(2)]
     pub principal: Principal,
-    /// In which circumstances.
+    /// The context of the decision.
     #[n(3)]
     pub situation: Situation,
 }
 
 impl DecisionInput {
-    /// Release to a hub.
+    /// The input for releasing content to a hub.
     pub fn release(marking: MarkingClass, hub: HubPrincipal, situation: Situation) -> Self {
         Self { question: Question::Release, marking, principal: Principal::Hub(hub), situation }
     }
 
-    /// Carrying of ciphertext.
+    /// The input for relaying ciphertext through a class of hubs.
     pub fn relay(marking: MarkingClass, carriers: CarrierScope, situation: Situation) -> Self {
         Self { question: Question::Relay, marking, principal: Principal::Carrier(carriers), situation }
     }
@@ -107,26 +107,26 @@ impl DecisionInput {
         Self { question: Question::Admit, marking, principal: Principal::Hub(from), situation }
     }
 
-    /// Showing to a client of ours.
+    /// The input for showing content to a client of our hub.
     pub fn serve(marking: MarkingClass, client: Client, situation: Situation) -> Self {
         Self { question: Question::Serve, marking, principal: Principal::Client(client), situation }
     }
 
-    /// Handing to a client of ours through a surface. Whatever may not be served may not be exported either. An outside service
-    /// learns what it is asked about, so that [`Surface::Enrichment`] is for anyone, whoever asks.
+    /// The input for exporting to a client. Content that may not be served may not be exported either. [`Surface::Enrichment`]
+    /// reveals values to an external service, so it is always decided as for the public.
     pub fn export(marking: MarkingClass, client: Client, surface: Surface, situation: Situation) -> Self {
         let client = if surface == Surface::Enrichment { Client::new(ClientKind::Anyone) } else { client };
         let situation = situation.towards(Destination::Surface(surface));
         Self { question: Question::Export, marking, principal: Principal::Client(client), situation }
     }
 
-    /// Handing to a client's assistant, which passes it to a language model. Rules see the surface `assistant`.
+    /// The input for exporting to a client's language-model assistant. Rules see the surface `assistant`.
     pub fn export_to_assistant(marking: MarkingClass, client: Client, situation: Situation) -> Self {
         let situation = situation.towards(Destination::Assistant);
         Self { question: Question::Export, marking, principal: Principal::Client(client), situation }
     }
 
-    /// Teaching a model whose answers go to `audience`: it may repeat what it learnt.
+    /// The input for training a model, which may repeat the content to `audience`.
     pub fn train(marking: MarkingClass, audience: Client, situation: Situation) -> Self {
         Self { question: Question::Train, marking, principal: Principal::Client(audience), situation }
     }
@@ -151,7 +151,7 @@ impl DecisionInput {
         domain::DECISION.digest(&[&self.to_bytes()])
     }
 
-    /// Whether the principal is of the kind that the question is about, and an export names its surface and who learns of it.
+    /// Whether the principal's type suits the action, an export has a destination, and enrichment is decided for the public.
     pub(crate) fn is_sound(&self) -> bool {
         match (self.question, &self.principal) {
             (Question::Release | Question::Admit | Question::Withdraw, Principal::Hub(_))

@@ -1,12 +1,12 @@
-//! Markings decided by Cedar: engine, release plans, the record that an auditor re-evaluates.
+//! The Cedar policy engine, release plans, and the decision records that auditors replay.
 //!
 //! [`Engine`] holds the shipped baseline and at most one consortium and one national bundle. It answers a
 //! [`DecisionInput`]: question, marking class, principal and situation, as canonical bytes. [`plan::plan_release_in`] turns a
 //! CTI object and its possible recipients into views; [`release::ReleaseAudit`] records the inputs and outcomes and
 //! [`replay::replay`] evaluates them again.
 //!
-//! Invariants: what no rule permits is refused; a `forbid` wins over every `permit`; a rule that fails to evaluate
-//! refuses; layers above the baseline can tighten only; the same input and bundles give the same answer everywhere.
+//! Invariants: the default is deny; a `forbid` overrides every `permit`; an evaluation error denies; layers above the baseline can
+//! only tighten; the same input and bundles always give the same decision.
 //!
 //! Deliberately absent: clock, randomness and I/O (time is an input; [`source`] alone reads files), attribute values (only
 //! marking classes are seen), formats and their labels (`cresset-interop` maps labels to markings, and a

@@ -1,4 +1,4 @@
-//! Entry points without a schema. They read every object as a MISP event; for any format there is a twin that ends in `_in`.
+//! Shorthands that assume the MISP schema. Each has a counterpart ending in `_in` that accepts any schema.
 
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};

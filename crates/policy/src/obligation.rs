@@ -9,34 +9,34 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use minicbor::{Decode, Encode};
 use serde::{Serialize, Serializer};
 
-/// An obligation that the publisher can carry out: it takes attributes away, so that what is left still verifies.
+/// A condition attached to a permit. Obligations change content only by removing attributes, so the rest still verifies.
 ///
-/// A bundle that names any other obligation does not load: an obligation that nobody performs would be a leak.
+/// A bundle that names an unknown obligation is rejected, because ignoring the obligation would leak data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Obligation {
     /// Attributes that say whom the object comes from are dropped.
     #[n(0)]
     StripAttribution,
-    /// Nothing of the object leaves before a second person has approved the release as it was planned.
+    /// A second person must approve the plan before anything is released.
     #[n(1)]
     SecondPerson,
-    /// Of victims, bystanders and unknowns go only networks, mail domains and hours.
+    /// Non-attacker identifiers are reduced to networks and mail domains, and their times to the hour.
     #[n(2)]
     GeneraliseToNetwork,
-    /// Of these go only autonomous systems, mail domains and days.
+    /// Non-attacker identifiers are reduced to autonomous systems and mail domains, and their times to the day.
     #[n(3)]
     GeneraliseToAutonomousSystem,
-    /// Of these go only countries and days.
+    /// Non-attacker identifiers are reduced to countries, and their times to the day.
     #[n(4)]
     GeneraliseToCountry,
-    /// Attributes that somebody wrote in their own words are dropped.
+    /// Free-text attributes are dropped.
     #[n(5)]
     DropFreeText,
     /// Attributes that say when something was seen are dropped.
     #[n(6)]
     DropTimes,
-    /// Of victims, bystanders and unknowns go only pseudonyms, and hours.
+    /// Non-attacker identifiers are replaced by pseudonyms, and their times reduced to the hour.
     #[n(7)]
     Pseudonymise,
 }
@@ -68,7 +68,7 @@ impl Obligation {
         }
     }
 
-    /// What was done, for people.
+    /// A past-tense description for display.
     pub const fn done(self) -> &'static str {
         match self {
             Self::StripAttribution => "attribution removed",
@@ -87,12 +87,12 @@ impl Obligation {
         Self::ALL.into_iter().find(|obligation| obligation.name() == name)
     }
 
-    /// Whether it changes what recipients get. Hubs whose decisions differ in the others only share one view.
+    /// Whether the obligation changes the released content. Only such obligations give hubs different views.
     pub const fn changes_content(self) -> bool {
         !matches!(self, Self::SecondPerson)
     }
 
-    /// The forms in which identifiers may still go, for an obligation that generalises.
+    /// The coarser forms that a generalising obligation allows; `None` for other obligations.
     pub const fn forms(self) -> Option<&'static [CoarserForm]> {
         use CoarserForm::{AutonomousSystem, Country, Day, Hour, MailDomain, Network, Pseudonym};
         match self {
@@ -109,12 +109,12 @@ impl Obligation {
         self.generalises(unit) || unit.attributes.iter().any(|field| self.drops_in(schema, unit, field))
     }
 
-    /// Coarser forms stand beside nothing that may leave as it is, so the marking alone decides.
+    /// Only non-attacker identifiers have coarser forms, so checking the marking is enough.
     fn generalises(self, unit: &Unit) -> bool {
         self.forms().is_some() && unit.marking.identifier_role > Some(IdentifierRole::Attacker)
     }
 
-    /// Whether these duties generalise an identifier and leave one of its coarser forms, the same for all of them.
+    /// Whether at least one of `duties` generalises, and some form in `coarser` is allowed by all that do.
     pub fn leave_a_form(duties: &BTreeSet<Self>, coarser: &BTreeSet<CoarserForm>) -> bool {
         let allowed: Vec<&[CoarserForm]> = duties.iter().filter_map(|duty| duty.forms()).collect();
         !allowed.is_empty() && coarser.iter().any(|form| allowed.iter().all(|forms| forms.contains(form)))

@@ -6,7 +6,7 @@ use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::marking::Tlp;
 use minicbor::{Decode, Encode};
 
-/// The differences between the document as it was handed in and the object that was decided on. They are the hub's claim.
+/// The differences between the submitted document and the object that policy evaluated, as claimed by the hub.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Overrides {
@@ -16,10 +16,10 @@ pub struct Overrides {
     /// The MISP distribution that the document stated, and the one that replaced it.
     #[n(1)]
     pub distribution: Option<(u8, u8)>,
-    /// The version that the document stated, where that one was published already and the object got a later one.
+    /// The document's own version, if it was already published and the object was given a later one.
     #[n(2)]
     pub stated_version: Option<ObjectVersion>,
-    /// Unix user who published, if the kernel tells.
+    /// The publisher's Unix user id, if known.
     #[n(3)]
     pub user: Option<u32>,
 }
@@ -37,7 +37,7 @@ impl fmt::Display for Overrides {
     }
 }
 
-/// All that a release record says people did: the [`Overrides`], and a reviewer's answers.
+/// The manual interventions in a release record: the [`Overrides`], and a reviewer's answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Interventions {
@@ -54,7 +54,7 @@ pub struct Interventions {
 }
 
 impl Interventions {
-    /// Their key in a release record.
+    /// The CBOR map key in a release record.
     pub(crate) const KEY: u32 = 1000;
 
     /// `answered_signs` counts the signs of restriction that a reviewer answered. `None` if there is nothing to record.
@@ -63,7 +63,7 @@ impl Interventions {
         (!is_empty).then(|| Self { answered_signs, ..overrides.unwrap_or_default().into() })
     }
 
-    /// What an encoded release record says.
+    /// Reads the interventions from an encoded release record.
     pub fn of_record(record: &[u8]) -> Option<Self> {
         #[derive(Decode)]
         #[cbor(map)]

@@ -37,9 +37,9 @@ pub struct Recipient {
     pub country: Country,
     /// Jurisdiction.
     pub jurisdiction: Country,
-    /// DNS name, for people; decides nothing.
+    /// DNS name, for display only.
     pub domain: String,
-    /// Standing.
+    /// Membership status.
     pub status: HubStatus,
     /// Roster roles.
     pub roles: BTreeSet<String>,
@@ -47,21 +47,21 @@ pub struct Recipient {
     pub groups: BTreeSet<GroupId>,
     /// Where its post-quantum signature keys live.
     pub pq: PqCustody,
-    /// Sharing groups that list it and refuse it for the place of its post-quantum keys.
+    /// Sharing groups that list the hub but exclude it because its post-quantum keys are in software.
     pub refused_by: BTreeSet<GroupId>,
 }
 
-/// What the person who publishes asked for.
+/// The recipients that the publisher addressed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Addressing {
-    /// `--group`.
+    /// Sharing groups named with `--group`.
     #[n(0)]
     pub groups: BTreeSet<GroupId>,
-    /// `--to`.
+    /// Hubs named with `--to`.
     #[n(1)]
     pub to: BTreeSet<HubId>,
-    /// `--only`.
+    /// `--only`: release to addressed hubs only.
     #[n(2)]
     pub only: bool,
 }
@@ -69,17 +69,17 @@ pub struct Addressing {
 /// Who publishes, when and how urgently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The hub that publishes; never a recipient of its own.
+    /// The publishing hub, which is excluded from the recipients.
     pub hub: HubId,
     /// Its Member State.
     pub country: Country,
-    /// When.
+    /// The time of publication.
     pub now: UnixSeconds,
-    /// How urgently.
+    /// The priority.
     pub lane: Lane,
 }
 
-/// How a view travels.
+/// How a view is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Carriage {
     /// Encrypted for an audience, announced and relayed.
@@ -95,13 +95,13 @@ pub struct PlannedView {
     pub hubs: Vec<HubId>,
     /// Indices of the units in the object, ascending; the container is among them.
     pub units: Vec<u32>,
-    /// How it travels.
+    /// How the view is delivered.
     pub carriage: Carriage,
-    /// Who may carry its ciphertext: the narrowest answer of its units.
+    /// Who may relay the ciphertext: the narrowest scope among the view's units.
     pub relay: CarrierScope,
     /// Strictest marking of the view.
     pub marking: Marking,
-    /// What must be done, by unit; units without obligations are absent.
+    /// Obligations by unit index. Units without obligations are omitted.
     pub obligations: BTreeMap<u32, BTreeSet<Obligation>>,
 }
 
@@ -114,8 +114,7 @@ impl PlannedView {
             && attribute.is_none_or(|attribute| !duties.any(|duty| duty.drops_in(schema, unit, attribute)))
     }
 
-    /// What the payload of the view holds: what it [discloses](Self::discloses_in), without a count that tells of attributes which are not
-    /// in it.
+    /// Selects what the view [discloses](Self::discloses_in), except an attribute count that would reveal withheld attributes.
     pub fn payload_filter_in(
         &self,
         schema: &dyn Schema,
@@ -142,11 +141,11 @@ impl PlannedView {
 pub struct HeldUnit {
     /// Index of the unit in the object.
     pub unit: u32,
-    /// The rules that held it, the one that speaks first in front. Never empty.
+    /// The rules that withheld the unit, ordered by rank. Never empty.
     pub rules: Arc<[Arc<Rule>]>,
 }
 
-/// What one hub gets and does not get. Hubs that fare alike share their lists.
+/// The units released to and withheld from one hub. Hubs with identical decisions share the lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HubPlan {
     /// The hub.
@@ -163,12 +162,12 @@ pub struct HubPlan {
     pub view: Option<usize>,
 }
 
-/// What a unit is, for people; never a value.
+/// A unit's description for display, without its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedUnit {
     /// Kind.
     pub kind: UnitKind,
-    /// Type in the format's words.
+    /// The format-specific type name.
     pub type_name: SmolStr,
     /// Its effective marking.
     pub marking: Marking,
@@ -201,7 +200,7 @@ impl ReleasePlan {
 /// Decides for every recipient and marking class, and groups the outcome into views.
 ///
 /// # Errors
-/// An object without units, a hub named with `--to` that is no possible recipient, or more than one record can hold.
+/// The object has no container, `--to` names an unknown hub, or the decisions or markings exceed their size limits.
 pub fn plan_release_in(
     schema: &dyn Schema,
     engine: &Engine,
@@ -226,7 +225,7 @@ pub fn plan_release_in(
     Ok(ReleasePlan { object: object.uuid, version: object.version, units, views, hubs, audit })
 }
 
-/// Every unit under its effective marking: nothing is weaker than the container, whatever the parser said.
+/// Merges each unit's marking with the container's, so that no unit is less restricted, whatever the parser produced.
 fn planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError> {
     match object.units.first() {
         Some(container) if container.kind == UnitKind::Container => {}
@@ -266,7 +265,7 @@ fn view(
     let members = (0u32..).zip(audit.unit_classes()).filter(|(_, class)| classes.contains_key(class));
     let mut indices = Vec::new();
     let mut obligations = BTreeMap::<u32, BTreeSet<Obligation>>::new();
-    // Every distinct marking counts: units of one class may still differ in what decides nothing, such as a stated role.
+    // Merge all distinct markings: units of one class can differ in details that rules ignore, such as an explicit role.
     let mut markings = BTreeSet::new();
     for ((index, class), unit) in members.map(|m| (m, units.get(m.0 as usize))) {
         indices.push(index);
@@ -275,7 +274,7 @@ fn view(
             obligations.insert(index, duties.clone());
         }
     }
-    // Whose information it is stands in the container, also where one unit alone is not to be attributed.
+    // The container names the author, so if one unit requires stripping attribution, it is stripped from all.
     if obligations.values().any(|duties| duties.contains(&Obligation::StripAttribution)) {
         for unit in &indices {
             obligations.entry(*unit).or_default().insert(Obligation::StripAttribution);
@@ -287,21 +286,21 @@ fn view(
     PlannedView { hubs, units: indices, carriage, relay: relay.unwrap_or(CarrierScope::Nobody), marking, obligations }
 }
 
-/// Why there is no plan.
+/// An error from planning a release.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum PlanError {
-    /// The first unit is no container.
+    /// The first unit is not a container.
     #[error("the object's first unit is not its container")]
     NoContainer,
-    /// `--to` names nobody.
+    /// `--to` names a hub that is not a possible recipient.
     #[error("hub `{0}` is not in the roster, or is this hub itself")]
     UnknownHub(HubId),
     /// The decision table cannot be logged.
     #[error("the decisions on this object do not fit one record; hint: publish it in parts")]
     TooLarge(#[source] ReleaseError),
-    /// The strictest marking of a view has no room for all that its units state.
-    #[error("the markings of this object do not fit one; hint: publish it in parts")]
+    /// The merged marking of a view exceeds the size limits.
+    #[error("the combined markings of this object are too large; hint: publish it in parts")]
     Marking(#[source] MarkingError),
 }
 

@@ -44,13 +44,13 @@ pub struct ReleaseAudit {
     /// Marking classes, strictly ascending by their canonical bytes; each occurs in `units`.
     #[n(7)]
     pub classes: Vec<MarkingClass>,
-    /// Class of every unit in document order, run by run; the first unit is the container.
+    /// Each unit's class in document order, run-length encoded. The first unit is the container.
     #[n(8)]
     pub units: Vec<UnitRun>,
     /// Possible recipients, ascending by hub id.
     #[n(9)]
     pub recipients: Vec<HubPrincipal>,
-    /// Distinct answers, in order of first use.
+    /// The distinct decisions, in order of first use.
     #[n(10)]
     pub answers: Vec<Answer>,
     /// Index into `answers` for every marking class and recipient.
@@ -59,10 +59,10 @@ pub struct ReleaseAudit {
     /// Who may carry ciphertext, for every marking class.
     #[n(12)]
     pub relay: Vec<CarrierScope>,
-    /// Who approved exactly this beforehand, if anybody did.
+    /// The approval of this plan, if any.
     #[n(13)]
     pub approval: Option<Approval>,
-    /// [`crate::detectors::DETECTORS_VERSION`] of those whose findings stand in the classes.
+    /// The [`crate::detectors::DETECTORS_VERSION`] that produced the findings in `classes`.
     #[n(14)]
     pub detectors: String,
 }
@@ -86,16 +86,16 @@ pub struct Answer {
     /// Permit or forbid.
     #[n(0)]
     pub outcome: Outcome,
-    /// Ids of the rules that decided, the one that speaks first in front.
+    /// Ids of the deciding rules, ordered by rank.
     #[n(1)]
     pub rules: Vec<String>,
-    /// What was to be done.
+    /// The obligations of a permit.
     #[n(2)]
     pub obligations: BTreeSet<Obligation>,
 }
 
 impl Answer {
-    /// What is to be done to the content.
+    /// The obligations that change content.
     fn changes(&self) -> BTreeSet<Obligation> {
         self.obligations.iter().copied().filter(|duty| duty.changes_content()).collect()
     }
@@ -139,8 +139,7 @@ impl ReleaseAudit {
     /// Decodes and checks a record.
     ///
     /// # Errors
-    /// Anything but the canonical encoding of a consistent table; [`ReleaseError::OtherEngine`] where another engine wrote it in
-    /// its own form.
+    /// The encoding is not canonical or the table is inconsistent; [`ReleaseError::OtherEngine`] for another engine's format.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ReleaseError> {
         let audit: Self = codec::decode(bytes, RELEASE_AUDIT_BYTES_MAX).map_err(|error| match engine_of(bytes) {
             Some(engine) if engine != ENGINE_VERSION => ReleaseError::OtherEngine(engine.to_owned()),
@@ -179,7 +178,7 @@ impl ReleaseAudit {
         Some(DecisionInput::release(marking, hub, self.situation.clone()))
     }
 
-    /// Classes that a recipient gets: none unless the container is among them, for nothing can be rebuilt without it.
+    /// The classes that a recipient gets. Empty if the container is withheld, because no view can be read without it.
     pub fn released_classes(&self, recipient: usize) -> BTreeSet<u32> {
         let permitted = |class: &u32| self.answer(*class, recipient).is_some_and(|a| a.outcome == Outcome::Permit);
         match self.container_class() {
@@ -190,8 +189,7 @@ impl ReleaseAudit {
         }
     }
 
-    /// Recipients by what they get: (released classes, by class the obligations that change content) -> hubs. Who gets nothing is
-    /// left out.
+    /// Groups recipients by their released classes and content-changing obligations. Omits hubs that get nothing.
     pub fn groups_of_recipients(&self) -> BTreeMap<BTreeMap<u32, BTreeSet<Obligation>>, Vec<HubId>> {
         let mut groups: BTreeMap<_, Vec<HubId>> = BTreeMap::new();
         for (at, recipient) in self.recipients.iter().enumerate() {
@@ -210,21 +208,21 @@ impl ReleaseAudit {
     /// Checks that the table is complete, in order and within its limits.
     ///
     /// # Errors
-    /// The first fault.
+    /// [`ReleaseError::Inconsistent`] for the first check that fails.
     pub fn check(&self) -> Result<(), ReleaseError> {
         let encoded: Vec<Vec<u8>> = self.classes.iter().map(MarkingClass::to_bytes).collect();
-        require(encoded.is_sorted_by(|a, b| a < b), "marking classes do not strictly ascend")?;
+        require(encoded.is_sorted_by(|a, b| a < b), "marking classes must be unique and sorted")?;
         let are_within_limits = self.classes.iter().all(MarkingClass::is_within_limits);
-        require(are_within_limits, "a marking class is beyond the limits of markings")?;
-        require(self.recipients.is_sorted_by(|a, b| a.hub < b.hub), "recipients do not strictly ascend")?;
+        require(are_within_limits, "a marking class exceeds the size limits")?;
+        require(self.recipients.is_sorted_by(|a, b| a.hub < b.hub), "recipients must be unique and sorted")?;
         require(self.recipients.len() <= HUBS_MAX, "too many recipients")?;
         let follows = self.recipients.iter().all(|recipient| recipient.named == self.named.contains(&recipient.hub));
-        require(follows, "a recipient's `named` does not follow from the hubs named")?;
+        require(follows, "a recipient's `named` flag does not match the list of named hubs")?;
         self.check_units()?;
         self.check_situation()?;
         let classes = self.classes.len();
         let is_complete = self.decisions.len() == classes * self.recipients.len() && self.relay.len() == classes;
-        require(is_complete, "not one decision for every marking class and recipient")?;
+        require(is_complete, "expected one decision for each marking class and recipient")?;
         self.check_answers()
     }
 
@@ -237,7 +235,7 @@ impl ReleaseAudit {
         require((1..=ATTRIBUTES_MAX as u64).contains(&self.unit_count()), "number of units out of bounds")
     }
 
-    /// The circumstances are those of a release of an own object, and follow from the table where they can.
+    /// Checks that the situation is valid for a release of the hub's own object, and matches the table.
     fn check_situation(&self) -> Result<(), ReleaseError> {
         let Situation { now, lane, only, addressed_groups, own_country, exercise, object, .. } = &self.situation;
         let of_a_release = Situation {
@@ -248,13 +246,12 @@ impl ReleaseAudit {
             object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
             ..Situation::new(*now, *own_country)
         };
-        require(self.situation == of_a_release, "the situation is not that of a release")?;
+        require(self.situation == of_a_release, "the decision context is invalid for a release")?;
         let container = self.container_class().and_then(|class| self.classes.get(class as usize));
         let follows = container.is_some_and(|container| container.exercise == *exercise);
-        require(follows, "whether it is an exercise does not follow from the container")
+        require(follows, "the exercise flag does not match the container's marking")
     }
 
-    /// Answers stand in order of first use, each once.
     fn check_answers(&self) -> Result<(), ReleaseError> {
         let mut next = 0;
         for answer in &self.decisions {
@@ -262,11 +259,14 @@ impl ReleaseAudit {
             next += u32::from(*answer == next);
         }
         require(usize::try_from(next).ok() == Some(self.answers.len()), "an answer is never used")?;
-        require(self.answers.iter().collect::<BTreeSet<_>>().len() == self.answers.len(), "an answer stands twice")
+        require(
+            self.answers.iter().collect::<BTreeSet<_>>().len() == self.answers.len(),
+            "`answers` contains a duplicate",
+        )
     }
 }
 
-/// The engine that a table names, whatever else it holds: it stands first in every version of the form.
+/// Reads only the engine version, which is the first field in every version of the format.
 fn engine_of(bytes: &[u8]) -> Option<&str> {
     let mut decoder = Decoder::new(bytes);
     decoder.map().ok()?;
@@ -274,28 +274,27 @@ fn engine_of(bytes: &[u8]) -> Option<&str> {
     (first == 0).then(|| decoder.str().ok()).flatten()
 }
 
-/// One item in the list of what a consistent record fulfils.
 fn require(holds: bool, fault: &'static str) -> Result<(), ReleaseError> {
     if holds { Ok(()) } else { Err(ReleaseError::Inconsistent(fault)) }
 }
 
-/// Why a record is no decision table.
+/// An error from encoding or decoding a decision table.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ReleaseError {
     /// Not canonical.
     #[error("release record cannot be decoded")]
     Codec(#[from] CodecError),
-    /// In the form of an engine that this program does not know.
+    /// The record uses the format of an unknown engine.
     #[error("decided by engine `{0}`")]
     OtherEngine(String),
     /// Too large to log.
-    #[error("release record has {len} bytes where at most {RELEASE_AUDIT_BYTES_MAX} are allowed")]
+    #[error("release record is {len} bytes long, but the limit is {RELEASE_AUDIT_BYTES_MAX}")]
     TooLarge {
         /// Its size.
         len: usize,
     },
-    /// Decodable, but no complete table.
+    /// The record decodes, but the table is incomplete or inconsistent.
     #[error("release record is inconsistent: {0}")]
     Inconsistent(&'static str),
 }
@@ -307,7 +306,7 @@ pub struct Approver {
     /// Unix user at the control socket.
     #[n(0)]
     pub user: u32,
-    /// When.
+    /// The time of approval.
     #[n(1)]
     pub at: UnixSeconds,
 }
@@ -322,10 +321,10 @@ pub struct Approval {
     /// The roster under which it was planned.
     #[n(1)]
     pub roster: RosterDigest,
-    /// Commitment to the document, as the plan has it. Blinded: it confirms no guess about the content.
+    /// The plan's commitment to the document, blinded so that it cannot confirm a guess about the content.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub content: [u8; 32],
-    /// Who published; never the only one to approve.
+    /// The publisher's Unix user id. The publisher does not count as the second person.
     #[n(3)]
     pub publisher: u32,
     /// Who approved, ascending by user.

@@ -10,7 +10,7 @@ use crate::decision::Rule;
 use crate::obligation::Obligation;
 use crate::plan::{Carriage, HubPlan, PlannedUnit, ReleasePlan};
 
-/// A plan as a program reads it.
+/// The JSON form of a release plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PlanJson {
     /// UUID of the object.
@@ -25,14 +25,14 @@ pub struct PlanJson {
     pub hubs: Vec<HubJson>,
 }
 
-/// One unit; never a value.
+/// A unit's description, without its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct UnitJson {
     /// Position in the object, from 0.
     pub unit: usize,
     /// Kind.
     pub kind: &'static str,
-    /// Type in the format's words.
+    /// The format-specific type name.
     #[serde(rename = "type")]
     pub type_name: String,
     /// TLP label.
@@ -56,7 +56,7 @@ pub struct ViewJson {
     pub tlp: &'static str,
     /// Positions of its units.
     pub units: Vec<u32>,
-    /// What is done to units before they go, by position.
+    /// Obligations by unit position.
     pub obligations: BTreeMap<u32, Vec<Obligation>>,
 }
 
@@ -73,7 +73,7 @@ pub struct HubJson {
     pub view: Option<usize>,
     /// Positions of the units that it gets.
     pub released: Vec<u32>,
-    /// What it does not get, by the rule that speaks first.
+    /// The withheld units, grouped by their first deciding rule.
     pub held: Vec<HeldJson>,
 }
 
@@ -88,7 +88,7 @@ pub struct HeldJson {
     pub units: Vec<u32>,
 }
 
-/// The plan for programs.
+/// Converts a plan to its JSON form.
 pub fn to_json(plan: &ReleasePlan) -> PlanJson {
     PlanJson {
         object: plan.object.hyphenated(),
@@ -99,7 +99,7 @@ pub fn to_json(plan: &ReleasePlan) -> PlanJson {
     }
 }
 
-/// The plan for people: per hub which units go and which rule held the others.
+/// Renders a plan as text: each hub's released units, and the rules that withheld the others.
 pub fn to_text(plan: &ReleasePlan) -> String {
     let mut out = String::new();
     let total = plan.units.len();
@@ -168,7 +168,7 @@ fn how(plan: &ReleasePlan, hub: &HubPlan) -> String {
     }
 }
 
-/// `3 ip-dst (#1-3), 1 url (#7)`: positions count from 0, the container's.
+/// Formats units as `3 ip-dst (#1-3), 1 url (#7)`. The container has position 0.
 fn types(plan: &ReleasePlan, units: &[u32]) -> String {
     let mut by_type: BTreeMap<(UnitKind, &str), Vec<u32>> = BTreeMap::new();
     for index in units {
@@ -196,7 +196,7 @@ fn ranges(units: &[u32]) -> String {
     ranges.into_iter().map(word).collect::<Vec<_>>().join(",")
 }
 
-/// What a hub does not get, by the rule that speaks first, most important rule first.
+/// Groups a hub's withheld units by their first deciding rule, ordered by rank.
 fn held_by_rule(hub: &HubPlan) -> Vec<HeldJson> {
     let mut by_rule: BTreeMap<(u32, &str), HeldJson> = BTreeMap::new();
     for held in hub.held.iter() {

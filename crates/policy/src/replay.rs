@@ -29,11 +29,11 @@ pub fn engine_versions() -> impl Iterator<Item = &'static str> {
     EVALUATORS.iter().map(|evaluator| evaluator.name)
 }
 
-/// Bundles by digest: what an auditor has at hand.
+/// The policy bundles available to an auditor, by digest.
 #[derive(Clone, Debug, Default)]
 pub struct BundleSet {
     bundles: BTreeMap<PolicyDigest, PolicyBundle>,
-    /// The engine of the last question: thousands of records in a row name the same bundles.
+    /// Caches the most recent engine, because thousands of consecutive records use the same bundles.
     last: Arc<Mutex<Option<Arc<Engine>>>>,
 }
 
@@ -60,14 +60,14 @@ impl BundleSet {
     /// The engine that these digests name.
     ///
     /// # Errors
-    /// The reason, in words: a bundle is missing, or does not load here.
+    /// A message if a bundle is missing or fails to load.
     pub fn engine(&self, digests: &[PolicyDigest]) -> Result<Arc<Engine>, String> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(engine) = last.as_ref().filter(|engine| engine.bundles() == digests) {
             return Ok(Arc::clone(engine));
         }
         let bundle =
-            |digest| self.get(digest).cloned().ok_or_else(|| format!("policy bundle `{digest}` is not at hand"));
+            |digest| self.get(digest).cloned().ok_or_else(|| format!("policy bundle `{digest}` is not available"));
         let bundles: Vec<PolicyBundle> = digests.iter().map(bundle).collect::<Result<_, _>>()?;
         let engine = Arc::new(Engine::with_bundles(&bundles).map_err(|e| e.to_string())?);
         *last = Some(Arc::clone(&engine));
@@ -75,16 +75,16 @@ impl BundleSet {
     }
 }
 
-/// Verdict on one record.
+/// The result of replaying one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Replayed {
-    /// Every decision comes out as logged.
+    /// Every decision matches the log.
     Confirmed {
         /// Decisions evaluated.
         decisions: usize,
     },
-    /// A decision comes out differently: the first of them.
+    /// The first decision that differs from the log.
     Differs {
         /// Index of the marking class.
         class: u32,
@@ -92,17 +92,17 @@ pub enum Replayed {
         hub: Option<HubId>,
         /// What was logged.
         logged: String,
-        /// What comes out.
+        /// The result of the replay.
         found: String,
     },
     /// The record contradicts itself.
     Malformed {
-        /// How.
+        /// A description of the inconsistency.
         reason: String,
     },
-    /// It could not be evaluated here. Never a pass.
+    /// The record could not be evaluated. This must never be treated as success.
     NotReplayed {
-        /// Why.
+        /// Why the record could not be evaluated.
         reason: String,
     },
 }
@@ -122,14 +122,13 @@ pub fn replay(audit: &ReleaseAudit, bundles: &BundleSet) -> Replayed {
 fn replay_current(audit: &ReleaseAudit, bundles: &BundleSet) -> Replayed {
     match bundles.engine(&audit.bundles) {
         Ok(engine) if engine.schema_digest() != audit.schema => {
-            Replayed::Malformed { reason: "the schema is not that of the bundles".to_owned() }
+            Replayed::Malformed { reason: "the schema digest does not match the bundles".to_owned() }
         }
         Ok(engine) => replay_with(audit, &engine),
         Err(reason) => Replayed::NotReplayed { reason },
     }
 }
 
-/// [`replay`] with the engine of the record's bundles.
 fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> Replayed {
     let mut decisions = 0;
     for (class, marking) in (0u32..).zip(&audit.classes) {

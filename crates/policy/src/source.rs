@@ -1,4 +1,4 @@
-//! Policies as people write them: one file of Cedar text, or all of a directory.
+//! Reads Cedar source text from a file or directory.
 //!
 //! The only module of this crate that reads files.
 
@@ -10,18 +10,17 @@ use thiserror::Error;
 
 use crate::bundle::{BUNDLE_BYTES_MAX, Layer, PolicyBundle};
 
-/// Files of one source.
+/// Maximum number of files in a source.
 pub const SOURCE_FILES_MAX: usize = 64;
-/// Text of one source; schema and name have the rest of a bundle.
+/// Maximum total size of a source's text. The rest of a bundle is reserved for its schema and name.
 pub const SOURCE_BYTES_MAX: usize = BUNDLE_BYTES_MAX / 2;
-/// How the names of policy files end.
 const EXTENSION: &str = "cedar";
 
 /// The text of one or several files, in order of their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Source {
     text: String,
-    /// Lines before each file.
+    /// Each file with the number of lines that precede it in `text`.
     files: Vec<(usize, PathBuf)>,
 }
 
@@ -29,7 +28,7 @@ impl Source {
     /// Reads a file, or every `*.cedar` file of a directory.
     ///
     /// # Errors
-    /// Files that cannot be read, are no text or too large; a directory with none or too many.
+    /// A file is unreadable, not UTF-8 or too large, or the directory has no policy files or too many.
     pub fn read(path: &Path) -> Result<Self, SourceError> {
         let mut source = Self::default();
         if !path.is_dir() {
@@ -44,7 +43,7 @@ impl Source {
         Ok(source)
     }
 
-    /// The policies of the bundle that these files make.
+    /// The concatenated text of all files.
     pub fn text(&self) -> &str {
         &self.text
     }
@@ -54,7 +53,7 @@ impl Source {
         PolicyBundle::overlay(name, version, layer, &self.text)
     }
 
-    /// The file that a line of the text stands in, and which of its lines it is, both counted from 1.
+    /// Maps a line of the concatenated text to its file and line. Lines count from 1.
     pub(crate) fn file_at(&self, line: usize) -> (&Path, usize) {
         let file = self.files.iter().rev().find(|(before, _)| *before < line);
         file.map_or((Path::new(""), line), |(before, path)| (path, line - before))
@@ -77,7 +76,7 @@ impl Source {
     }
 }
 
-/// The files of a directory whose names end so, in order.
+/// The files in a directory that have this extension, sorted by name.
 ///
 /// # Errors
 /// A directory that cannot be read, or has more than [`SOURCE_FILES_MAX`] of them.
@@ -97,16 +96,16 @@ pub fn files(directory: &Path, extension: &str) -> Result<Vec<PathBuf>, SourceEr
     Ok(files)
 }
 
-/// Why there is no source.
+/// An error from reading policy files.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum SourceError {
-    /// A file cannot be read, or is no text.
+    /// A file cannot be read, or is not UTF-8.
     #[error("cannot read `{}`", path.display())]
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
     /// No policies.
@@ -121,10 +120,10 @@ pub enum SourceError {
         /// The directory.
         path: PathBuf,
     },
-    /// More text than a bundle takes.
-    #[error("with `{}` this is more than the {SOURCE_BYTES_MAX} bytes that a bundle takes", path.display())]
+    /// The text exceeds [`SOURCE_BYTES_MAX`].
+    #[error("with `{}` the policies exceed the limit of {SOURCE_BYTES_MAX} bytes", path.display())]
     TooLarge {
-        /// The file that is too much.
+        /// The file that exceeded the limit.
         path: PathBuf,
     },
 }

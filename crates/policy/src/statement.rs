@@ -1,17 +1,16 @@
-//! The policies of a text, one by one, so that a fault in one does not hide those of the others.
+//! Splits Cedar text into statements, so that an error in one policy does not hide errors in the others.
 
-/// One policy of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Statement<'a> {
     /// From its first annotation to its `;`.
     pub(crate) text: &'a str,
-    /// Where it begins, in bytes.
+    /// The byte offset of the statement.
     pub(crate) start: usize,
-    /// Where its `permit` or `forbid` stands, in bytes.
+    /// The byte offset of the `permit` or `forbid` keyword.
     pub(crate) effect: usize,
 }
 
-/// Every policy, and whatever stands after the last `;`.
+/// Returns each statement, and any text after the last `;`.
 pub(crate) fn statements(text: &str) -> Vec<Statement<'_>> {
     let bare = without_quotes_and_comments(text);
     let mut statements = Vec::new();

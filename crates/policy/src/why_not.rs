@@ -12,12 +12,12 @@ use crate::explain::units_by_class;
 use crate::input::{DecisionInput, Principal};
 use crate::release::ReleaseAudit;
 
-/// One thing that could be different. Ascending by how little it takes.
+/// A change that might allow a release, ordered from least to most effort.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
     /// Publish with `--to` this hub.
     NameHub,
-    /// Publish with `--group` one that it is in.
+    /// Publish with `--group`, naming a group that the hub is in.
     AddressGroup(GroupId),
     /// Publish without `--only`.
     WithoutOnly,
@@ -27,7 +27,7 @@ pub enum Change {
     WholeExercise,
     /// A person says that the identifier is the attacker's.
     AttackersIdentifier,
-    /// Its TLP label is written as it should be.
+    /// Correct the unreadable TLP label.
     CorrectLabel,
     /// The marking also allows the hub's country.
     AllowCountry(Country),
@@ -39,7 +39,7 @@ pub enum Change {
     LiftGroups,
     /// A later destroy-by time.
     KeepLonger,
-    /// Its owner gives it this label; the strictest one that is enough comes first.
+    /// The owner lowers the label to this one. Stricter labels are tried first.
     Relabel(Reverse<Tlp>),
     /// The hub is an active member again.
     ActiveMember,
@@ -50,21 +50,19 @@ pub enum Change {
 pub struct WhyNot {
     /// Positions of the units, ascending.
     pub units: Vec<u32>,
-    /// Each way, the easiest first: all of its changes together are enough, fewer are not. Empty: no change that a person could make
-    /// helps, as far as the engine was asked.
+    /// Minimal sets of changes that allow the release, easiest first. Empty if the search found none.
     pub ways: Vec<Vec<Change>>,
 }
 
-/// Changes that one way may need.
+/// Maximum number of changes in one suggestion.
 const CHANGES_MAX: usize = 3;
-/// Ways given for one class.
+/// Maximum number of suggestions per marking class.
 const WAYS_MAX: usize = 3;
-/// Groups of the hub that are tried.
 const GROUPS_MAX: usize = 8;
-/// Ways tried for one question: about a second, however many objects and marking classes it is about.
+/// Maximum number of change sets tried per request, across all objects. Takes about a second.
 const TRIES_MAX: usize = 10_000;
 
-/// How many more ways may be tried.
+/// The remaining number of change sets that the search may try.
 #[derive(Clone, Copy, Debug)]
 pub struct Tries(usize);
 
@@ -75,13 +73,13 @@ impl Default for Tries {
 }
 
 impl Tries {
-    /// Whether some ways were perhaps not tried.
+    /// Whether the budget is spent, so that results may be incomplete.
     pub const fn are_used_up(&self) -> bool {
         self.0 == 0
     }
 }
 
-/// Looks for ways for everything that a recipient does not get. `groups` are those that it is known to be in.
+/// Suggests changes for each class withheld from a recipient. `groups` are the recipient's known sharing groups.
 pub fn why_not(
     engine: &Engine,
     table: &ReleaseAudit,
@@ -94,7 +92,7 @@ pub fn why_not(
     let mut found = Vec::new();
     for (class, units) in units_by_class(table).into_iter().filter(|(class, _)| !released.contains(class)) {
         let Some(input) = table.input(class, recipient) else { continue };
-        // Without its container a unit goes nowhere, so a way has to open both.
+        // A unit is released only with its container, so the changes must permit both.
         let mut both: Vec<DecisionInput> = container.iter().filter(|one| **one != input).cloned().collect();
         both.push(input);
         found.push(WhyNot { units, ways: ways(engine, &both, groups, tries) });
@@ -126,7 +124,7 @@ fn ways(engine: &Engine, inputs: &[DecisionInput], groups: &BTreeSet<GroupId>, t
     found
 }
 
-/// Whether a way holds a change of the same kind: a stricter label that is enough comes first, and a laxer one adds nothing.
+/// Whether `way` has a change of the same variant. Once a stricter label suffices, laxer ones need not be suggested.
 fn has_kind(way: &[Change], change: &Change) -> bool {
     way.iter().any(|one| std::mem::discriminant(one) == std::mem::discriminant(change))
 }
@@ -196,7 +194,7 @@ impl Change {
             Self::WholeExercise => (marking.exercise, situation.exercise) = (true, true),
             Self::AttackersIdentifier => {
                 marking.identifier_role = IdentifierRole::Attacker;
-                // An attacker's identifiers are nobody's personal data, and nothing coarser stands beside them.
+                // An attacker's identifiers are not personal data and have no coarser forms.
                 marking.findings.personal_data.clear();
                 marking.findings.coarser.clear();
                 marking.held = marking.held.filter(|reason| *reason != HeldReason::UnknownRole);

@@ -44,7 +44,7 @@ fn a_mistake_is_shown_where_it_stands() {
     fs::write(directory.path().join("a.cedar"), RULE).unwrap();
     fs::write(directory.path().join("b.cedar"), RULE.replace("not-to-lu", "b").replace("\"LU\"", "\"Lu\"")).unwrap();
     let found = policy(&["check", "."], directory.path(), 1);
-    let expected = r#"error: `principal.country` is never "Lu"
+    let expected = r#"error: invalid value "Lu" for `principal.country`
  --> ./b.cedar:4:29
 4 | when { principal.country == "Lu" };
   |                             ^^^^

@@ -1,4 +1,4 @@
-//! One table of a case, read key by key: what was never asked for is a mistake.
+//! Reads one table of a test case key by key, and rejects keys that were never read.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -11,9 +11,8 @@ use crate::input::CONTRIBUTION_TIER_MAX;
 use crate::input::words::Word;
 use crate::obligation::Obligation;
 
-/// A table, and the keys that were asked for.
 pub(super) struct Fields<'a> {
-    /// `resource.` and the like.
+    /// The key prefix for error messages, such as `resource.`.
     prefix: &'static str,
     values: Option<&'a Map<String, Value>>,
     known: Vec<&'static str>,
@@ -24,7 +23,7 @@ impl<'a> Fields<'a> {
         Self { prefix, values: Some(values), known: Vec::new() }
     }
 
-    /// A table inside; one that is absent is empty.
+    /// Returns a nested table, treating a missing one as empty.
     pub(super) fn table(&mut self, key: &'static str) -> Result<Fields<'a>, CaseError> {
         let prefix = match key {
             "resource" => "resource.",
@@ -35,7 +34,7 @@ impl<'a> Fields<'a> {
         Ok(Fields { prefix, values, known: Vec::new() })
     }
 
-    /// Refuses keys that nobody asked for.
+    /// Fails if the table has a key that was never read.
     pub(super) fn end(self) -> Result<(), CaseError> {
         let unknown = self.values.into_iter().flat_map(Map::keys).find(|key| !self.known.contains(&key.as_str()));
         match unknown {
@@ -90,7 +89,7 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn texts(&mut self, key: &'static str) -> Result<BTreeSet<String>, CaseError> {
-        Ok(self.read(key, "a list of texts", |value| set(value, |text| Some(text.to_owned())))?.unwrap_or_default())
+        Ok(self.read(key, "a list of strings", |value| set(value, |text| Some(text.to_owned())))?.unwrap_or_default())
     }
 
     pub(super) fn obligations(&mut self, key: &'static str) -> Result<Option<BTreeSet<Obligation>>, CaseError> {
@@ -124,7 +123,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-const COUNTRY: &str = "a country in two capitals";
+const COUNTRY: &str = "a two-letter upper-case country code";
 const ID: &str = "an id of 32 hexadecimal digits";
 
 fn set<T: Ord>(value: &Value, read: impl Fn(&str) -> Option<T>) -> Option<BTreeSet<T>> {

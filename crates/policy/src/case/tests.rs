@@ -51,9 +51,9 @@ fn what_means_nothing_is_refused_by_name() {
         let error = read(&case).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     };
-    check("resource", "colour", json!("RED"), "`resource.colour` is nothing that policies know here");
-    check("resource", "tlp", json!("TLP:RED"), "`resource.tlp` is never \"TLP:RED\": it is CLEAR, GREEN");
-    check("principal", "country", json!("Estonia"), "two capitals");
+    check("resource", "colour", json!("RED"), "unknown key `resource.colour`");
+    check("resource", "tlp", json!("TLP:RED"), "invalid value \"TLP:RED\" for `resource.tlp`: expected CLEAR, GREEN");
+    check("principal", "country", json!("Estonia"), "country code");
     check("principal", "contribution", json!(4), "from 0 to 3");
     check("", "expect", json!("refused"), "`held`, `released`");
     check("", "expect", json!("held by two rules"), "`held`, `released`");
@@ -72,13 +72,13 @@ fn an_export_goes_through_something_and_enrichment_to_outsiders() {
     };
     assert_eq!(refusal(json!({ "ownCountry": "AT" })), "`context.surface` is missing");
     let outside = refusal(json!({ "ownCountry": "AT", "surface": "enrichment" }));
-    assert_eq!(outside, "`principal.kind` is never organisation for enrichment: it is anyone");
+    assert_eq!(outside, "invalid value organisation (with enrichment) for `principal.kind`: expected anyone");
 }
 
 /// A case can say everything that a policy can read, so that no rule is beyond testing.
 #[test]
 fn every_attribute_of_the_schema_can_be_written() {
-    // These follow from others.
+    // These attributes are derived from others.
     let derived = ["own", "embargoed", "expired", "generalised"];
     let source = [include_str!("../case.rs")].concat();
     let schema = include_str!("../schema.cedarschema");

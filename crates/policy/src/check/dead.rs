@@ -1,6 +1,6 @@
-//! Rules that change nothing: those that can never apply, and those that another rule always speaks for.
+//! Finds rules without effect: those that can never apply, and those shadowed by another rule.
 //!
-//! Only what follows from the text alone is reported, so a warning is always true; silence proves nothing.
+//! The analysis is syntactic. It has no false positives, but may miss such rules.
 
 use cedar_policy::pst::{BinaryOp, Expr};
 use cedar_policy::{ActionConstraint, EntityUid, Policy, PrincipalConstraint};
@@ -9,13 +9,12 @@ use super::{Fault, Severity, Written};
 use crate::condition::{Term, attribute, terms};
 use crate::engine::is_among;
 
-/// More rules than these are not compared with each other.
+/// Above this number of rules, the pairwise comparison is skipped.
 const COMPARED_MAX: usize = 1_000;
 
-/// A rule, and what must hold for it to apply.
 struct Apart<'a> {
     policy: &'a Policy,
-    /// `None` for a form that Cedar does not give: nothing is said about such a rule.
+    /// `None` if Cedar cannot produce a syntax tree; the rule is then not analysed.
     terms: Option<Vec<Term>>,
 }
 
@@ -25,7 +24,7 @@ impl<'a> Apart<'a> {
     }
 }
 
-/// Faults of what somebody wrote above the baseline's policies.
+/// Returns a warning for each rule in `written` that has no effect.
 pub(super) fn faults(written: &[Written<'_>], baseline: &[Policy]) -> Vec<Fault> {
     let rules: Vec<Apart<'_>> = written.iter().map(|one| Apart::of(&one.policy)).collect();
     let baseline: Vec<Apart<'_>> = baseline.iter().map(Apart::of).collect();
@@ -46,19 +45,19 @@ pub(super) fn faults(written: &[Written<'_>], baseline: &[Policy]) -> Vec<Fault>
         if let Some(other) = baseline.iter().find(|other| covers(other, rule)) {
             let id = other.policy.annotation("id").unwrap_or_default();
             warn(
-                format!("this rule changes no answer today: `{id}` of the program applies whenever it does"),
-                "keep it if it has to hold whatever a later version of the program says",
+                format!("this rule is currently redundant: baseline rule `{id}` applies whenever it does"),
+                "keep it if it must apply even when a later release changes the baseline",
             );
             continue;
         }
-        // Of two rules that say the same, the later one is needless.
+        // Of two equivalent rules, report the later one.
         let earlier = compared.iter().take(number);
         let later = compared.iter().skip(number + 1).filter(|other| !covers(rule, other));
         if let Some(other) = earlier.chain(later).find(|other| covers(other, rule)) {
             let id = other.policy.annotation("id").unwrap_or_default();
             warn(
-                format!("this rule changes no answer: `{id}` applies whenever it does"),
-                "leave it out, unless you want its words in the reasons",
+                format!("this rule is redundant: `{id}` applies whenever it does"),
+                "remove it, unless you want its @words shown among the reasons",
             );
         }
     }
@@ -85,7 +84,7 @@ fn value(term: &Term) -> Option<(String, &Expr)> {
     }
 }
 
-/// Whether `wide` applies whenever `narrow` does, speaks before it, and asks for the same.
+/// Whether `wide` applies whenever `narrow` does, ranks no later, and has the same effect.
 fn covers(wide: &Apart<'_>, narrow: &Apart<'_>) -> bool {
     let one = wide.policy;
     let other = narrow.policy;
@@ -102,7 +101,7 @@ fn covers(wide: &Apart<'_>, narrow: &Apart<'_>) -> bool {
         }
 }
 
-/// Rules without a rank speak last.
+/// Rules without a rank come last.
 fn rank(policy: &Policy) -> u32 {
     policy.annotation("rank").and_then(|rank| rank.parse().ok()).unwrap_or(u32::MAX)
 }

@@ -1,6 +1,6 @@
 use super::*;
 
-/// A rule with this condition under annotations that are fine.
+/// A rule with this condition and valid annotations.
 fn rule(id: &str, condition: &str) -> String {
     format!(
         "@id(\"{id}\")\n@words(\"x\")\nforbid (principal, action == Action::\"release\", resource)\nwhen {{ {condition} }};\n"
@@ -31,8 +31,13 @@ fn every_fault_is_told_with_its_place() {
     ]
     .concat();
     let found = found(&text);
-    let starts =
-        ["1:1 `@id` is missing", "5:", "9:29 `principal.country` is never \"Lu\"", "12:1 a rule here can only", "16:"];
+    let starts = [
+        "1:1 `@id` is missing",
+        "5:",
+        "9:29 invalid value \"Lu\" for `principal.country`",
+        "12:1 a rule here can only",
+        "16:",
+    ];
     assert_eq!(found.len(), starts.len(), "{found:#?}");
     assert!(found.iter().zip(starts).all(|(found, start)| found.starts_with(start)), "{found:#?}");
     assert!(checked(&text).findings.iter().all(|finding| !finding.hint.is_empty() && !finding.place.source.is_empty()));
@@ -66,7 +71,7 @@ fn rules_that_change_nothing_are_warned_of() {
     check(&rule("a", "resource.exercise && !resource.exercise"), "never applies");
     check(
         &rule("a", "resource.embargoed && principal.country == \"LU\""),
-        "`embargo` of the program applies whenever it does",
+        "baseline rule `embargo` applies whenever it does",
     );
     let two = rule("a", "resource.tlp != \"RED\" && resource.exercise") + &rule("b", "!(resource.tlp == \"RED\")");
     check(&two, "`b` applies whenever it does");
@@ -88,7 +93,7 @@ fn a_rule_that_says_something_else_is_not_needless() {
     };
     assert_eq!(checked(labels, Layer::Consortium), []);
     assert_eq!(checked(&labels.replace("RED", "GREEN"), Layer::Consortium).len(), 1);
-    // The baseline holds such an object for a person to look; this refuses it.
+    // The baseline holds such an object for review; this rule rejects it outright.
     let refuse = r#"@id("no-red") @words("x") @rank("1") forbid (principal, action == Action::"admit", resource)
         when { resource.tlp == "RED" && !context.direct };"#;
     assert_eq!(checked(refuse, Layer::National), []);

@@ -1,4 +1,4 @@
-//! Answers of people: a tag on an element says whose the identifiers in its texts are, where nothing else does.
+//! Role tags, with which analysts state whether an element's otherwise unknown identifiers belong to an attacker or a victim.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use cresset_protocol::object::units::Units;
 
 use super::field::{common_steps, labels};
 
-/// Elements with such a tag, by their path.
+/// The role that each tagged element states, by element path.
 pub(super) struct Answers(BTreeMap<Vec<PathStep>, IdentifierRole>);
 
 impl Answers {
@@ -27,34 +27,34 @@ impl Answers {
         Self(answers)
     }
 
-    /// The answer for a unit.
+    /// The role tagged on the unit's element, if any.
     pub(super) fn on(&self, unit: &Unit) -> Option<IdentifierRole> {
         if self.0.is_empty() {
             return None;
         }
         let element = answering_element(unit);
-        // The path of a wrapped event is its one key.
+        // A wrapped event, such as `{"Event": ...}`, has the wrapper's key as its path.
         let wrapper = unit.attributes.first()?.path.get(..1).filter(|_| element.is_empty());
         self.0.get(element).or_else(|| self.0.get(wrapper?)).copied()
     }
 }
 
-/// The path of the element whose tags answer for a unit: the innermost member of a list that is not a tag. Empty for the object itself.
+/// The path of the element whose role tags apply to a unit: its innermost non-tag list member. Empty for the object itself.
 pub fn answering_element(unit: &Unit) -> &[PathStep] {
     let shared = unit.attributes.first().and_then(|first| first.path.get(..common_steps(&unit.attributes)));
     let shared = shared.unwrap_or_default();
-    // What a format derives from an element stands under a named step of it.
+    // Data derived from an element is stored below a `PathStep::Tag` of that element.
     let shared = shared.split(|step| matches!(step, PathStep::Tag(_))).next().unwrap_or_default();
     let member = shared.iter().rposition(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)));
     member.and_then(|member| shared.get(..=member)).unwrap_or_default()
 }
 
-/// What a role comes to with an answer: the answer where it is open, and itself otherwise.
+/// Replaces an unknown role with the tagged one, if any.
 pub(super) fn settled(role: IdentifierRole, answer: Option<IdentifierRole>) -> IdentifierRole {
     if role == IdentifierRole::Unknown { answer.unwrap_or(role) } else { role }
 }
 
-/// The element that a tag is on: what stands before the last list on the way to it.
+/// The path of the element that carries a tag: the parent of the tag's list.
 fn owner(tag: &[PathStep]) -> Option<&[PathStep]> {
     let member = tag.iter().rposition(|step| !matches!(step, PathStep::Key(_)))?;
     tag.get(..member.checked_sub(1)?)

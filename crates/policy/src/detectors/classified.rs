@@ -1,10 +1,10 @@
-//! Classification marks in text. Content that carries one has no place in this network, not even in its logs.
+//! Detects classification marks in text. Classified content must not enter this network or its logs.
 
 use std::sync::LazyLock;
 
 use aho_corasick::AhoCorasick;
 
-/// Whose mark it is; the only thing that is ever said about it.
+/// The authority that defines a classification mark. Errors name the authority, never the marked text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Authority {
     /// Germany (VSA).
@@ -18,7 +18,7 @@ pub enum Authority {
 }
 
 impl Authority {
-    /// Whose marks a scheme of labels has, by the name that markings keep.
+    /// The authority of a labelling scheme, as named in markings.
     pub(super) fn of_scheme(scheme: &str) -> Self {
         match scheme {
             "de-vs" => Self::Germany,
@@ -42,11 +42,11 @@ impl std::fmt::Display for Authority {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Written {
-    /// Nobody writes it but as a mark.
+    /// Matches in any case, because the phrase occurs only as a mark.
     Anyhow,
-    /// Prose has the same words in small letters ("classé secret défense"); of a mark each word begins with a capital.
+    /// Each word must be capitalised, because the phrase also occurs in lower-case prose ("classé secret défense").
     Capitalised,
-    /// English headlines begin every word with a capital ("Leaked NATO Secret Report"), marks are in capitals throughout.
+    /// Must be all upper case, because the phrase also occurs in English headlines ("Leaked NATO Secret Report").
     InCapitals,
 }
 
@@ -114,7 +114,7 @@ pub(super) fn may_have_mark(token: &str) -> bool {
     !token.is_ascii() || token.contains('\\') || STEM_SEARCH.is_match(token)
 }
 
-/// The authority of a mark in a text; of several the widest, because theirs hold the words of the others (`TRÈS SECRET UE`).
+/// Finds a mark in a text. EU and NATO take precedence, because their marks contain national ones (`TRÈS SECRET UE`).
 pub(super) fn mark_in(text: &str) -> Option<Authority> {
     let words = spelled_out(text);
     let marks = SEARCH.find_overlapping_iter(&words).filter_map(|found| {
@@ -124,8 +124,8 @@ pub(super) fn mark_in(text: &str) -> Option<Authority> {
     marks.max().or_else(|| text.split(ends_a_remark).flat_map(|part| part.split(" - ")).find_map(mark_alone))
 }
 
-/// Marks that are words of prose and of file names, and count only where nothing stands beside them: in a line, in brackets, before a
-/// colon. Of the ones above, those that may then begin with a capital alone.
+/// Marks that also occur in prose and file names. They match only in isolation (alone on a line, in brackets, before a colon),
+/// where a multi-word mark needs only an initial capital.
 const ALONE: [(&str, Authority); 6] = [
     ("GEHEIM", Authority::Germany),
     ("STRENG GEHEIM", Authority::Germany),
@@ -135,7 +135,7 @@ const ALONE: [(&str, Authority); 6] = [
     ("SECRET DEFENSE", Authority::France),
 ];
 
-/// Longest text that is spelled out to be compared with them.
+/// Maximum length of a text that is compared with `ALONE`.
 const ALONE_BYTES_MAX: usize = 64;
 
 fn ends_a_remark(c: char) -> bool {
@@ -151,11 +151,11 @@ fn mark_alone(part: &str) -> Option<Authority> {
     }
     let words = spelled_out(part);
     let (mark, authority) = ALONE.into_iter().find(|(mark, _)| mark.eq_ignore_ascii_case(words.trim()))?;
-    // One word alone is a password or a nickname as well, unless somebody wrote it like a stamp.
+    // A single word could be a password or nickname, so it must be all upper case.
     (mark.contains(' ') || words.trim() == mark).then_some(authority)
 }
 
-/// One space for anything between words, no accents, nothing invisible.
+/// Normalises text: collapses separators to one space, and removes accents and invisible characters.
 fn spelled_out(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push(' ');
@@ -171,7 +171,7 @@ fn spelled_out(text: &str) -> String {
             'ù'..='ü' => 'u',
             'Ù'..='Ü' => 'U',
             c if c.is_ascii_alphanumeric() => c,
-            // A letter of another kind joins words as well.
+            // Other letters must not act as word separators.
             c if c.is_alphanumeric() => '0',
             _ => ' ',
         };

@@ -1,5 +1,4 @@
-//! Coarser forms beside the identifiers that may have to leave in one. Before the attribute tree commits to the object: later
-//! nobody can add them.
+//! Adds generalised forms of sensitive identifiers. They must be added before the attribute tree commits to the object.
 
 use std::mem::take;
 
@@ -11,15 +10,15 @@ use cresset_protocol::object::schema::{Schema, UnitRole};
 use super::Detectors;
 use super::field::{identifier, text};
 
-/// Adds every form that a value has. What is not one value of a known kind has none but a pseudonym, and that only if the unit is about it.
+/// Adds every coarser form of each value. An unrecognised value gets only a pseudonym, and only if it is the unit's main value.
 pub(super) fn add(schema: &dyn Schema, unit: &mut Unit, object: &ObjectUuid, detectors: &Detectors) {
     let subject = identifier(schema, unit).map(|attribute| attribute.path.clone());
     let is_proposal = schema.unit_role(unit) == UnitRole::Proposal;
     for attribute in take(&mut unit.attributes) {
         let is_subject = subject.as_ref() == Some(&attribute.path);
-        // A moment that a unit is about is somebody's date of birth, which stays the same by the day.
+        // A date that is a unit's main value is a date of birth, which rounding to the hour or day would not hide.
         let is_of_time = |form: &CoarserForm| matches!(form, CoarserForm::Hour | CoarserForm::Day);
-        // Anybody can propose candidates for an event, and would see which one comes out as the victim's pseudonym.
+        // Proposals get no pseudonym: anyone could propose guesses and see which one matches the victim's pseudonym.
         let is_guess = |form: &CoarserForm| *form == CoarserForm::Pseudonym && is_proposal;
         let forms = CoarserForm::ALL.into_iter().filter(|form| is_of_time(form) != is_subject && !is_guess(form));
         let forms =

@@ -1,4 +1,4 @@
-//! Marks each unit by what its fields hold, and moves titles and comments that need a stricter marking into units of their own.
+//! Marks each unit by its content, and splits off titles and comments that need a stricter marking.
 
 use std::mem::take;
 use std::ops::Range;
@@ -15,26 +15,24 @@ use super::restriction::Restriction;
 /// Longest key that becomes the type of a unit.
 const FIELD_BYTES_MAX: usize = 64;
 
-/// A unit as it has to be marked.
 pub(super) struct Marked {
     pub(super) unit: Unit,
-    /// The unit whose value it repeats, by its position before the cut, and the restriction that it took from there.
+    /// The original position of the unit whose value this one repeats, and the restriction inherited from it.
     pub(super) repeats: Option<(u32, Restriction)>,
 }
 
-/// What was found in one field or more.
 #[derive(Default)]
 struct Finding {
     restriction: Restriction,
     repeats: Option<(u32, Restriction)>,
 }
 
-/// Goes through the units of an object in order.
+/// Marks and splits an object's units, which must be passed in document order.
 pub(super) struct Cutter<'a> {
     look: Look<'a>,
     restricted: &'a Restricted,
     answers: &'a Answers,
-    /// Restricted elements around the last unit, outermost first: the units inside them are restricted alike.
+    /// The restricted elements enclosing the previous unit, outermost first. Nested units inherit their restrictions.
     around: Vec<(Vec<PathStep>, Restriction)>,
 }
 
@@ -49,10 +47,10 @@ impl<'a> Cutter<'a> {
         own.restriction.is_none() && apart.is_empty()
     }
 
-    /// The next unit, and behind it the fields that left it.
+    /// Marks the next unit. Yields it, followed by a new unit for each field that was split off.
     pub(super) fn cut(&mut self, mut unit: Unit) -> impl Iterator<Item = Marked> + use<> {
         if let Some(first) = unit.attributes.first() {
-            // An element ends where something outside it begins: the units inside follow each other.
+            // An element's units are contiguous, so the first unit outside it ends the element.
             while self.around.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
         }
         let inherited = self.around.last().map(|(_, restriction)| restriction.clone()).unwrap_or_default();
@@ -61,7 +59,7 @@ impl<'a> Cutter<'a> {
         let (own, mut apart) = self.examine(&unit, depth);
         if !own.restriction.is_none() {
             let element = unit.attributes.first().and_then(|first| first.path.get(..depth));
-            // Only members of lists have others inside; a single field stands in its element beside them.
+            // Only list members contain other units; a single field must not restrict its siblings.
             let is_field = unit.kind == UnitKind::Other && unit.uuid.is_none() && fields(&unit).len() == 1;
             let member =
                 element.filter(|element| !is_field && !matches!(element.last(), None | Some(PathStep::Key(_))));
@@ -73,7 +71,7 @@ impl<'a> Cutter<'a> {
         std::iter::once(Marked { unit, repeats: own.repeats }).chain(moved)
     }
 
-    /// What restricts the unit as a whole, and the fields that can leave it instead.
+    /// Returns the restriction on the whole unit, and the restricted fields that can be split off.
     fn examine(&self, unit: &Unit, depth: usize) -> (Finding, Vec<(Range<usize>, Finding)>) {
         let schema = self.look.schema;
         let subject = identifier(schema, unit);
@@ -94,7 +92,7 @@ impl<'a> Cutter<'a> {
             if !finding.restriction.tightens(&unit.marking) {
                 continue;
             }
-            // An element is useful without its comment, and an event without its title. A report is not without its content.
+            // Comments and container fields such as the title can be split off, because the rest is useful without them.
             let is_comment = attributes.first().is_some_and(|first| {
                 first.path.len() == depth + 1 && schema.roles(unit, first).has(FieldRoles::COMMENT)
             });

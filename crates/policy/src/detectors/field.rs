@@ -1,4 +1,4 @@
-//! The fields of a unit: attributes that can only go together.
+//! Splits a unit into fields: groups of attributes that are released together.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -6,13 +6,12 @@ use std::ops::Range;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 
-/// The attribute that holds what an indicator is about; the others describe it.
+/// The attribute that holds the value of an indicator or proposal.
 pub(super) fn identifier<'u>(schema: &dyn Schema, unit: &'u Unit) -> Option<&'u Attribute> {
     let holds_one = matches!(schema.unit_role(unit), UnitRole::Indicator | UnitRole::Proposal);
     holds_one.then(|| schema.value(unit)).flatten()
 }
 
-/// The labels in a unit, each with its text.
 pub(super) fn labels<'u>(
     schema: &'u dyn Schema,
     unit: &'u Unit,
@@ -46,7 +45,7 @@ pub(super) fn name(attribute: &Attribute) -> &str {
     keys.next().unwrap_or_default()
 }
 
-/// Cuts a unit into fields: all that stands under one key of its element.
+/// Groups a unit's attributes by the top-level key of its element.
 pub(super) fn fields(unit: &Unit) -> Vec<Range<usize>> {
     let element = common_steps(&unit.attributes);
     let mut fields: Vec<Range<usize>> = Vec::new();
@@ -62,7 +61,7 @@ pub(super) fn fields(unit: &Unit) -> Vec<Range<usize>> {
     fields
 }
 
-/// Steps that all attributes of a unit begin with, the last step of each left out.
+/// The length of the path prefix that all attributes share, excluding the final step.
 pub(super) fn common_steps(attributes: &[Attribute]) -> usize {
     let Some((first, rest)) = attributes.split_first() else { return 0 };
     let shared = |other: &Attribute| first.path.iter().zip(&other.path).take_while(|(a, b)| a == b).count();

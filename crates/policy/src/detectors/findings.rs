@@ -1,4 +1,4 @@
-//! What a unit holds of persons, in classes: what rules and records may know of its values.
+//! Classifies the personal data in a unit. Rules and log records see these classes, never the values.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use super::field::text;
 use super::text::{Found, any_identifier, readings};
 use crate::input::{Findings, MarkingClass, PersonalData};
 
-/// Classes of personal data in a unit, as far as it is somebody's, beside what its object says of victims.
+/// Returns the classes of personal data in a unit, with the countries and sectors of the object's victims.
 ///
-/// An attacker's identifiers are nobody's personal data here: units that differ in them alone stay in one class.
+/// An attacker's identifiers do not count as personal data, so units that differ only in them share a marking class.
 pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victims: &Victims) -> Findings {
     let mut found = Findings {
         victim_countries: victims.countries.clone(),
@@ -52,7 +52,7 @@ fn add_classes(text: &str, classes: &mut BTreeSet<PersonalData>) {
     });
 }
 
-/// What a unit's identifier is by its type, where that could be a person's. The type of a proposal or quotation is not trusted.
+/// The class of personal data that a unit's type implies. The type of a proposal or quotation is not trusted.
 pub(super) fn class_of_type(schema: &dyn Schema, unit: &Unit) -> Option<PersonalData> {
     if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
         return None;

@@ -1,16 +1,16 @@
-//! What looks like somebody's identifier and is not: role addresses, placeholders, names of algorithms, and published text.
+//! False positives for personal data: role addresses, placeholders, algorithm names and published text.
 
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, UnitRole};
 
-/// Whether `name@domain` tells of no person.
+/// Whether `name@domain` does not identify a person.
 pub(super) fn is_impersonal_mailbox(mailbox: &str) -> bool {
     let mailbox = mailbox.to_ascii_lowercase();
     let Some((name, domain)) = mailbox.rsplit_once('@') else { return false };
     is_role(name) || is_mailing_list(name, domain) || is_placeholder(name, domain) || is_ssh_name(name, domain)
 }
 
-/// The mailbox of a desk: RFC 2142, and what vendors and response teams have added.
+/// Whether a local part is a role address, from RFC 2142 or common among vendors and response teams.
 fn is_role(name: &str) -> bool {
     /// No person's name ends in these.
     const ENDINGS: [&str; 9] =
@@ -55,7 +55,7 @@ fn is_ssh_name(name: &str, domain: &str) -> bool {
         || (DOMAINS.contains(&domain) && (name.contains('-') || EXTENSIONS.contains(&name)))
 }
 
-/// Whether a telephone number is free of charge, or the text just before it calls it a desk's.
+/// Whether a telephone number is toll-free, or the preceding text describes it as a help desk.
 pub(super) fn is_desk_phone(phone: &str, before: &str) -> bool {
     const FREE: [&str; 8] = ["800", "1800", "1833", "1844", "1855", "1866", "1877", "1888"];
     const DESKS: [&str; 6] = ["customer service", "help desk", "helpdesk", "hotline", "service desk", "support"];
@@ -66,7 +66,7 @@ pub(super) fn is_desk_phone(phone: &str, before: &str) -> bool {
     FREE.iter().any(|prefix| digits.starts_with(prefix)) || DESKS.iter().any(|desk| context.contains(desk))
 }
 
-/// Whether the source text of a detection rule, up to a mailbox, gives that as its author's. Licences require that it is kept.
+/// Whether the detection rule text before an email address credits it as the author's. Licences require keeping the credit.
 pub(super) fn is_authors_mailbox(before: &str) -> bool {
     const CONTEXT_BYTES: usize = 200;
     let start = before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES));
@@ -81,8 +81,8 @@ pub(super) fn is_authors_mailbox(before: &str) -> bool {
     }
 }
 
-/// Whether a field was written for the public: any field of MITRE's catalogues, and the prose and credits of what is TLP:CLEAR.
-/// A title, an indicator and its comment are an analyst's working notes, whatever their label.
+/// Whether a field was written for the public: any field of MITRE's catalogues, and prose and credits under TLP:CLEAR. Titles,
+/// indicators and their comments count as an analyst's working notes, whatever their label.
 pub(super) fn is_published(marking: &Marking, field: impl FnOnce() -> (UnitRole, FieldRoles)) -> bool {
     let is_open = marking.tlp <= Tlp::Green || marking.tlp_is_default;
     let is_catalogue = is_open && marking.licences.iter().any(|terms| terms.contains("The MITRE Corporation"));

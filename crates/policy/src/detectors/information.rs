@@ -1,4 +1,4 @@
-//! What sort of information an object is, where its owner says that it is no ordinary intelligence.
+//! Determines whether an object is telemetry, a victim notification or ordinary intelligence.
 
 use std::collections::BTreeSet;
 
@@ -8,16 +8,16 @@ use cresset_protocol::object::units::Units;
 
 use super::field::labels;
 
-/// Sources of which everything is of one sort, by the names that formats give them (of MISP the organisation's UUID).
+/// Sources whose objects are all of one kind, by their format-specific id (for MISP, the organisation's UUID).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NationalSources {
     /// Sensors, log collectors.
     pub telemetry: BTreeSet<String>,
-    /// Desks where victims notify incidents.
+    /// Services to which victims report incidents.
     pub notifications: BTreeSet<String>,
 }
 
-/// Tags that say it (in lower case, without quotes and spaces), anywhere in an object: one part is not published apart from the others.
+/// Tags that set the kind of the whole object, wherever they appear. In lower case, without quotes or spaces.
 const TAGS: [(&str, ObjectKind); 2] = [
     ("cresset:information=telemetry", ObjectKind::Telemetry),
     ("cresset:information=victim-notification", ObjectKind::VictimNotification),
@@ -42,12 +42,12 @@ impl NationalSources {
     }
 }
 
-/// What the parser, the source and the tags say; where they differ, what is closest to a victim.
+/// The most sensitive of the kinds that the parser, the source and the tags state.
 pub(super) fn kind_of(schema: &dyn Schema, object: &CtiObject, sources: &NationalSources) -> ObjectKind {
     stated_kind_in(schema, &object.units).max(object.kind).max(sources.kind_of(object.source.as_deref()))
 }
 
-/// What the tags of an object say: all that another hub's recipients can know of it.
+/// The kind that an object's tags state. A receiving hub has no other way to know the kind.
 pub fn stated_kind_in(schema: &dyn Schema, units: &Units) -> ObjectKind {
     let stated = |tag: &str| {
         let tag = tag.to_lowercase().replace(|c: char| c == '"' || c.is_whitespace(), "");

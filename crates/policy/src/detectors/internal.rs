@@ -1,4 +1,4 @@
-//! What belongs to the hub's own side: networks and domains that say who is inside.
+//! Internal networks and domains, whose appearance in an object identifies a victim.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,19 +9,19 @@ use thiserror::Error;
 
 use super::names::{dns_form, host_names};
 
-/// Networks and domains of the hub's own side, as configured.
+/// The networks and domains that the operator configured as internal.
 #[derive(Clone, Debug, Default)]
 pub struct Internal {
     networks: Vec<IpNet>,
-    /// As the DNS has them, without a dot at either end.
+    /// In lower-case ASCII (IDNA) form, without leading or trailing dots.
     domains: BTreeSet<String>,
 }
 
 impl Internal {
-    /// Takes networks (`193.0.2.0/24`) and domains (`ministry.example`, subdomains included).
+    /// Parses networks (`193.0.2.0/24`) and domains (`ministry.example`, subdomains included).
     ///
     /// # Errors
-    /// The first text that is neither.
+    /// The first invalid network or domain.
     pub fn new(networks: &[String], domains: &[String]) -> Result<Self, InternalError> {
         let network = |text: &String| {
             let single = || IpAddr::from_str(text).map(IpNet::from).ok();
@@ -39,12 +39,11 @@ impl Internal {
         })
     }
 
-    /// Whether an address is in a configured network.
     pub(super) fn holds(&self, address: IpAddr) -> bool {
         self.networks.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
-    /// Whether a text names a host or mailbox of an internal domain. `ministry.example.evil.example` is none.
+    /// Whether a text names a host or mailbox in an internal domain. `ministry.example.evil.example` does not match.
     pub(super) fn is_named_in(&self, text: &str) -> bool {
         !self.domains.is_empty() && host_names(text).any(|name| self.covers(&name))
     }
@@ -71,13 +70,13 @@ pub(super) fn is_range_bound(address: IpAddr) -> bool {
     }
 }
 
-/// A text in the configuration that is no network or domain.
+/// An invalid internal network or domain in the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum InternalError {
-    /// No network.
+    /// An invalid network.
     #[error("`{0}` is not a network; hint: write it like `192.0.2.0/24` or `2001:db8::/32`")]
     Network(String),
-    /// No domain.
+    /// An invalid domain.
     #[error("`{0}` is not a domain; hint: write it like `ministry.example`, it covers its subdomains")]
     Domain(String),
 }

@@ -1,25 +1,25 @@
-//! Addresses of version 6 in text, also beside a label, a port or brackets: `src:fd00::1`, `[fd00::1]:443`.
+//! Finds IPv6 addresses in text, including next to a label, port or brackets: `src:fd00::1`, `[fd00::1]:443`.
 
 use std::net::Ipv6Addr;
 
-/// Groups of an address that is written in full, and those that the shortest one has around its `::`.
+/// Colon-separated groups in a full address. The shortest form, such as `fd00::1`, has `GROUPS_MIN`.
 const GROUPS: usize = 8;
 const GROUPS_MIN: usize = 3;
 
-/// Every address of a text that somebody can have.
+/// Returns all assignable IPv6 addresses in a text.
 pub(super) fn addresses(text: &str) -> impl Iterator<Item = Ipv6Addr> {
     let words = text.split(|c: char| !(c.is_alphanumeric() || c == ':'));
     words.filter(|word| word.contains("::") || word.matches(':').count() + 1 >= GROUPS).flat_map(in_word)
 }
 
-/// The longest address at each group of a word that is not part of another one.
+/// Finds the leftmost-longest, non-overlapping addresses in a word.
 fn in_word(word: &str) -> Vec<Ipv6Addr> {
     let ends: Vec<usize> = word.match_indices(':').map(|(colon, _)| colon).chain([word.len()]).collect();
     let mut found = Vec::new();
     let mut group = 0;
     while group < ends.len() {
         let start = group.checked_sub(1).and_then(|before| ends.get(before)).map_or(0, |colon| colon + 1);
-        // `::` stands for one group or more, and is one too many at an end.
+        // A leading or trailing `::` adds an empty group, so try one group more than a full address has.
         let last = (group + GROUPS).min(ends.len() - 1);
         let address = (group + GROUPS_MIN - 1..=last).rev().find_map(|last| {
             let address: Ipv6Addr = word.get(start..*ends.get(last)?)?.parse().ok()?;
@@ -31,7 +31,7 @@ fn in_word(word: &str) -> Vec<Ipv6Addr> {
     found
 }
 
-/// Global unicast, unique local, link-local: the first group of anything else is a word (`add:fd00::1`), a time or a fingerprint.
+/// Accepts global unicast, unique local and link-local. Anything else is likely a label (`add:fd00::1`), time or fingerprint.
 fn is_somebodys(address: &Ipv6Addr) -> bool {
     matches!(address.segments(), [0x2000..=0x3fff | 0xfc00..=0xfdff | 0xfe80..=0xfebf, ..])
 }

@@ -1,4 +1,4 @@
-//! Identifiers whose role the document itself states, so that text which mentions them can be judged by it.
+//! Identifiers whose role the document states. Text that mentions one of them gets the same role.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -10,14 +10,13 @@ use cresset_protocol::object::units::Units;
 use super::field::{identifier, text};
 use super::names::spellings;
 
-/// Longest identifier: that of a host name.
+/// Maximum identifier length, equal to that of a host name.
 const IDENTIFIER_BYTES_MAX: usize = 253;
 
 type Roles = BTreeMap<String, IdentifierRole>;
 
 /// The role of each value that an attribute lists. Most objects mention no identifier, so the values are collected on first use.
 pub(super) struct Known<'a> {
-    /// Absent once it is detached.
     source: Option<(&'a dyn Schema, &'a Units)>,
     roles: OnceCell<Roles>,
 }
@@ -37,8 +36,8 @@ impl<'a> Known<'a> {
         self.roles.get_or_init(|| self.source.map(|(schema, units)| roles_in(schema, units)).unwrap_or_default())
     }
 
-    /// The role of an identifier, or of the domain that a mailbox is in. That a domain is the attacker's says nothing about
-    /// those who have a mailbox there: it may be a victim's that he took over.
+    /// The role of an identifier, or else of an email address's domain. The attacker role is not inherited from a domain, which may
+    /// have been hijacked from a victim.
     pub(super) fn role_of(&self, identifier: &str) -> Option<IdentifierRole> {
         let identifier = identifier.to_lowercase();
         let of_domain = || {
@@ -64,7 +63,7 @@ fn roles_in(schema: &dyn Schema, units: &Units) -> Roles {
     roles
 }
 
-/// Of two roles of one identifier the one that needs more protection; that somebody stated none is no contradiction.
+/// Merges two roles of one identifier: a stated role beats `Unknown`, and otherwise the more protected role wins.
 fn stated(a: IdentifierRole, b: IdentifierRole) -> IdentifierRole {
     match (a, b) {
         (IdentifierRole::Unknown, other) | (other, IdentifierRole::Unknown) => other,

@@ -1,4 +1,4 @@
-//! One look at one attribute: whom does it tell of?
+//! Determines whether an attribute identifies an attacker, a victim or an unknown person.
 
 use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
@@ -11,7 +11,6 @@ use super::internal::{Internal, is_private, is_range_bound};
 use super::known::Known;
 use super::text::{Found, any_identifier, readings};
 
-/// What is known before a text is read.
 pub(super) struct Look<'a> {
     pub(super) schema: &'a dyn Schema,
     pub(super) internal: &'a Internal,
@@ -19,7 +18,7 @@ pub(super) struct Look<'a> {
 }
 
 impl Look<'_> {
-    /// The role that needs most protection among those that an attribute tells of; `subject` is what the unit is about.
+    /// The most protected role among the identifiers in an attribute. `subject` is the unit's main value.
     pub(super) fn at(&self, unit: &Unit, attribute: &Attribute, subject: Option<&Attribute>) -> IdentifierRole {
         let Some(text) = text(attribute).filter(|text| text.len() >= TEXT_BYTES_MIN && !is_only_words(text)) else {
             return IdentifierRole::Attacker;
@@ -27,9 +26,9 @@ impl Look<'_> {
         let is_subject = subject.is_some_and(|subject| std::ptr::eq(subject, attribute));
         let is_version =
             is_subject && is_dotted_number(&text) && self.schema.value_type(unit).is_some_and(|it| it.is_version);
-        // Of the subject itself the type says whose it is; in what only describes it nobody does.
+        // The unit's type determines the role of its main value, but not of its other fields.
         let judged_by_type = is_subject && class_of_type(self.schema, unit).is_some();
-        // Knowledge bases that everybody has, and who published the object: rules on attribution decide about that.
+        // Skip public knowledge bases, and the publisher's identity, which the attribution rules handle.
         let is_public = || self.schema.roles(unit, attribute).has(FieldRoles::PUBLIC);
         if text.len() > SHORT_TEXT_BYTES && is_public() {
             return IdentifierRole::Attacker;
@@ -46,8 +45,8 @@ impl Look<'_> {
         seen.filter(|role| *role > IdentifierRole::Attacker && !is_public()).unwrap_or_default()
     }
 
-    /// Only what the operator configured or the document states makes a victim. Any guess is [`IdentifierRole::Unknown`], which a
-    /// person can answer in review. In published text only payment data is worth a guess.
+    /// Only the configuration or the document can establish a victim. Heuristic matches yield [`IdentifierRole::Unknown`], which a
+    /// reviewer can resolve. In published text, heuristics apply only to payment data.
     fn in_text(
         &self,
         text: &str,
@@ -58,7 +57,7 @@ impl Look<'_> {
     ) -> IdentifierRole {
         let guess = if is_published { IdentifierRole::Attacker } else { IdentifierRole::Unknown };
         let before = |part: &str| text.get(..part.as_ptr().addr() - text.as_ptr().addr()).unwrap_or_default();
-        // First of all: an attacker who used the own side's names did not make them his.
+        // Checked first: an internal name identifies a victim even when an attacker used it.
         if self.internal.is_named_in(text) {
             return IdentifierRole::Victim;
         }
@@ -103,5 +102,5 @@ fn is_dotted_number(value: &str) -> bool {
 
 /// Shorter texts identify nobody.
 const TEXT_BYTES_MIN: usize = 4;
-/// Most fields are this short and hold no identifier, so their roles are looked up only after a find.
+/// Most fields are this short and contain no identifier, so their roles are looked up only after a match.
 const SHORT_TEXT_BYTES: usize = 64;

@@ -1,4 +1,4 @@
-//! Mailboxes in text, in letters of any script. One look around each `@`, so that the work grows with the text alone.
+//! Finds email addresses in any script. Scans a bounded window around each `@`, so the cost is linear.
 
 use super::names::is_file_name;
 
@@ -6,7 +6,6 @@ use super::names::is_file_name;
 const NAME_CHARS_MAX: usize = 64;
 const DOMAIN_CHARS_MAX: usize = 253;
 
-/// Every `name@domain` of a text.
 pub(super) fn mailboxes(text: &str) -> impl Iterator<Item = &str> {
     text.match_indices('@').filter_map(move |(at, _)| {
         let name = end_while(text.get(..at)?, NAME_CHARS_MAX, |c| c.is_alphanumeric() || "._%+'-".contains(c));
@@ -23,7 +22,7 @@ pub(super) fn mailboxes(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The longest beginning that ends in a top-level domain: versions such as `left-pad@1.3.0` have none.
+/// The longest prefix that ends in a top-level domain. Versions such as `left-pad@1.3.0` have none.
 fn domain_in(text: &str) -> Option<&str> {
     let mut domain = text.split("..").next()?.trim_end_matches(['.', '-']);
     while let Some((parents, last)) = domain.rsplit_once('.') {
@@ -35,22 +34,22 @@ fn domain_in(text: &str) -> Option<&str> {
     None
 }
 
-/// Whether what stands before a name is a URL up to its login: `https://name:password@host` is no mailbox.
+/// Whether `before` ends inside a URL's userinfo: `https://name:password@host` is not an email address.
 fn is_login(before: &str) -> bool {
     let login = end_while(before, LOGIN_CHARS_MAX, |c| !c.is_whitespace() && !matches!(c, '/' | '?' | '#'));
     before.strip_suffix(login).is_some_and(|scheme| scheme.ends_with("://"))
 }
 
-/// Longest login that is one: what stands before it is not looked at again for every `@`.
+/// Maximum userinfo length, which bounds the backward scan from each `@`.
 const LOGIN_CHARS_MAX: usize = 256;
 
-/// The longest end of a text of at most `max` characters that are all of a kind.
+/// The longest suffix of at most `max` characters that all satisfy the predicate.
 fn end_while(text: &str, max: usize, is_of_kind: impl Fn(char) -> bool) -> &str {
     let start = text.char_indices().rev().take(max).take_while(|(_, c)| is_of_kind(*c)).last();
     start.and_then(|(start, _)| text.get(start..)).unwrap_or_default()
 }
 
-/// The same for a beginning.
+/// The longest prefix of at most `max` characters that all satisfy the predicate.
 fn start_while(text: &str, max: usize, is_of_kind: impl Fn(char) -> bool) -> &str {
     let end = text.char_indices().take(max).find(|(_, c)| !is_of_kind(*c)).map(|(end, _)| end);
     let end = end.or_else(|| text.char_indices().nth(max).map(|(end, _)| end));

@@ -1,14 +1,12 @@
-//! Detectors: whose identifiers an object holds, and where. They run before anything is decided or committed.
+//! Detects victims, personal data and classification marks in an object, before any policy decision or log entry.
 //!
-//! Values are seen here only. What is found goes into the markings of the object's units: a field that tells of somebody who
-//! needs protecting leaves its unit and becomes one of its own, so that a victim in a title keeps back the title and not the
-//! event. What decides is the role: an attacker's identifier may stand anywhere, a victim's nowhere that travels, and one
-//! whose role nobody stated waits for a person.
+//! Only detectors see values; rules see the resulting markings. A field that identifies a protected person is split into its own
+//! unit, so a victim named in a title withholds only the title. An attacker's identifiers are unrestricted, a victim's are
+//! withheld, and those of unknown role are held for review.
 //!
-//! A unit that repeats a value of a more restricted unit takes that unit's restrictions in the same way. Rules then decide on markings
-//! as always, so that the recipients of the repetition are never more than those of the value.
+//! A unit that repeats a value of a more restricted unit inherits its restrictions, so the copy never reaches more recipients.
 //!
-//! Pure and bounded: the work grows with the size of the object alone, whatever it says.
+//! Detectors are pure functions, and their cost depends only on the object's size.
 
 mod answers;
 mod classified;
@@ -58,29 +56,28 @@ use known::Known;
 use look::Look;
 use repeats::{Restricted, VALUES_MAX};
 
-/// Name and version of the detectors, as recorded with each release. What they found is claimed: only who has the values can repeat it.
+/// The detector version recorded with each release. Findings can be reproduced only by someone who has the values.
 pub const DETECTORS_VERSION: &str = "cresset-detectors/3";
 
 /// The detectors of one hub.
 #[derive(Clone, Debug, Default)]
 pub struct Detectors {
-    /// What is on the hub's own side.
+    /// Internal networks and domains, which identify victims.
     pub internal: Internal,
-    /// Whose networks are whose, for coarser forms of addresses.
+    /// Maps IP addresses to an AS number and country, for generalisation.
     pub networks: NetworkTable,
-    /// The hub's key for pseudonyms; without one nothing has any.
+    /// The hub's pseudonym key. Without it, no pseudonyms are created.
     pub pseudonyms: Option<PseudonymKey>,
-    /// Whose objects stay national by default.
+    /// Sources whose objects stay national by default.
     pub sources: NationalSources,
 }
 
 impl Detectors {
-    /// Marks what an object that was just parsed holds of others, moves fields that need another marking out of their units,
-    /// and puts coarser forms beside the identifiers of whoever is not an attacker. Reports the units that were restricted because
-    /// they repeat a value.
+    /// Marks the units of a newly parsed object, splits off fields that need a stricter marking, and adds coarser forms of
+    /// non-attacker identifiers. Returns the units that were restricted because they repeat a restricted value.
     ///
     /// # Errors
-    /// A classification mark anywhere in the object; more identifiers than one search can hold.
+    /// The object contains a classification mark, or too many restricted values.
     pub fn examine_in(&self, schema: &dyn Schema, object: &mut CtiObject) -> Result<Repeats, DetectorError> {
         refuse_classified(&object.units)?;
         object.kind = information::kind_of(schema, object, &self.sources);
@@ -128,7 +125,6 @@ fn needs_coarser_forms(unit: &Unit) -> bool {
     unit.marking.identifier_role > Some(IdentifierRole::Attacker)
 }
 
-/// Repetitions that a report lists one by one.
 const REPEATS_LISTED_MAX: usize = 20;
 
 /// The units of an object that repeat a restricted value. Holds no values.
@@ -140,7 +136,7 @@ pub struct Repeats {
     pub further: usize,
 }
 
-/// A unit that took the restrictions of another one, whose value it repeats.
+/// A unit that inherited another unit's restrictions because it repeats that unit's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repeat {
     /// Its position in the examined object.
@@ -153,13 +149,13 @@ pub struct Repeat {
     pub restriction: String,
 }
 
-/// Looks for classification marks. Whoever gets an error keeps no copy of the object: not in store, queues or logs.
+/// Rejects classified content. After an error, the caller must keep no copy of the object in any store, queue or log.
 ///
 /// # Errors
-/// The first mark.
+/// [`DetectorError::Classified`] for the first mark found.
 pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
     for unit in units.iter() {
-        // A label may say it in a code that no text search knows: `nato:classification="NS"`.
+        // A label may use a code that the text search would miss: `nato:classification="NS"`.
         if let Some(scheme) = unit.marking.classifications.first() {
             let place = format!("a label of a unit of type `{}`", unit.type_name);
             return Err(DetectorError::classified(Authority::of_scheme(scheme), &place));
@@ -174,17 +170,17 @@ pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
     Ok(())
 }
 
-/// Longest place that an error names.
+/// Maximum length of the location in an error.
 const PLACE_CHARS_MAX: usize = 120;
 
-/// Why an object cannot be taken in.
+/// Why the detectors rejected an object.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DetectorError {
     /// It carries a classification mark.
     #[error("{authority} classification mark in {place}: this network is not approved for classified information")]
     Classified {
-        /// Whose mark.
+        /// The authority that defines the mark.
         authority: Authority,
         /// Field and type, never a value.
         place: String,

@@ -1,18 +1,18 @@
-//! Host names in texts. One name has several spellings: large letters, letters of any script, and the DNS's own form of those.
+//! Finds host names in text, and normalises their case and their Unicode and Punycode spellings.
 
 use std::borrow::Cow;
 
 /// Longest host name (RFC 1035).
 const NAME_BYTES_MAX: usize = 253;
 
-/// Every host name in a text, as the DNS has it.
+/// Returns every host name in a text, in lower-case ASCII (IDNA) form.
 pub(super) fn host_names(text: &str) -> impl Iterator<Item = String> {
     let words = text.split(is_no_part_of_name);
     let names = words.flat_map(|word| word.split("..")).map(|word| word.trim_matches('.'));
     names.filter(|name| name.contains('.')).map(|name| dns_form(end_of(name, NAME_BYTES_MAX)))
 }
 
-/// Whether a dotted name ends in a file extension that is not also a top-level domain: `banner@2x.png` is no mailbox.
+/// Whether a name ends in a file extension that is not a top-level domain: `banner@2x.png` is not an email address.
 pub(super) fn is_file_name(name: &str) -> bool {
     #[rustfmt::skip] // A table.
     const EXTENSIONS: [&str; 58] = [
@@ -28,18 +28,18 @@ fn is_no_part_of_name(c: char) -> bool {
     !c.is_alphanumeric() && !matches!(c, '-' | '.')
 }
 
-/// The last bytes of a text, without a part of a character.
+/// The last `bytes` bytes of a text, extended to a character boundary.
 fn end_of(text: &str, bytes: usize) -> &str {
     text.get(text.floor_char_boundary(text.len().saturating_sub(bytes))..).unwrap_or_default()
 }
 
-/// `ministère.example` as `xn--ministre-60a.example`. What cannot be a name is only made small.
+/// Converts `ministère.example` to `xn--ministre-60a.example`. An invalid name is only lower-cased.
 pub(super) fn dns_form(name: &str) -> String {
     let ascii = if name.is_ascii() { None } else { idna::domain_to_ascii(name).ok() };
     ascii.unwrap_or_else(|| name.to_lowercase())
 }
 
-/// An identifier with its domain as the DNS has it and in letters, where that makes a difference.
+/// The distinct spellings of an identifier, with its domain as given, in Punycode and in Unicode.
 pub(super) fn spellings(identifier: &str) -> Vec<String> {
     let has_other = !identifier.is_ascii() || identifier.contains("xn--");
     let (mailbox, domain) = identifier.split_at(identifier.rfind('@').map_or(0, |at| at + 1));

@@ -15,21 +15,20 @@ pub struct Holder {
     pub country: Country,
 }
 
-/// Networks with their holders, from a local file: nobody outside is asked about a victim's address.
+/// Networks and their holders. Read from a local file, so that a victim's address is never sent to a lookup service.
 #[derive(Clone, Debug, Default)]
 pub struct NetworkTable {
-    /// Ascending; a network that holds others stands before them.
+    /// Sorted by address, with each network before its subnets.
     networks: Vec<(IpNet, Holder)>,
-    /// For each network the closest one around it.
+    /// For each network, the index of the smallest network that contains it.
     around: Vec<Option<usize>>,
 }
 
 impl NetworkTable {
-    /// Reads lines `network,AS number,country` (`192.0.2.0/24,AS64500,AT`); empty lines and those that begin with `#` count
-    /// for nothing.
+    /// Parses lines of `network,AS number,country` (`192.0.2.0/24,AS64500,AT`), skipping empty lines and `#` comments.
     ///
     /// # Errors
-    /// The first line that is none of these.
+    /// The first malformed line.
     pub fn parse(text: &str) -> Result<Self, NetworkTableError> {
         let lines =
             (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
@@ -41,17 +40,17 @@ impl NetworkTable {
         Ok(Self { networks, around })
     }
 
-    /// Networks in it.
+    /// The number of networks.
     pub fn len(&self) -> usize {
         self.networks.len()
     }
 
-    /// Whether it knows none.
+    /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.networks.is_empty()
     }
 
-    /// The holder of the smallest network around an address.
+    /// The holder of the smallest network that contains an address.
     pub fn holder(&self, address: IpAddr) -> Option<Holder> {
         let mut at = self.networks.partition_point(|(network, _)| network.network() <= address).checked_sub(1);
         while let Some((network, holder)) = at.and_then(|at| self.networks.get(at)) {
@@ -64,7 +63,7 @@ impl NetworkTable {
     }
 }
 
-/// Networks either hold each other or have nothing in common, so the ones around form a stack.
+/// Finds each network's parent. Networks are nested or disjoint, so the enclosing ones form a stack.
 fn containers(networks: &[(IpNet, Holder)]) -> Vec<Option<usize>> {
     let mut open: Vec<usize> = Vec::new();
     let mut around = Vec::with_capacity(networks.len());
@@ -88,9 +87,9 @@ fn read(line: &str) -> Option<(IpNet, Holder)> {
     parts.next().is_none().then_some((network.parse::<IpNet>().ok()?.trunc(), holder))
 }
 
-/// A line that is no network with its holder.
+/// A malformed line in the network table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("line {line} is not like `192.0.2.0/24,AS64500,AT`")]
+#[error("line {line} is invalid: expected the form `192.0.2.0/24,AS64500,AT`")]
 pub struct NetworkTableError {
     /// Its number, from 1.
     pub line: usize,

@@ -7,22 +7,21 @@
 use std::collections::{HashMap, VecDeque};
 use std::net::Ipv6Addr;
 
-/// Words of a phrase that are compared. Each word of a text costs at most this many look-ups.
+/// Maximum number of words compared per phrase, and so of lookups per word of text.
 pub(super) const WORDS_MAX: usize = 32;
 
-/// A value, reduced to what is compared.
+/// The searchable form of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Phrase {
     /// The hash of its words.
     pub(super) key: u64,
     last_word: u64,
-    /// Its words, at most [`WORDS_MAX`].
+    /// The number of words, at most [`WORDS_MAX`].
     pub(super) words: usize,
-    /// Its letters and digits.
+    /// The number of letters and digits.
     pub(super) chars: usize,
-    /// Whether it has letters at all.
     pub(super) has_letters: bool,
-    /// Whether the value has further words.
+    /// Whether the value was truncated to `WORDS_MAX` words.
     pub(super) is_cut: bool,
 }
 
@@ -46,7 +45,7 @@ impl Phrase {
         })
     }
 
-    /// An IPv6 address has many spellings, and its groups alone do not tell it from its neighbours.
+    /// Hashes the parsed address, because IPv6 has many spellings and the written groups are ambiguous without `::`.
     pub(super) fn of_ipv6(address: Ipv6Addr) -> Self {
         let key = address.segments().into_iter().fold(!FNV_OFFSET, |key, group| mix(key, group.into()));
         Self { key, last_word: key, words: 1, chars: 32, has_letters: true, is_cut: false }
@@ -128,7 +127,7 @@ fn words(text: impl Iterator<Item = char>) -> impl Iterator<Item = Word> {
             }
             let first = text.next()?;
             if is_ideograph(first) {
-                // These scripts put no space between words. Each sign says as much as two letters.
+                // These scripts have no spaces between words. Count each character as a word of two letters.
                 return Some(Word { chars: 2, ..Word::EMPTY.with(first) });
             }
             let mut word = with_folded(Word::EMPTY, first);

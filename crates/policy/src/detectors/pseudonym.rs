@@ -1,7 +1,6 @@
-//! Pseudonyms: within an object the same name for the same identifier, which nobody without the hub's key can tell from it.
+//! Keyed pseudonyms. They are stable within an object, and cannot be linked to their identifiers without the hub's key.
 //!
-//! They differ from object to object. Otherwise whoever gets a hub to publish something could list candidates in it and
-//! compare what they come out as.
+//! They differ between objects. Otherwise anyone who can get the hub to publish could submit guesses and compare pseudonyms.
 
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
@@ -9,20 +8,20 @@ use hmac::{Hmac, Mac};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-/// The key of a hub's pseudonyms. It never leaves the hub: whoever had it could try out every address.
+/// A hub's pseudonym key. It must never leave the hub, because it allows brute-forcing the identifiers.
 #[derive(Clone)]
 pub struct PseudonymKey(Zeroizing<[u8; 32]>);
 
-/// Octets of the MAC that are shown: enough that no two identifiers of a hub share a name.
+/// Length of the truncated MAC: enough to avoid collisions between a hub's identifiers.
 const SHOWN_BYTES: usize = 16;
 
 impl PseudonymKey {
-    /// Takes 32 random octets.
+    /// Creates a key from 32 random bytes.
     pub fn new(secret: &[u8; 32]) -> Self {
         Self(Zeroizing::new(*secret))
     }
 
-    /// The pseudonym of an identifier in an object, whatever its case. Of MISP's `address|port` it is the address's.
+    /// The case-insensitive pseudonym of an identifier in an object. For MISP's `address|port`, only the address is used.
     pub(super) fn of(&self, object: &ObjectUuid, identifier: &str) -> String {
         let named = identifier.split('|').next().unwrap_or_default().trim().to_lowercase();
         let mut mac = Hmac::<Sha256>::new_from_slice(&*self.0).expect("HMAC takes keys of any length");

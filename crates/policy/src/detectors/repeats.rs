@@ -17,25 +17,24 @@ use super::text::readings;
 use super::values::{Holding, each_creator_name, each_value};
 use crate::obligation::Obligation;
 
-/// Restricted values of one object that are looked for. An event of 200,000 restricted attributes has about two for each.
+/// Maximum number of restricted values searched for in one object. Each restricted attribute yields about two.
 pub(super) const VALUES_MAX: usize = 1 << 20;
 
-/// Letters and digits from which a value counts in fields with a fixed vocabulary: a type is `domain` whatever a secret text says.
+/// Minimum match length in fixed-vocabulary fields, so that a restricted value such as `domain` does not match a type name.
 const STRUCTURAL_CHARS_MIN: usize = 12;
 
-/// An object with more than [`VALUES_MAX`] restricted values.
 pub(super) struct TooManyValues;
 
-/// A restricted value, or several.
+/// The restriction on a value, and the unit that it comes from.
 #[derive(Clone, Debug)]
 pub(super) struct Source {
     pub(super) restriction: Rc<Restriction>,
-    /// The unit that has it, by its position before any unit is cut.
+    /// The unit's position before any unit is split.
     pub(super) unit: u32,
 }
 
 impl Source {
-    /// Adds another one. The unit that is named is the last to add a restriction.
+    /// Merges `other` into this one. `unit` becomes the last unit that tightened the restriction.
     fn add(&mut self, other: &Self) {
         if self.restriction != other.restriction {
             let both = self.restriction.and(&other.restriction);
@@ -54,7 +53,7 @@ pub(super) struct Restricted {
     endings: Endings,
     subjects: HashMap<u64, Source>,
     mentions: HashMap<u64, Source>,
-    /// The names of a creator who must not be named.
+    /// The creator's names, if attribution must be stripped.
     creator: HashMap<u64, Source>,
 }
 
@@ -106,7 +105,7 @@ impl Restricted {
         let mut is_full = false;
         each_value(schema, unit, source.restriction.limits.is_some(), &mut |holding, value, phrase| {
             is_full |= self.subjects.len() + self.mentions.len() >= VALUES_MAX;
-            // Another attribute has answered whose it is.
+            // Another attribute states that the value is an attacker's.
             let is_answered = source.restriction.role == IdentifierRole::Unknown
                 && source.restriction.limits.is_none()
                 && known.role_of(value) == Some(IdentifierRole::Attacker);
@@ -143,14 +142,14 @@ impl Restricted {
         }
     }
 
-    /// The restricted values in a field of a unit, as far as they would tighten its marking.
+    /// Finds restricted values in a field that would tighten its unit's marking.
     pub(super) fn repeated_in(&self, schema: &dyn Schema, unit: &Unit, field: &[Attribute]) -> Option<Source> {
         if self.subjects.is_empty() && self.mentions.is_empty() && self.creator.is_empty() {
             return None;
         }
         let mut found: Option<Source> = None;
         for attribute in field {
-            // These fields are what `tlp:ex:chr` removes.
+            // Skip attribution fields, which `tlp:ex:chr` removes anyway.
             let creator = (!self.creator.is_empty() && !Obligation::StripAttribution.drops_in(schema, unit, attribute))
                 .then_some(&self.creator);
             self.each_candidate_in(schema, unit, attribute, &mut |key| {
@@ -186,7 +185,7 @@ impl Restricted {
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(bytes) = BASE64_MIME.decode(text.as_bytes())
         {
-            // The text between the binary parts of a file. Nothing shorter than three bytes is a value.
+            // Search the UTF-8 runs of a binary file. No value is shorter than three bytes.
             for text in bytes.utf8_chunks().map(|chunk| chunk.valid()).filter(|text| text.len() >= 3) {
                 each_candidate(&self.endings, text, 0, candidate);
             }
@@ -198,7 +197,7 @@ impl Restricted {
     }
 }
 
-/// The keys of all phrases that a text may hold, in any reading.
+/// Calls `candidate` with the key of each possible phrase in any decoded form of the text.
 fn each_candidate(endings: &Endings, text: &str, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
     for reading in readings(text) {
         endings.scan(reading.chars(), chars_min, candidate);
@@ -208,7 +207,7 @@ fn each_candidate(endings: &Endings, text: &str, chars_min: usize, candidate: &m
     }
 }
 
-/// Whether a unit lists a value, rather than talking about it.
+/// Whether the unit is an indicator with this value, as opposed to prose that mentions it.
 fn is_listed(schema: &dyn Schema, unit: &Unit, value: &Attribute) -> bool {
     let kind = || schema.value_type(unit).and_then(|value_type| value_type.single());
     let is_prose = value.value.contains(' ') && matches!(kind(), Some(ValueKind::Text | ValueKind::Term));

@@ -1,8 +1,8 @@
-//! What a unit takes over from another one whose value it repeats.
+//! The restrictions that a unit inherits when it repeats another unit's value.
 
 use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
 
-/// Limits on who may have something, and whose identifier it holds. Kept apart, because an answer in review settles only the role.
+/// Distribution limits and an identifier role. They are separate because a review resolves only the role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Restriction {
     pub(super) limits: Option<Marking>,
@@ -37,7 +37,6 @@ impl Restriction {
         (!restriction.is_none()).then_some(restriction)
     }
 
-    /// Limited to the own organisation.
     pub(super) fn own_organisation() -> Self {
         let limits = only(Handling { groups: Some([].into()), ..Handling::new(Tlp::Clear) });
         Self { limits: Some(limits), ..Self::default() }
@@ -47,7 +46,7 @@ impl Restriction {
         *self == Self::default()
     }
 
-    /// Both together.
+    /// Combines two restrictions into one that is at least as strict as each.
     pub(super) fn and(&self, other: &Self) -> Self {
         let limits = match (&self.limits, &other.limits) {
             (Some(one), Some(other)) => Some(both(one, other)),
@@ -56,7 +55,6 @@ impl Restriction {
         Self { limits, role: self.role.max(other.role) }
     }
 
-    /// A marking under this restriction.
     pub(super) fn applied_to(&self, marking: &Marking) -> Marking {
         let limited = self.limits.as_ref().map_or_else(|| marking.clone(), |limits| both(marking, limits));
         if self.role <= limited.identifier_role.unwrap_or_default() {
@@ -65,12 +63,11 @@ impl Restriction {
         limited.merge(&only(Handling { identifier_role: Some(self.role), ..Handling::new(Tlp::Clear) }))
     }
 
-    /// Whether it would change a marking.
     pub(super) fn tightens(&self, marking: &Marking) -> bool {
         !self.is_none() && self.applied_to(marking) != *marking
     }
 
-    /// In a few words, for the publisher.
+    /// A short description for the publisher.
     pub(super) fn describe(&self) -> String {
         let mut words = Vec::new();
         if let Some(limits) = &self.limits {
@@ -92,10 +89,10 @@ impl Restriction {
     }
 }
 
-/// A marking that goes to nobody who does not get both.
+/// Merges two markings so that only recipients allowed by both remain.
 fn both(one: &Marking, other: &Marking) -> Marking {
     let merged = one.merge(other);
-    // A sharing group addresses its members for TLP:AMBER. The group of one must not address the TLP:AMBER of the other.
+    // A sharing group releases TLP:AMBER to its members. One marking's group must not release the other's TLP:AMBER.
     let is_unaddressed = |marking: &Marking| marking.tlp == Tlp::Amber && marking.groups.is_none();
     let has_group = merged.groups.as_ref().is_some_and(|groups| !groups.is_empty());
     if has_group && (is_unaddressed(one) || is_unaddressed(other)) {
@@ -104,7 +101,7 @@ fn both(one: &Marking, other: &Marking) -> Marking {
     merged
 }
 
-/// A marking to be merged, which leaves the PAP as it is.
+/// A marking with PAP:CLEAR, so that merging it does not change the PAP.
 fn only(handling: Handling) -> Marking {
     Marking::stated(Handling { pap: Pap::Clear, ..handling }).expect("it has no list or text that could be too long")
 }

@@ -1,4 +1,4 @@
-//! Identifiers of persons in free text, each with a check that keeps numbers of other kinds out.
+//! Finds personal identifiers in free text, validating each to exclude similar-looking numbers.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use regex::Regex;
 use super::ipv6;
 use super::mailbox::mailboxes;
 
-/// What somebody can be told by.
+/// An identifier found in text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Found<'t> {
     /// `mailbox@domain`.
@@ -25,7 +25,7 @@ pub(super) enum Found<'t> {
     Address(IpAddr, bool),
 }
 
-/// Calls `found` for every identifier, until it answers true.
+/// Calls `found` for each identifier until it returns `true`.
 pub(super) fn any_identifier(text: &str, found: &mut dyn FnMut(Found<'_>) -> bool) -> bool {
     // Most texts are UUIDs, times and hashes: counting digits rules out nearly all searches.
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
@@ -42,14 +42,13 @@ pub(super) fn any_identifier(text: &str, found: &mut dyn FnMut(Found<'_>) -> boo
             && matches(&CARD, text).filter(|card| is_card(card)).any(|card| found(Found::PaymentCard(card))))
 }
 
-/// Of the shortest that E.164 numbering plans give out.
+/// The length of the shortest E.164 numbers in use.
 const PHONE_DIGITS_MIN: usize = 8;
 /// Check digits and the digits that every country's account number has.
 const IBAN_DIGITS_MIN: usize = 8;
 const CARD_DIGITS_MIN: usize = 14;
 
-/// How a text can be read: as it stands, without what analysts put in so that nobody clicks (`jane[@]ministry[.]example`),
-/// and as a browser reads it (`jane%40ministry.example`).
+/// Yields the text with defanging undone (`jane[@]ministry[.]example`), and then percent-decoded if that differs.
 pub(super) fn readings(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
     let plain = without_disguise(text);
     let decoded = percent_decoded(&plain);
@@ -88,7 +87,7 @@ const DISGUISES: [(&str, &str); 16] = [
     ("[::]", "::"),
 ];
 
-/// The usual form of wide letters and signs; nothing for what nobody sees.
+/// Maps full-width characters to ASCII and drops invisible ones.
 fn narrow(c: char) -> Option<char> {
     match c {
         '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}'..='\u{2064}' | '\u{feff}' => None,
@@ -98,7 +97,7 @@ fn narrow(c: char) -> Option<char> {
     }
 }
 
-/// A text with its `%40` and the like resolved, also those inside others; nothing if there are none.
+/// Percent-decodes a text, including nested encodings. Returns `None` if it has no escapes.
 fn percent_decoded(text: &str) -> Option<String> {
     let mut decoded = text.contains('%').then(|| decoded_once(text))??;
     for _ in 1..DECODINGS_MAX {
@@ -108,7 +107,7 @@ fn percent_decoded(text: &str) -> Option<String> {
     Some(decoded)
 }
 
-/// One link inside another inside a third; nobody follows more.
+/// Enough for URLs nested three deep.
 const DECODINGS_MAX: usize = 3;
 
 fn decoded_once(text: &str) -> Option<String> {
@@ -139,7 +138,7 @@ fn pattern(text: &str) -> Regex {
     Regex::new(text).expect("a test compiles every pattern")
 }
 
-/// Matches that are no part of a longer word or number.
+/// Returns the matches that are not part of a longer word or number.
 fn matches<'t>(pattern: &'static Regex, text: &'t str) -> impl Iterator<Item = &'t str> {
     let stands_alone = move |found: &regex::Match<'_>| {
         let before = text.get(..found.start()).and_then(|before| before.chars().next_back());
@@ -184,7 +183,7 @@ fn announces_version(before: &str) -> bool {
         || matches!((earlier.as_str(), word.as_str()), ("prior" | "update" | "upgrade", "to") | ("fixed", "in"))
 }
 
-/// Whether a text begins as advisories go on after a version: `or later`, `and prior`.
+/// Whether a text starts with a phrase that follows a version number, such as `or later` or `and prior`.
 fn ends_version(after: &str) -> bool {
     let rest = after.strip_prefix(" or ").or_else(|| after.strip_prefix(" and ")).unwrap_or_default();
     ["earlier", "higher", "later", "newer", "older", "prior"].iter().any(|word| rest.starts_with(word))
@@ -195,13 +194,13 @@ fn is_phone(text: &str) -> bool {
     (PHONE_DIGITS_MIN..=15).contains(&text.bytes().filter(u8::is_ascii_digit).count())
 }
 
-/// The longest beginning that is an IBAN: words in capitals may follow it.
+/// The longest prefix that is a valid IBAN. The match may include upper-case words after it.
 fn iban_in(text: &str) -> Option<&str> {
     let beginnings = (IBAN_CHARS_MIN..=text.len()).rev().filter_map(|end| text.get(..end));
     beginnings.map(str::trim_end).find(|beginning| beginning.replace(' ', "").parse::<Iban>().is_ok())
 }
 
-/// Norway's, the shortest.
+/// The length of the shortest IBAN (Norway).
 const IBAN_CHARS_MIN: usize = 15;
 
 fn is_card(text: &str) -> bool {

@@ -1,4 +1,4 @@
-//! The values of a unit that must not be repeated where the unit itself may not go.
+//! Extracts the values of a restricted unit that must not leak through other units.
 //!
 //! Short and common values are left out: a restricted port 443 or the word `Victim` would hold back half an event.
 
@@ -11,16 +11,15 @@ use super::names::{host_names, is_file_name, spellings};
 use super::phrases::Phrase;
 use super::text::{Found, any_identifier, readings};
 
-/// How a unit holds a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Holding {
-    /// The unit is about it: its label is the label of the value.
+    /// The unit's main value, to which its label applies.
     Subject,
-    /// The unit mentions it. An attribute that lists the same value says better how that is restricted.
+    /// A value that is only mentioned. The label of an indicator with the same value takes precedence.
     Mention,
 }
 
-/// Calls `found` for each value of a unit. `is_labelled` tells a restriction by label from one by the role of the identifier alone.
+/// Calls `found` for each value of a unit. `is_labelled` is false if only the identifier's role restricts the unit.
 pub(super) fn each_value(
     schema: &dyn Schema,
     unit: &Unit,
@@ -29,7 +28,7 @@ pub(super) fn each_value(
 ) {
     let holding = match schema.unit_role(unit) {
         UnitRole::Derived => return,
-        // Whoever deletes an indicator and adds its value again has labelled it anew.
+        // A deleted indicator counts as a mention, because its value may have been added again with a new label.
         UnitRole::Indicator if !schema.is_deleted(unit) => Holding::Subject,
         _ => Holding::Mention,
     };
@@ -94,7 +93,7 @@ impl Values<'_> {
         }
     }
 
-    /// What gives a value away without being all of it.
+    /// Adds parts and encodings that would reveal the value, such as a URL's host.
     fn of_parts(&mut self, value: &str, holding: Holding, kind: ValueKind, is_labelled: bool) {
         if value.contains(char::is_whitespace) {
             return self.of_prose(value, false);
@@ -106,7 +105,7 @@ impl Values<'_> {
                 self.add(Holding::Mention, domain);
             }
         } else if value.contains(['/', ':', '|']) {
-            // A link to a report says nothing about the site that has it.
+            // A restricted link to a report does not make the hosting site sensitive.
             if kind != ValueKind::Link {
                 self.of_word(without_scheme(value).split(['/', '?', '#']).next().unwrap_or_default());
             }
@@ -173,14 +172,14 @@ impl Values<'_> {
     }
 }
 
-/// Letters and digits of the shortest value, of the shortest name of an organisation, and of the shortest number.
+/// Minimum numbers of letters and digits for a value, an organisation's name and a plain number.
 const CHARS_MIN: usize = 4;
 const NAME_CHARS_MIN: usize = 3;
 const DIGITS_MIN: usize = 7;
-/// Letters and digits from which a word in free text is taken for an identifier.
+/// Minimum length at which a word in free text is treated as an identifier.
 const TOKEN_CHARS_MIN: usize = 12;
 
-/// `hxxps://` and `https://` lead to the same place.
+/// Strips the URL scheme, so that defanged `hxxps://` matches `https://`.
 fn without_scheme(value: &str) -> &str {
     match value.split_once("://") {
         Some((scheme, rest)) if !scheme.contains([' ', '/', '.']) => rest,
@@ -223,7 +222,7 @@ fn is_mail_provider(domain: &str) -> bool {
     PROVIDERS.iter().any(|provider| domain.split('.').next().is_some_and(|name| name.eq_ignore_ascii_case(provider)))
 }
 
-/// Values that stand in any event. `deleted` is what remains of a deleted element.
+/// Values too common to search for. `deleted` is the placeholder of a deleted element.
 #[rustfmt::skip] // A table.
 const COMMON_WORDS: [&str; 24] = [
     "admin", "administrator", "attacker", "default", "deleted", "false", "guest", "linux", "localhost", "malware", "none", "null",

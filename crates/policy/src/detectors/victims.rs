@@ -1,4 +1,4 @@
-//! Whom an object says its victims are: countries and sectors, whichever of its units names them.
+//! Collects the countries and sectors of an object's victims from all its units.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::input::Sector;
 
 /// Countries and sectors of an object's victims.
 ///
-/// They count for the whole object: a rule on victims in health means everything that tells of the incident.
+/// They apply to the whole object: a rule about victims in the health sector covers every unit of the incident.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Victims {
     /// Countries, from their locations and from the table of networks.

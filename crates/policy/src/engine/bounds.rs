@@ -1,7 +1,7 @@
-//! How large and how deep policies may be, told from their text before Cedar sees it.
+//! Limits on the size and depth of policies, checked before Cedar parses them.
 //!
-//! Cedar parses, validates and evaluates by recursion. Where a thread's stack ends it crashes, passes over a rule that it should
-//! have validated, or fails to evaluate one, so that the answer would depend on who asks.
+//! Cedar is recursive. When it runs out of stack it crashes, skips validating a rule, or fails to evaluate one, so without these
+//! limits a decision could depend on the calling thread's stack size.
 
 use std::thread;
 
@@ -9,22 +9,22 @@ use super::EngineError;
 use crate::bundle::BUNDLE_BYTES_MAX;
 use crate::statement::bare_policies;
 
-/// Operators and brackets of one policy: as deep as it can be nested.
+/// Maximum number of operators and brackets in a policy, which bounds its nesting depth.
 pub(crate) const OPERATORS_MAX: usize = 128;
-/// Loading has a stack of its own, of which only what is used takes memory. The deepest policy needs a part of it.
+/// Stack size of the loader thread: more than the deepest policy needs. Unused pages cost no memory.
 const STACK_BYTES: usize = 64 << 20;
 
-/// Why a text is not even parsed.
+/// Returns an error message if the text exceeds a limit.
 pub(crate) fn excess(policies: &str) -> Option<String> {
     if policies.len() > BUNDLE_BYTES_MAX {
-        return Some(format!("it has {} bytes where at most {BUNDLE_BYTES_MAX} are allowed", policies.len()));
+        return Some(format!("the policies are {} bytes long, but the limit is {BUNDLE_BYTES_MAX}", policies.len()));
     }
     let most = bare_policies(policies).iter().map(|policy| operators(policy)).max().unwrap_or(0);
     (most > OPERATORS_MAX)
-        .then(|| format!("a policy has {most} operators and brackets where at most {OPERATORS_MAX} are allowed"))
+        .then(|| format!("a policy has {most} operators and brackets, but the limit is {OPERATORS_MAX}"))
 }
 
-/// Whatever can put one expression into another: brackets, operators, `.` and `if`.
+/// Counts the tokens that can nest expressions: brackets, operators, `.` and `if`.
 fn operators(policy: &str) -> usize {
     let mut before = ' ';
     let of_symbols = policy.chars().filter(|symbol| {
@@ -37,7 +37,7 @@ fn operators(policy: &str) -> usize {
     of_symbols + policy.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| *word == "if").count()
 }
 
-/// Runs what parses and validates where the stack of the caller does not matter.
+/// Runs `work` on a thread with a large stack.
 pub(crate) fn with_stack<T: Send>(work: impl FnOnce() -> Result<T, EngineError> + Send) -> Result<T, EngineError> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("policy-load".to_owned()).stack_size(STACK_BYTES);

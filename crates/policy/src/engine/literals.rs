@@ -1,6 +1,6 @@
 //! Finds comparisons that can never hold, such as `resource.tlp == "AMBR"` or `principal == Hub::"LU"`.
 //!
-//! Cedar checks types, not words. A `forbid` with a misspelt word loads, holds nothing, and looks like protection.
+//! Cedar checks types, not string values, so a `forbid` with a misspelt value would load and silently protect nothing.
 
 use cresset_protocol::ids::{Country, GroupId, HubId};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
@@ -13,7 +13,6 @@ use crate::cedar::{CLASS, CONTENT};
 use crate::input::words::Word;
 use crate::input::{Anchoring, CarrierScope, ClientKind, Destination, Lane, PersonalData, Sector};
 
-/// A comparison that never holds.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Impossible {
     pub(super) attribute: String,
@@ -35,7 +34,7 @@ pub(super) fn impossible(policy: &Value) -> Option<Impossible> {
     }
 }
 
-/// An entity that no input has. Those of actions are Cedar's to check.
+/// Finds an entity id that no input can have. Cedar checks action ids itself.
 fn entity(uid: &Value) -> Option<Impossible> {
     let kind = uid.get("type")?.as_str()?;
     let id = uid.get("id")?.as_str()?;
@@ -76,7 +75,7 @@ fn literals(json: &Value) -> impl Iterator<Item = &str> {
     each.iter().filter_map(|value| value.get("Value")?.as_str())
 }
 
-/// What an attribute of the schema can be.
+/// The valid values of a schema attribute.
 enum Values {
     Words(&'static [&'static str]),
     /// One of these, or the empty text for none.
@@ -128,10 +127,10 @@ impl std::fmt::Display for Values {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Words(words) | Self::WordsOrNone(words) => write!(f, "one of {}", words.join(", ")),
-            Self::Countries => f.write_str("a country code of two capitals"),
+            Self::Countries => f.write_str("a two-letter upper-case country code"),
             Self::Groups => f.write_str("a sharing group's id, 32 hexadecimal digits"),
             Self::Hubs => f.write_str("a hub's id, 32 hexadecimal digits"),
-            Self::Sources => f.write_str("a source's name without blanks around it, a UUID in small letters"),
+            Self::Sources => f.write_str("a source name without surrounding spaces, or a lower-case UUID"),
         }
     }
 }

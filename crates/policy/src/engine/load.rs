@@ -1,4 +1,4 @@
-//! Turning bundles into an engine: parse, validate, annotate, and refuse what could widen.
+//! Loads bundles into an engine. Rejects invalid policies, and upper layers that could permit more than the baseline.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
@@ -23,7 +23,7 @@ use crate::obligation::Obligation;
 pub(super) const OBLIGE: &str = "oblige";
 const RELAY: &str = Question::Relay.action();
 const WITHDRAW: &str = Question::Withdraw.action();
-/// Rules without a rank speak after the ranked ones.
+/// Rules without `@rank` are reported after ranked ones.
 const RANK_DEFAULT: u32 = 1_000;
 
 pub(super) fn engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
@@ -32,31 +32,30 @@ pub(super) fn engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
     Ok(Engine { bundles: bundles.iter().map(PolicyBundle::digest).collect(), ..loading.engine })
 }
 
-/// Exactly one baseline, ours, first; the layers above it ascend. What those were written for may be an older schema: they load
-/// as long as their policies are valid under ours, so that hubs are upgraded one by one under one bundle.
+/// Requires the built-in baseline first, then ascending layers. Upper layers may carry an older schema as long as their policies
+/// validate against ours, so that hubs sharing a bundle can be upgraded one at a time.
 fn check_layers(bundles: &[PolicyBundle]) -> Result<&PolicyBundle, EngineError> {
     let baseline = bundles.first().filter(|bundle| bundle.layer == Layer::Baseline).ok_or(EngineError::Layers)?;
     if !bundles.is_sorted_by(|a, b| a.layer < b.layer) {
         return Err(EngineError::Layers);
     }
-    // Nobody but the program may say what the fixed rules are.
+    // The built-in baseline cannot be replaced.
     if *baseline == PolicyBundle::baseline() { Ok(baseline) } else { Err(EngineError::Baseline) }
 }
 
-/// Every action of the schema.
 fn actions() -> impl Iterator<Item = &'static str> {
     Question::ALL.into_iter().map(Question::action).chain([OBLIGE, LABEL])
 }
 
-/// An engine under construction, which takes in one bundle after the other.
+/// Builds an engine one bundle at a time.
 pub(crate) struct Loading {
-    /// The engine with the policies so far. It decides nothing before all are added.
+    /// Incomplete; must not decide until all bundles are added.
     engine: Engine,
     validator: Validator,
 }
 
 impl Loading {
-    /// Knows the baseline's schema, and no rule yet.
+    /// Starts with the baseline's schema and no policies.
     pub(crate) fn begin(baseline: &PolicyBundle) -> Result<Self, EngineError> {
         let (schema, _warnings) = Schema::from_cedarschema_str(&baseline.schema).map_err(|e| text(baseline, e))?;
         let vocabulary = Vocabulary::new()?;
@@ -112,7 +111,7 @@ impl Loading {
             fault,
         };
         let id = policy.annotation("id").filter(|id| is_rule_id(id)).ok_or_else(|| fault(AnnotationFault::Id))?;
-        // No layer takes a name away from those above it: a new agreement must not stop a state's policy from loading.
+        // Prefix an id that a lower layer uses, so that a new consortium rule cannot stop a national policy from loading.
         let is_below = self.engine.rules.get(id).is_some_and(|other| other.layer != bundle.layer);
         let id = if is_below { id_above(bundle.layer, id) } else { id.to_owned() };
         let id = id.as_str();
@@ -128,7 +127,7 @@ impl Loading {
         };
         self.check_tightens(bundle, policy, id)?;
         if let Some(obligation) = self.obligation(policy).map_err(fault)? {
-            // Victims leave no country because the others agreed so.
+            // Generalising releases victim data, which only the national layer may decide.
             if obligation.forms().is_some() && bundle.layer != Layer::National {
                 return Err(fault(AnnotationFault::ObligationNational));
             }
@@ -178,9 +177,9 @@ impl Loading {
         }
     }
 
-    /// Above the baseline: `forbid`, a `permit` of `oblige` (which asks for more), and for the consortium, which agrees on
-    /// jurisdictions and sources, a `permit` of `relay` or `label`. A `forbid` that touches `oblige` would lift an obligation,
-    /// one that touches `label` an agreed default that is stricter than the usual one.
+    /// Checks that an upper-layer policy can only tighten. It may `forbid`, or `permit` the action `oblige`; the consortium may
+    /// also `permit` `relay` and `label`. It may not `forbid` `oblige` or `label`, which would lift an obligation or a stricter
+    /// default label.
     fn check_tightens(&self, bundle: &PolicyBundle, policy: &Policy, id: &str) -> Result<(), EngineError> {
         let touches = |action: &str| is_among(&policy.action_constraint(), &self.engine.vocabulary.action(action));
         let is_only = |actions: &[&str]| actions.iter().any(|action| self.is_only_about(policy, action));
@@ -204,7 +203,6 @@ impl Loading {
     }
 }
 
-/// Whether a policy's scope covers an action.
 pub(crate) fn is_among(actions: &ActionConstraint, action: &EntityUid) -> bool {
     match actions {
         ActionConstraint::Any => true,
@@ -213,12 +211,12 @@ pub(crate) fn is_among(actions: &ActionConstraint, action: &EntityUid) -> bool {
     }
 }
 
-/// How records name a rule whose `@id` a lower layer has, too.
+/// The qualified id of a rule whose `@id` is also used in a lower layer.
 fn id_above(layer: Layer, id: &str) -> String {
     format!("{}/{id}", layer.name())
 }
 
-/// Whether Cedar says that a policy can never apply. A `forbid` of this kind holds nothing, and looks like protection.
+/// Whether Cedar reports that a policy can never apply. Such a `forbid` would silently protect nothing.
 pub(crate) fn never_applies(warning: &ValidationWarning) -> bool {
     matches!(warning, ValidationWarning::ImpossiblePolicy(_) | ValidationWarning::InvalidActionApplication(_))
 }

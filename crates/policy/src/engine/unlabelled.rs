@@ -1,4 +1,4 @@
-//! What applies to content that nobody labelled.
+//! Default TLP labels for unlabelled content.
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
@@ -10,8 +10,8 @@ use super::{Engine, reasons};
 pub(super) const LABEL: &str = "label";
 
 impl Engine {
-    /// The TLP agreed for what a source leaves unlabelled: the strictest of those that apply, and AMBER+STRICT where none does or nobody
-    /// says whose it is. RED where a rule cannot be evaluated.
+    /// The default TLP for a source's unlabelled content: the strictest among the matching rules. It is AMBER+STRICT if no rule
+    /// matches or the source is empty, and RED if a rule fails to evaluate.
     pub fn default_tlp(&self, source: &str) -> Tlp {
         let source = normal_source(source);
         if source.is_empty() {
@@ -21,7 +21,7 @@ impl Engine {
         reasons(&answer).into_iter().filter_map(|id| self.defaults.get(id).copied()).max().unwrap_or(Tlp::AmberStrict)
     }
 
-    /// Puts the agreed TLP where nobody stated one: before an object is planned and committed to.
+    /// Applies the source's default TLP to unlabelled units. Call this before planning or committing to the object.
     pub fn label(&self, object: &mut CtiObject) {
         if let Some(source) = &object.source {
             object.default_tlp(self.default_tlp(source));
@@ -29,7 +29,7 @@ impl Engine {
     }
 }
 
-/// The one way to write a source: formats and people write a UUID in large letters, too.
+/// Normalises a source name: trims it, and lower-cases it if it is a UUID.
 pub(super) fn normal_source(source: &str) -> String {
     let source = source.trim();
     let small = source.to_ascii_lowercase();

@@ -15,7 +15,7 @@ const GROUP: GroupId = GroupId([7; 16]);
 const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
 const LATER: UnixSeconds = UnixSeconds(NOW.0 + 3_600);
 
-/// A TLP:GREEN marking that says something more.
+/// A TLP:GREEN marking with further restrictions.
 fn green(more: impl FnOnce(&mut Handling)) -> Marking {
     let mut handling = Handling::new(Tlp::Green);
     more(&mut handling);

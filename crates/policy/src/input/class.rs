@@ -12,25 +12,25 @@ use minicbor::{Decode, Encode};
 
 use super::Sector;
 
-/// A marking as policy sees it, with what detectors found. Equal classes have equal bytes and equal answers.
+/// A marking and the detectors' findings, as rules see them. Equal classes have equal encodings and get equal decisions.
 ///
 /// The text of classification marks is reduced to their presence, so that no record copies it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct MarkingClass {
-    /// Disclosure.
+    /// Who may see the content.
     #[n(0)]
     pub tlp: Tlp,
-    /// Use.
+    /// What readers may do with the content.
     #[n(1)]
     pub pap: Pap,
-    /// Countries that may have it.
+    /// If set, the only countries that may receive the content.
     #[n(2)]
     pub releasable_to: Option<BTreeSet<Country>>,
-    /// Countries that must not.
+    /// Countries that must not receive the content.
     #[cbor(n(3), skip_if = "BTreeSet::is_empty")]
     pub not_releasable_to: BTreeSet<Country>,
-    /// Hubs that must not.
+    /// Hubs that must not receive the content.
     #[cbor(n(4), skip_if = "BTreeSet::is_empty")]
     pub not_releasable_to_hubs: BTreeSet<HubId>,
     /// Sharing groups that it is limited to.
@@ -57,19 +57,19 @@ pub struct MarkingClass {
     /// Feed licence terms.
     #[cbor(n(12), skip_if = "BTreeSet::is_empty")]
     pub licences: BTreeSet<String>,
-    /// Attribution must go.
+    /// Attribution must be removed before release.
     #[cbor(n(13), skip_if = "Not::not")]
     pub strip_attribution: bool,
-    /// Whose identifier it is.
+    /// Whether the unit's identifier belongs to an attacker, a victim or someone else.
     #[cbor(n(14), skip_if = "is_attacker")]
     pub identifier_role: IdentifierRole,
-    /// Nobody stated the TLP.
+    /// The TLP is a default, because the content had no label.
     #[cbor(n(15), skip_if = "Not::not")]
     pub tlp_is_default: bool,
-    /// Waits for a person.
+    /// Why the unit is held for review, if it is.
     #[n(16)]
     pub held: Option<HeldReason>,
-    /// Hubs that may have it.
+    /// If set, the only hubs that may receive the content.
     #[n(17)]
     pub releasable_to_hubs: Option<BTreeSet<HubId>>,
     /// What detectors found in its values.
@@ -109,7 +109,7 @@ impl MarkingClass {
         codec::encode(self)
     }
 
-    /// Whether it is within the limits of a marking, whose class it claims to be.
+    /// Whether the lists and strings respect the size limits of a `Marking`.
     pub(crate) fn is_within_limits(&self) -> bool {
         let texts = [&self.purposes, &self.lawful_bases, &self.licences];
         let lists = [

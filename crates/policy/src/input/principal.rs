@@ -1,4 +1,4 @@
-//! Whom a decision is about.
+//! Principals: the hubs, carriers and clients that decisions concern.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 
 use super::Sector;
 
-/// Whom the question is about.
+/// The party that a decision concerns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Principal {
     /// A hub: release, admit, withdraw.
@@ -36,13 +36,13 @@ pub struct HubPrincipal {
     /// Jurisdiction.
     #[n(2)]
     pub jurisdiction: Country,
-    /// Standing in the roster.
+    /// Membership status in the roster.
     #[n(3)]
     pub status: HubStatus,
     /// Roster roles.
     #[n(4)]
     pub roles: BTreeSet<String>,
-    /// Groups that it is in, among those that addressing or a marking of this object names.
+    /// The hub's sharing groups, limited to those that the object's addressing or markings name.
     #[n(5)]
     pub groups: BTreeSet<GroupId>,
     /// Named with `--to`.
@@ -51,7 +51,7 @@ pub struct HubPrincipal {
     /// Where its post-quantum signature keys live.
     #[n(7)]
     pub pq: PqCustody,
-    /// Those groups that list it and refuse it all the same, since its post-quantum keys live in software. None of them is in `groups`.
+    /// Groups that list the hub but exclude it because its post-quantum keys are in software. Disjoint from `groups`.
     #[cbor(n(8), skip_if = "BTreeSet::is_empty")]
     pub refused_by: BTreeSet<GroupId>,
 }
@@ -60,8 +60,7 @@ pub struct HubPrincipal {
 pub const CONTRIBUTION_TIER_MAX: u8 = 3;
 
 impl HubPrincipal {
-    /// The contribution tier that the officers state as a roster role, `contribution-0` to `contribution-3`. Of several the
-    /// lowest counts.
+    /// The contribution tier from the roster roles `contribution-0` to `contribution-3`; the lowest if there are several.
     pub fn contribution(&self) -> u8 {
         contribution_tier(&self.roles)
     }
@@ -98,7 +97,7 @@ pub enum CarrierScope {
 }
 
 impl CarrierScope {
-    /// For people.
+    /// A human-readable description.
     pub const fn words(self) -> &'static str {
         match self {
             Self::Nobody => "nobody",
@@ -118,7 +117,7 @@ impl From<CarrierScope> for Relay {
     }
 }
 
-/// Who asks behind our own hub.
+/// The kind of client that accesses our hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum ClientKind {
@@ -146,11 +145,11 @@ impl ClientKind {
     }
 }
 
-/// A client behind our own hub.
+/// A client of our hub.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct Client {
-    /// What it is.
+    /// The kind of client.
     #[n(0)]
     pub kind: ClientKind,
     /// Cleared for TLP:RED, with a reading log.
@@ -162,7 +161,7 @@ pub struct Client {
     /// Its sector.
     #[n(3)]
     pub sector: Option<Sector>,
-    /// Sharing groups that it is in; of an auditor: those that the audit is about.
+    /// The client's sharing groups. For an auditor, the groups within the audit's scope.
     #[n(4)]
     pub groups: BTreeSet<GroupId>,
     /// A public body rather than a private one.
@@ -174,7 +173,7 @@ impl Client {
     /// Our own organisation's systems.
     pub const ORGANISATION: Self = Self::new(ClientKind::Organisation);
 
-    /// A client of whom nothing else is known: neither cleared nor, outside our own organisation, in need to know.
+    /// A client with defaults: not cleared for TLP:RED, and with a need to know only if it is in our own organisation.
     pub const fn new(kind: ClientKind) -> Self {
         let need_to_know = kind.is_own();
         Self { kind, cleared: false, need_to_know, sector: None, groups: BTreeSet::new(), public_body: false }

@@ -1,4 +1,4 @@
-//! The circumstances of a decision, the object's own among them.
+//! The context of a decision, including facts about the object.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +10,16 @@ use minicbor::{Decode, Encode};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct Situation {
-    /// When, as a logged value.
+    /// The time of the decision, as logged.
     #[n(0)]
     pub now: UnixSeconds,
-    /// How urgent.
+    /// The priority of the publish.
     #[n(1)]
     pub lane: Lane,
     /// `--only`: addressed hubs only.
     #[n(2)]
     pub only: bool,
-    /// `--group`.
+    /// The sharing groups addressed with `--group`.
     #[n(3)]
     pub addressed_groups: BTreeSet<GroupId>,
     /// Country of the hub that decides.
@@ -37,10 +37,10 @@ pub struct Situation {
     /// The requester owns the object (withdraw only).
     #[n(8)]
     pub owner: bool,
-    /// What the object is.
+    /// Facts about the whole object.
     #[cbor(n(9), skip_if = "ObjectFacts::is_plain")]
     pub object: ObjectFacts,
-    /// Through what it would go (export only).
+    /// The export channel (export only).
     #[n(10)]
     pub surface: Option<Surface>,
     /// The hub that decides (admit only).
@@ -49,7 +49,7 @@ pub struct Situation {
 }
 
 impl Situation {
-    /// Nothing addressed, normal lane, an ordinary object of our own.
+    /// The default situation: no addressing, the normal lane, and an ordinary object of this hub.
     pub fn new(now: UnixSeconds, own_country: Country) -> Self {
         Self {
             now,
@@ -67,12 +67,11 @@ impl Situation {
         }
     }
 
-    /// Where an export would go.
     pub(crate) fn destination(&self) -> Option<Destination> {
         self.surface.map(Destination::Surface).or(self.direct.then_some(Destination::Assistant))
     }
 
-    /// The same situation for an export to there.
+    /// Sets the destination of an export.
     pub(crate) fn towards(self, destination: Destination) -> Self {
         match destination {
             Destination::Surface(surface) => Self { surface: Some(surface), ..self },
@@ -89,7 +88,7 @@ pub(crate) enum Destination {
     Assistant,
 }
 
-/// How urgent it is.
+/// The priority of a publish.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Lane {
@@ -102,14 +101,14 @@ pub enum Lane {
     Urgent,
 }
 
-/// An object apart from its markings.
+/// Facts about an object other than its markings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct ObjectFacts {
     /// What sort of information it is.
     #[cbor(n(0), skip_if = "is_intelligence")]
     pub kind: ObjectKind,
-    /// The hub that owns it; `None` is the one that decides.
+    /// The owning hub, or `None` if it is the deciding hub.
     #[n(1)]
     pub origin: Option<OriginHub>,
     /// When it was logged.
@@ -142,7 +141,7 @@ pub struct OriginHub {
     pub country: Country,
 }
 
-/// Anchoring level of a leaf, ascending: by how many other Member States it is confirmed.
+/// How widely a log leaf is confirmed by other Member States, from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Anchoring {
@@ -152,18 +151,18 @@ pub enum Anchoring {
     /// Under a signed checkpoint.
     #[n(1)]
     Signed,
-    /// By one at least.
+    /// Confirmed by at least one other Member State.
     #[n(2)]
     Any,
-    /// By more than half.
+    /// Confirmed by more than half of the other Member States.
     #[n(3)]
     Majority,
-    /// By more than two thirds.
+    /// Confirmed by more than two thirds of the other Member States.
     #[n(4)]
     Full,
 }
 
-/// Through what content leaves for machines that act on it.
+/// A channel through which content is exported to automated systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Surface {
@@ -173,7 +172,7 @@ pub enum Surface {
     /// Rules of intrusion detection systems.
     #[n(1)]
     IdsRules,
-    /// An outside service is asked about it.
+    /// Lookups in an external service.
     #[n(2)]
     Enrichment,
     /// CSV files.

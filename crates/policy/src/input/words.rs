@@ -1,4 +1,4 @@
-//! The words that policies use for our enumerations.
+//! The string values by which policies refer to enum variants.
 
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::coarser::CoarserForm;
@@ -12,10 +12,8 @@ pub(crate) trait Word: Copy + 'static {
     /// Every word, in the order of the enumeration.
     const WORDS: &'static [&'static str];
 
-    /// The word.
     fn word(self) -> &'static str;
 
-    /// What a word stands for.
     fn of_word(word: &str) -> Option<Self>;
 }
 
@@ -99,15 +97,15 @@ words! {
 }
 
 impl Sector {
-    /// The words that policies use.
+    /// The sector names that policies use.
     pub const NAMES: &'static [&'static str] = Self::WORDS;
 
-    /// Its word.
+    /// The sector's name in policies.
     pub fn name(self) -> &'static str {
         self.word()
     }
 
-    /// What a word stands for.
+    /// Parses a sector name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::of_word(name)
     }

@@ -1,7 +1,7 @@
-//! Four eyes: a release that its rules want a second person for, and the words that stand in its record.
+//! Four-eyes approval of releases that have the `second-person` obligation.
 //!
-//! People approve a digest over everything that decides who gets what, the clock excepted. The record holds all that the digest is
-//! made of, so an auditor computes it again: an approval cannot be moved to another release.
+//! Approvers approve a digest over all decision inputs except the time. An auditor can recompute it from the record, so an approval
+//! cannot be reused for another release.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,23 +19,23 @@ use crate::release::{Answer, ReleaseAudit};
 pub use crate::release::{Approval, Approver};
 
 impl ReleaseAudit {
-    /// Digest of what is decided here for a document under a roster, whatever the clock says.
+    /// The time-independent digest of these decisions, bound to a roster and a document.
     pub fn plan_digest(&self, roster: &RosterDigest, content: &[u8; 32]) -> PlanDigest {
         PlanDigest(domain::PLAN.digest(&[roster.as_bytes(), content, &codec::encode(&self.timeless())]))
     }
 
-    /// The table without what changes by itself: the clock, and who has approved since.
+    /// A copy of the table without the time and the approval.
     pub(crate) fn timeless(&self) -> Self {
         let situation = Situation { now: UnixSeconds(0), ..self.situation.clone() };
         Self { situation, approval: None, ..self.clone() }
     }
 
-    /// Whether a rule wants a second person for anything that is released.
+    /// Whether any released unit requires a second person's approval.
     pub fn needs_second_person(&self) -> bool {
         self.released_with_second_person().next().is_some()
     }
 
-    /// The rules that do.
+    /// The rules that require a second person's approval.
     pub fn second_person_rules(&self, engine: &Engine) -> Vec<Arc<Rule>> {
         let named: BTreeSet<&String> = self.released_with_second_person().flat_map(|answer| &answer.rules).collect();
         let wants = |id: &&String| engine.obligation(id) == Some(Obligation::SecondPerson);
@@ -48,10 +48,10 @@ impl ReleaseAudit {
         answers.filter(|answer| answer.obligations.contains(&Obligation::SecondPerson))
     }
 
-    /// Whether a second person approved exactly this, where a rule wants one.
+    /// Checks that a second person approved this exact plan, if a rule requires it.
     ///
     /// # Errors
-    /// What is missing or does not fit.
+    /// The approval is missing, malformed, for a different plan, or only by the publisher.
     pub fn check_approval(&self) -> Result<(), ApprovalError> {
         let Some(approval) = &self.approval else {
             return if self.needs_second_person() { Err(ApprovalError::Missing) } else { Ok(()) };
@@ -67,21 +67,21 @@ impl ReleaseAudit {
     }
 }
 
-/// Why a release lacks its second person.
+/// A missing or invalid approval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ApprovalError {
     /// Nobody approved.
-    #[error("its rules want a second person, and nobody has approved it")]
+    #[error("policy requires a second person, and nobody has approved it")]
     Missing,
-    /// Only whoever publishes did.
-    #[error("its rules want a second person, and only the one who publishes it has approved it")]
+    /// Only the publisher approved.
+    #[error("policy requires a second person, and only the publisher has approved it")]
     SamePerson,
     /// Something else was approved.
-    #[error("what was approved is another plan")]
+    #[error("the approval is for a different plan")]
     OtherPlan,
-    /// Not the one way to write it.
-    #[error("approvers do not strictly ascend")]
+    /// The list of approvers is not canonical.
+    #[error("approvers must be unique and sorted")]
     Order,
 }
 

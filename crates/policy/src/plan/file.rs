@@ -1,4 +1,4 @@
-//! Plans as files: written by a dry run, read and approved by people, executed later exactly as they stand or not at all.
+//! Plan files: written by a dry run, reviewed and approved, and later executed only if nothing has changed.
 //!
 //! A plan holds no value of its document, only a blinded commitment to it and the types of its units.
 
@@ -20,9 +20,9 @@ use crate::input::HubPrincipal;
 use crate::overrides::Overrides;
 use crate::release::{ReleaseAudit, ReleaseError, UnitRun};
 
-/// Encoded size of a plan file.
+/// Maximum size of an encoded plan file.
 pub const PLAN_FILE_BYTES_MAX: usize = 16 << 20;
-/// The layout that this program writes and reads.
+/// The version of the file format.
 const LAYOUT: u8 = 1;
 
 /// The plan of one document.
@@ -58,16 +58,16 @@ pub struct PlanFile {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PlannedObject {
-    /// 32 random bytes: without them nobody compares a guessed document with `content`.
+    /// Random bytes that prevent testing a guessed document against `content`.
     #[cbor(n(0), with = "minicbor::bytes")]
     blinding: [u8; 32],
     /// Commitment to the document and to the names below.
     #[cbor(n(1), with = "minicbor::bytes")]
     content: [u8; 32],
-    /// What units are, each name once, in order of first use.
+    /// The distinct unit types, in order of first use.
     #[n(2)]
     pub names: Vec<UnitName>,
-    /// Name of every unit in document order, run by run; `class` is an index into `names`.
+    /// Each unit's type in document order, run-length encoded. `class` is an index into `names`.
     #[n(3)]
     names_of_units: Vec<UnitRun>,
     /// Who would get what.
@@ -78,20 +78,20 @@ pub struct PlannedObject {
     pub overrides: Option<Overrides>,
 }
 
-/// What a unit is, for people; never a value.
+/// A unit's kind and type for display, without its value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
 pub struct UnitName {
     /// Kind.
     #[n(0)]
     pub kind: UnitKind,
-    /// Type in the format's words.
+    /// The format-specific type name.
     #[n(1)]
     pub type_name: String,
 }
 
 impl PlanFile {
-    /// A plan that was made now.
+    /// Creates a plan file.
     pub fn new(
         hub: HubId,
         made: UnixSeconds,
@@ -122,7 +122,7 @@ impl PlanFile {
     /// Decodes and checks a file from outside.
     ///
     /// # Errors
-    /// Anything but the canonical encoding of a consistent plan.
+    /// The encoding is not canonical, the layout is unknown, or the plan is inconsistent.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, PlanFileError> {
         let file: Self = codec::decode(bytes, PLAN_FILE_BYTES_MAX)?;
         if file.layout != LAYOUT {
@@ -132,7 +132,7 @@ impl PlanFile {
         Ok(file)
     }
 
-    /// Units times hubs, over all objects: what it takes to say who would get what. A short file can come to billions.
+    /// The number of unit and hub pairs in the plan. Check it before expanding the plan: a short file can describe billions.
     pub fn answers(&self) -> u64 {
         let of = |table: &ReleaseAudit| table.unit_count().saturating_mul(table.recipients.len() as u64);
         self.objects.iter().map(|object| of(&object.table)).fold(0, u64::saturating_add)
@@ -161,7 +161,7 @@ impl PlannedObject {
     /// Compares the plan with what would be decided now for a document.
     ///
     /// # Errors
-    /// What changed, the most telling first.
+    /// The most significant difference.
     pub fn compare(&self, now: &ReleasePlan, native: &[u8; 32]) -> Result<(), Changed> {
         let (names, names_of_units) = names(now);
         let then = &self.table;
@@ -179,7 +179,7 @@ impl PlannedObject {
         if *then == table { Ok(()) } else { Err(Changed::Decisions) }
     }
 
-    /// What the record of the release says of those who approved this.
+    /// Builds the approval to store in the release record.
     pub fn approval(&self, roster: RosterDigest, publisher: u32, approvers: &BTreeSet<Approver>) -> Approval {
         let plan = self.table.plan_digest(&roster, &self.content);
         Approval { plan, roster, content: self.content, publisher, approvers: approvers.iter().copied().collect() }
@@ -189,10 +189,10 @@ impl PlannedObject {
         self.table.check()?;
         let fault = |fault| Err(PlanFileError::Inconsistent(fault));
         if self.table != self.table.timeless() {
-            return fault("its decisions are dated or approved");
+            return fault("its decision table contains a time or an approval");
         }
         if self.overrides.is_some_and(|overrides| overrides.user.is_some()) {
-            return fault("it names who publishes");
+            return fault("it contains a publisher");
         }
         let count: u64 = self.names_of_units.iter().map(|run| u64::from(run.count)).sum();
         let is_named = |run: &UnitRun| (run.class as usize) < self.names.len();
@@ -213,14 +213,14 @@ fn content(native: &[u8; 32], blinding: &[u8; 32], names: &[UnitName], runs: &[U
     domain::PLAN_CONTENT.digest(&[blinding, native, &codec::encode(&(names, runs))])
 }
 
-/// Countries of the hubs that came, went or changed.
+/// The countries of the hubs that were added, removed or changed.
 fn different(then: &[HubPrincipal], now: &[HubPrincipal]) -> BTreeSet<Country> {
     let then: BTreeSet<_> = then.iter().collect();
     let now: BTreeSet<_> = now.iter().collect();
     then.symmetric_difference(&now).map(|hub| hub.country).collect()
 }
 
-/// Why a plan does not hold any more.
+/// Why a saved plan is no longer valid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Changed {
@@ -230,12 +230,12 @@ pub enum Changed {
     /// Other bundles or another engine.
     #[error("the policy in force changed since the plan was made")]
     Policy,
-    /// Standing, roles or groups.
-    #[error("hubs, their standing or their groups changed since the plan was made: {}", list(.0))]
+    /// The hubs of these countries changed in status, roles or groups.
+    #[error("hubs, their status or their groups changed since the plan was made: {}", list(.0))]
     Hubs(BTreeSet<Country>),
-    /// The same rules on the same hubs come out otherwise.
+    /// The same rules and hubs now give different decisions.
     #[error(
-        "the decisions come out otherwise than planned: an embargo or a retention ended meanwhile, or a rule reads the clock"
+        "the decisions differ from the plan: an embargo or a retention period has ended, or a rule depends on the time"
     )]
     Decisions,
     /// Another roster, though nothing in it changes this release.
@@ -247,7 +247,7 @@ fn list(countries: &BTreeSet<Country>) -> String {
     countries.iter().map(Country::as_str).collect::<Vec<_>>().join(", ")
 }
 
-/// Why bytes are no plan file.
+/// An error from encoding or decoding a plan file.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum PlanFileError {
@@ -255,15 +255,15 @@ pub enum PlanFileError {
     #[error("invalid plan file")]
     Codec(#[from] CodecError),
     /// Written by another version.
-    #[error("plan file of layout {0}, which this program does not know")]
+    #[error("unsupported plan file layout {0}")]
     Layout(u8),
     /// Over the limit.
-    #[error("the plan has {0} bytes where at most {PLAN_FILE_BYTES_MAX} are allowed; hint: plan the document in parts")]
+    #[error("the plan is {0} bytes long, but the limit is {PLAN_FILE_BYTES_MAX}; hint: plan the document in parts")]
     TooLarge(usize),
     /// A decision table that contradicts itself.
     #[error(transparent)]
     Table(#[from] ReleaseError),
-    /// Decodable, and not what a dry run writes.
+    /// The file decodes, but no dry run could have written it.
     #[error("plan file is inconsistent: {0}")]
     Inconsistent(&'static str),
 }

@@ -1,4 +1,4 @@
-//! What each hub gets and does not get, read off a decision table: a fresh one, or one out of a plan's file.
+//! Derives each hub's released and withheld units from a decision table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::engine::Engine;
 use crate::release::ReleaseAudit;
 
 impl ReleaseAudit {
-    /// One row per recipient, ascending by hub id. `engine` has the rules' words, `domain` the hubs' names.
+    /// One row per recipient, sorted by hub id. `engine` supplies the rules' descriptions, and `domain` the hubs' names.
     pub fn hub_plans(&self, engine: &Engine, domain: &dyn Fn(&HubId) -> String) -> Vec<HubPlan> {
         let mut fates = BTreeMap::new();
         let plans = self.recipients.iter().enumerate().map(|(at, recipient)| {
@@ -24,7 +24,7 @@ impl ReleaseAudit {
         plans.collect()
     }
 
-    /// The units that a recipient gets, and the others. Follows from its answers alone.
+    /// A recipient's released and withheld units. Depends only on its decisions, so the result can be shared.
     fn fate(&self, engine: &Engine, recipient: usize) -> (Arc<[u32]>, Arc<[HeldUnit]>) {
         let classes: BTreeSet<u32> = self.released_classes(recipient);
         let mut released = Vec::new();
@@ -41,7 +41,7 @@ impl ReleaseAudit {
         (released.into(), held.into())
     }
 
-    /// The rules that held a class; a permitted class is held by its container.
+    /// The rules that withheld a class. A permitted class can be withheld only because its container is.
     fn reasons(&self, engine: &Engine, class: u32, recipient: usize) -> Arc<[Arc<Rule>]> {
         match self.answer(class, recipient) {
             Some(answer) if answer.outcome == Outcome::Forbid => {

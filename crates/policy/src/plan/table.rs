@@ -25,7 +25,7 @@ pub(super) fn decide(
     situation: Situation,
 ) -> Result<ReleaseAudit, PlanError> {
     let victims = Victims::of_in(schema, &object.units);
-    // A million units have a few classes.
+    // Deduplicate: even a million units have only a few marking classes.
     let mut distinct: BTreeMap<MarkingClass, usize> = BTreeMap::new();
     let of_units: Vec<usize> = units
         .iter()
@@ -76,14 +76,14 @@ pub(super) fn decide(
     Ok(audit)
 }
 
-/// Refuses before deciding what could not be logged: every class with its bytes, every decision with at least one.
+/// Fails early if the table cannot fit in a record, counting each class's encoding and one byte per decision.
 fn check_size(classes: &BTreeMap<Vec<u8>, &MarkingClass>, principals: &[HubPrincipal]) -> Result<(), PlanError> {
     let of_classes: usize = classes.keys().map(Vec::len).sum();
     let len = of_classes + classes.len() * principals.len();
     if len > RELEASE_AUDIT_BYTES_MAX { Err(PlanError::TooLarge(ReleaseError::TooLarge { len })) } else { Ok(()) }
 }
 
-/// Recipients as principals, with those of their groups only that bear on this object: the others are nobody's business.
+/// Converts recipients to principals. Omits groups that are irrelevant to this object, so the record does not reveal them.
 fn principals(
     recipients: &BTreeMap<HubId, &Recipient>,
     addressing: &Addressing,

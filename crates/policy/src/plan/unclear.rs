@@ -1,4 +1,4 @@
-//! Units that nobody gets only because somebody has not said something: whose identifier it is, or how it is marked.
+//! Finds units that are withheld from all hubs only because a label or an identifier's role is missing or unclear.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,12 +6,10 @@ use std::sync::Arc;
 use super::ReleasePlan;
 use crate::decision::{EVALUATION_FAILED, Rule};
 
-/// Rule that holds what nobody labelled.
 const UNLABELLED: &str = "unlabelled-not-addressed";
-/// Rule that holds TLP:RED.
 const RED: &str = "red-not-named";
 
-/// Units that a rule holds until a person has answered.
+/// Units that a rule holds for review.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unclear {
     /// The rule.
@@ -21,8 +19,8 @@ pub struct Unclear {
 }
 
 impl ReleasePlan {
-    /// What would go to somebody, were it clear. A unit stands under every rule that asks about it; one that any hub gets, or that
-    /// another rule holds everywhere, is not here.
+    /// The units that a review could release, listed under each rule that holds them. Excludes units that some hub already gets,
+    /// and units that other rules deny to every hub.
     pub fn unclear(&self) -> Vec<Unclear> {
         let mut is_settled = vec![false; self.units.len()];
         let mut settle =
@@ -49,7 +47,7 @@ impl ReleasePlan {
     }
 }
 
-/// Whether a rule waits for an answer rather than saying no.
+/// Whether a rule holds content for review instead of denying it outright.
 fn asks(rule: &Rule) -> bool {
     rule.id == UNLABELLED || (rule.review && rule.id != EVALUATION_FAILED)
 }

@@ -17,7 +17,7 @@ use super::rules::RuleBook;
 const NOW: u64 = 1_790_000_000;
 const COUNTRIES: [&str; 3] = ["AT", "LU", "EE"];
 
-/// One question, for both.
+/// One input for both the engine and the reference evaluator.
 pub(crate) struct Case<'b> {
     pub(crate) json: Value,
     book: &'b RuleBook,
@@ -25,7 +25,6 @@ pub(crate) struct Case<'b> {
     pub(crate) unit: DecisionInput,
 }
 
-/// What the engine says.
 pub(crate) struct Answer {
     pub(crate) value: bool,
     pub(crate) attribution: bool,
@@ -228,7 +227,7 @@ impl Statement {
         })
     }
 
-    /// Its marking inside `outer`, as a parser states it: labels around an element are its own as well.
+    /// The marking as a parser would produce it, inheriting the labels of `outer`.
     fn marking(&self, outer: Option<&Self>) -> Marking {
         let labels: BTreeSet<&str> =
             self.tlp.iter().chain(outer.iter().flat_map(|outer| &outer.tlp)).copied().collect();

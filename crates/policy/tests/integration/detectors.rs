@@ -1,4 +1,4 @@
-//! Detectors over whole objects: what leaves its unit, whose it becomes, and what stays where it was.
+//! Detectors on whole objects: which fields are split off, and which roles they get.
 
 use cresset_policy::detectors::{
     Authority, DetectorError, Detectors, Internal, NationalSources, NetworkTable, Victims, findings,
@@ -72,7 +72,6 @@ fn examined(units: Vec<Unit>) -> Vec<Unit> {
     object.units.into_iter().collect()
 }
 
-/// Type and role of each unit.
 fn roles(units: &[Unit]) -> Vec<(&str, IdentifierRole)> {
     units.iter().map(|unit| (unit.type_name.as_str(), unit.marking.identifier_role.unwrap_or_default())).collect()
 }
@@ -156,7 +155,7 @@ fn published_text_and_role_addresses_are_not_personal_data() {
     assert_eq!(role(&clear, "paid to AT61 1904 3002 3457 3201"), [unknown; 2]);
 }
 
-/// Otherwise it would wait for a person for ever.
+/// Without a role tag, the unit could never leave the review queue.
 #[test]
 fn a_person_says_whose_the_identifiers_in_a_text_are() {
     let answered = |tag: &str, comment: &str| {
@@ -179,7 +178,7 @@ fn a_person_says_whose_the_identifiers_in_a_text_are() {
         Some(IdentifierRole::Bystander)
     );
     assert_eq!(answered("cresset:identifier=\"attacker\"", "seen on 10.1.2.3"), None);
-    // It answers what is open, and does not overrule the operator's configuration.
+    // A tag resolves only unknown roles; it does not override the operator's configuration.
     assert_eq!(answered("cresset:identifier=\"attacker\"", "seen on 193.0.2.9"), Some(VICTIM));
 }
 
@@ -210,7 +209,7 @@ fn no_spelling_gets_past() {
     assert_eq!(roles(&harmless), [("event", ATTACKER), ("target-email", VICTIM)]);
 }
 
-/// A domain that was taken over is the attacker's and still its owners'.
+/// A hijacked domain is an attacker's indicator, but its mailboxes still belong to the victims.
 #[test]
 fn whose_the_domain_is_says_nothing_about_its_mailboxes() {
     let comment = |domain: &str, text: &str| {
@@ -219,7 +218,7 @@ fn whose_the_domain_is_says_nothing_about_its_mailboxes() {
     };
     assert_eq!(comment("firm.example", "joe@firm.example was told"), Some(IdentifierRole::Unknown));
     assert_eq!(comment("evil.example", "see evil.example"), None);
-    // Whatever somebody lists it as, the own side's stays its own.
+    // An internal domain identifies a victim even when the document lists it as an attacker's.
     let units = examined(vec![event("x y z"), indicator(1, ATTACKER, "domain", "mail.ministry.example", "")]);
     assert_eq!(roles(&units), [("event", ATTACKER), ("domain", VICTIM)]);
 }
@@ -377,7 +376,7 @@ proptest! {
 mod slow {
     use super::*;
 
-    /// Texts that made a search start again and again. The sizes are such that work which grows with their square takes minutes.
+    /// Regression inputs for repeated scanning, large enough that quadratic work would take minutes.
     #[test]
     fn the_work_grows_with_the_text_alone() {
         const BYTES: usize = 4 << 20;

@@ -33,7 +33,7 @@ enum Addressed {
     NotAndOnly,
 }
 
-/// One answer: whether it goes, by which rule, in which words.
+/// One decision in the matrix, with its rule and reason.
 struct Cell {
     goes: bool,
     sign: &'static str,

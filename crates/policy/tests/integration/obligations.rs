@@ -161,7 +161,7 @@ proptest! {
     }
 }
 
-/// Another format: it calls the source `Orgc` nowhere, and says nothing of `extra`.
+/// A non-MISP schema that has no `Orgc` field and gives `extra` no role.
 struct Bulletins;
 
 impl Schema for Bulletins {

@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::{Handling, Marking, Tlp};
 
 const DAY: UnixSeconds = UnixSeconds(1_790_000_000);
 
-/// Questions that differ in one thing each, every one of which the engine turns into attributes of what is asked about.
+/// Inputs that each differ in one attribute of the cached resource entity.
 fn questions() -> Vec<DecisionInput> {
     let country = |code: &str| Country::parse(code).unwrap();
     let hub = HubPrincipal {

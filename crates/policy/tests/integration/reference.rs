@@ -11,7 +11,7 @@ use crate::rules::RuleBook;
 
 const CASES: u64 = 100_000;
 
-/// Says so where it is missing, unless `CRESSET_REQUIRE` names `python3`.
+/// Prints a notice if Python is missing, or fails if `CRESSET_REQUIRE` names `python3`.
 fn runs_python() -> bool {
     if Command::new("python3").arg("--version").stdout(Stdio::null()).status().is_ok_and(|status| status.success()) {
         return true;

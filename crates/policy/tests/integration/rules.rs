@@ -9,7 +9,7 @@ pub(crate) struct RuleBook {
     pub(crate) json: Value,
 }
 
-/// Layer, question, conditions: all of them hold where the rule refuses.
+/// Layer, action and conditions. The rule forbids when all conditions hold.
 type Rule = (Layer, &'static str, &'static [(&'static str, &'static str)]);
 
 const BOOKS: [&[Rule]; 6] = [

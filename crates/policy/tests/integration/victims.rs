@@ -89,7 +89,7 @@ fn victims_stay_national_by_default() {
     assert_eq!(plan.audit.detectors, "cresset-detectors/3");
 }
 
-/// The address leaves as its network; the user name has no coarser form and stays. An auditor comes to the same.
+/// The address is released as its network; the user name has no coarser form and is withheld. Replay agrees.
 #[test]
 fn a_national_rule_lets_them_leave_in_a_coarser_form() {
     let object = event();

@@ -154,7 +154,7 @@ async fn a_national_rule_wants_a_second_person_for_this_release_and_no_other() {
     let (plan, _) = plan_for_lu(hub).await;
     assert!(execute(hub, &plan, green(1)).await.unwrap_err().message.contains("nobody has approved it"));
     approve(hub, ALICE, &plan, &green(1)).unwrap();
-    assert!(execute(hub, &plan, green(1)).await.unwrap_err().message.contains("only the one who publishes it"));
+    assert!(execute(hub, &plan, green(1)).await.unwrap_err().message.contains("only the publisher"));
     approve(hub, BOB, &plan, &green(1)).unwrap();
     let (other, _) = plan_for_lu(hub).await;
     let refused = execute(hub, &other, green(1)).await.unwrap_err();

@@ -141,7 +141,7 @@ fn a_rule_that_can_never_apply_is_refused() {
     refused(r#"forbid (principal, action == Action::"release", resource) when { principal is Client }"#);
 }
 
-/// What loads is evaluated alike by every thread, also by one with half the usual stack. What is deeper is not even parsed.
+/// Any policy that loads must evaluate on half the usual stack. Deeper policies are rejected before parsing.
 #[test]
 fn policies_are_too_deep_before_a_stack_is_too_small() {
     let rule = |condition: &str| {

@@ -8,7 +8,6 @@ use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Pap, Tlp};
 
 use crate::input::{DecisionInput, Findings, HubPrincipal, Lane, MarkingClass, Situation};
 
-/// The question of a seed.
 pub(super) fn case(seed: u64) -> DecisionInput {
     let mut dice = Dice(seed);
     let now = UnixSeconds(1_790_000_000 + dice.below(3));

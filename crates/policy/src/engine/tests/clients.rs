@@ -1,4 +1,4 @@
-//! What clients behind our hub may have.
+//! Decisions about the hub's own clients.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What leaves, what is admitted and taken back, and who carries it.
+//! Decisions on release, admission, withdrawal and relay.
 
 use super::*;
 
@@ -105,7 +105,7 @@ fn a_group_that_refuses_keys_in_software_says_so() {
     check(&Marking::new(Tlp::Amber), refused(false), to_group(false));
     check(&Marking::new(Tlp::AmberStrict), refused(false), to_group(false));
     check(&Marking::new(Tlp::Green), refused(false), to_group(true));
-    // The group decides about itself, not about what goes to everybody or to the hub by name.
+    // A group's exclusion does not affect content sent to all hubs, or to the hub by name.
     assert!(release(&engine, &Marking::new(Tlp::Green), refused(false), to_group(false)).is_permit());
     assert!(release(&engine, &Marking::new(Tlp::Amber), refused(true), to_group(false)).is_permit());
 }

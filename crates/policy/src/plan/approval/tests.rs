@@ -8,7 +8,7 @@ use crate::replay::{BundleSet, Replayed, replay};
 
 const ROSTER: RosterDigest = RosterDigest([5; 32]);
 
-/// TLP:AMBER leaves with a second person only.
+/// A bundle that requires a second person's approval for TLP:AMBER.
 fn four_eyes() -> PolicyBundle {
     let rule = r#"@id("amber-four-eyes") @words("TLP:AMBER leaves with a second person only") @obligation("second-person")
         permit (principal, action == Action::"oblige", resource) when { resource.tlp == "AMBER" };"#;

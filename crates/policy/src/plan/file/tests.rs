@@ -23,7 +23,7 @@ fn a_file_comes_back_as_it_was_written() {
     assert_eq!(names, ["event", "ip-dst", "ip-dst", "ip-dst", "ip-dst", "ip-dst", "ip-dst", "ip-dst"]);
 }
 
-/// Whoever draws it has to look first.
+/// Callers must be able to check a plan's expanded size before rendering it.
 #[test]
 fn a_short_file_says_how_much_it_comes_to() {
     let mut file = file();
