@@ -1,6 +1,6 @@
 //! Indicators of any format as block lists: plain text, response policy zones and Suricata rules.
 //!
-//! Values are parsed and written anew, so that none can end its line or mean something else in a syntax.
+//! Values are parsed and serialised again, so that they cannot inject line breaks or syntax.
 
 use std::net::IpAddr;
 
@@ -36,9 +36,9 @@ pub const KINDS: [&str; 7] = ["ip", "domain", "url", "email", "md5", "sha1", "sh
 /// What one value adds to a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// One of [`KINDS`], or `other` for what only rules cover.
+    /// One of [`KINDS`], or `other` for values that only Suricata rules can express.
     pub kind: &'static str,
-    /// Its TLP; stricter if it has other limits on recipients, which no list can state.
+    /// The TLP, made stricter if the value has other recipient limits, which a list cannot express.
     pub tlp: Tlp,
     /// When it expires, in POSIX seconds.
     pub valid_until: Option<u64>,
@@ -53,33 +53,31 @@ pub struct Value {
     pub text: String,
     /// What its Suricata rules look for, such as the address with its port; empty if that is `text`.
     pub pattern: String,
-    /// Which lines it has.
+    /// How the value is written in each syntax.
     pub form: Form,
 }
 
 /// The kind of a [`Value`], and which lines it has in each syntax. It takes five bytes, so that millions can be cached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Form {
-    /// Position in [`KINDS`]; beyond them for what only rules cover.
+    /// Index into [`KINDS`]; out of range for `other`.
     kind: u8,
     in_text: bool,
     in_zone: bool,
     and_below: bool,
-    /// Position in [`RULE_VALUE_TYPES`]; beyond them if it has no rules.
+    /// Index into [`RULE_VALUE_TYPES`]; out of range if the value has no rules.
     rule_type: u8,
 }
 
 impl Form {
-    /// Without any lines.
     const NONE: Self = Self { kind: u8::MAX, in_text: false, in_zone: false, and_below: false, rule_type: u8::MAX };
 
-    /// One of [`KINDS`], or `other` for what only rules cover.
+    /// One of [`KINDS`], or `other` for values that only Suricata rules can express.
     pub fn kind(self) -> &'static str {
         KINDS.get(usize::from(self.kind)).copied().unwrap_or("other")
     }
 
-    /// `None` if the syntax cannot express the value. Otherwise a number that tells apart the ways in which one value can be written.
-    /// Of those in a zone, the highest covers the others.
+    /// Identifies how the value is written in `syntax`; `None` if it cannot be. In a zone, the highest variant covers the others.
     pub fn variant(self, syntax: Syntax) -> Option<u8> {
         match syntax {
             Syntax::Text => self.in_text.then_some(0),
@@ -159,7 +157,7 @@ impl Syntax {
         }
     }
 
-    /// What stands above the entries. `serial` must grow when they change.
+    /// The list's header. `serial` must increase when the entries change.
     pub fn heading(self, tlp: Tlp, serial: u32) -> String {
         match self {
             Self::Text => String::new(),
@@ -172,8 +170,7 @@ impl Syntax {
         }
     }
 
-    /// The entries for the detection indicators of a view, as far as this syntax can express them. It applies neither the
-    /// guard nor scores, as a hub does with [`values`].
+    /// The entries for a view's detection indicators. Unlike a hub, which uses [`values`], this applies no guard and no scores.
     pub fn entries(self, schema: &dyn Schema, view: &VerifiedView, warnings: &WarningLists) -> Vec<Entry> {
         let mut entries = Vec::new();
         for indicator in indicators(schema, view).filter(|indicator| indicator.to_detect) {
@@ -206,7 +203,7 @@ pub fn is_false_positive(indicator: &Indicator, warnings: &WarningLists) -> bool
     indicator.observables.iter().any(is_harmless) || !warnings.find(&indicator.type_name, &indicator.value).is_empty()
 }
 
-/// The TLP of an indicator in a list: stricter than its own if it has other limits on recipients, which no list can state.
+/// The TLP of an indicator in a list, made stricter if it has other recipient limits, which a list cannot express.
 pub fn listed_tlp(indicator: &Indicator) -> Tlp {
     narrowest_tlp(&indicator.marking, &[])
 }
@@ -237,7 +234,7 @@ fn network_of(value: &Observable) -> Option<IpNet> {
     }
 }
 
-/// Addresses that every network uses itself, and networks that are nobody's alone.
+/// Whether the value is a local or reserved address, or a very wide network.
 fn is_harmless(value: &Observable) -> bool {
     network_of(value).is_some_and(|network| match network.network() {
         IpAddr::V4(first) => {
@@ -253,7 +250,7 @@ fn is_harmless(value: &Observable) -> bool {
 }
 
 fn is_plain_line(text: &str) -> bool {
-    // Readers take `#` and `;` for comments, and spreadsheets `=` and `+` for formulas.
+    // List loaders treat `#` and `;` as comments, and spreadsheets treat `=` and `+` as formulas.
     let starts_plainly = text.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '_');
     starts_plainly && text.bytes().all(|byte| byte.is_ascii_graphic())
 }

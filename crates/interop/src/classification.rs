@@ -1,8 +1,8 @@
-//! The categories of abuse reports, and whose host each of them is about. IntelMQ events and the rows of lists share them.
+//! Maps abuse report categories to the role of the reported host. Used for IntelMQ events and indicator lists.
 
 use cresset_protocol::object::marking::IdentifierRole;
 
-/// What the reported host is: in IntelMQ `source.*`, by `classification.type` (Reference Security Incident Taxonomy).
+/// The role of the reported host (IntelMQ's `source.*`), by `classification.type` (Reference Security Incident Taxonomy).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     /// A machine that attacks others.
@@ -44,7 +44,7 @@ impl Source {
         })
     }
 
-    /// Also the categories of n6, Team Cymru, Shadowserver and similar feeds, in any case and with any separators.
+    /// Like `of`, but also accepts the categories of n6, Team Cymru, Shadowserver and similar feeds, ignoring case and separators.
     pub(crate) fn of_category(category: &str) -> Option<Self> {
         let name = category.trim().to_lowercase().replace([' ', '_'], "-");
         Some(match name.as_str() {

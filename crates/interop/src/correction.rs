@@ -1,4 +1,4 @@
-//! A reviewer's answers about an object, which its format writes into the document.
+//! Corrections that a reviewer makes to a held document.
 
 use std::collections::BTreeSet;
 
@@ -8,16 +8,16 @@ use thiserror::Error;
 
 use crate::json::JsonError;
 
-/// What somebody found out.
+/// A reviewer's correction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Correction {
-    /// How the event is marked, where it has no label or one that cannot be read. Labels that can be read stay and count.
+    /// Sets the event's TLP if its label is missing or unreadable. Readable labels still apply.
     Label(Tlp),
-    /// Whose identifiers these elements hold, as far as nothing else says.
+    /// Sets the role of the identifiers in some elements, unless it is already stated.
     Role {
-        /// Attributes, objects, reports and other elements, and the event for its own texts.
+        /// UUIDs of attributes, objects, reports or other elements. The event's UUID selects its own texts.
         elements: BTreeSet<ObjectUuid>,
-        /// Whose.
+        /// The role to assign.
         role: IdentifierRole,
     },
 }
@@ -27,7 +27,7 @@ pub enum Correction {
 pub struct Corrected {
     /// The document.
     pub native: Vec<u8>,
-    /// What to change at the source, so that its next version has it too.
+    /// Instructions for making the same change at the source, so that later versions include it.
     pub at_the_source: String,
 }
 
@@ -36,27 +36,27 @@ pub struct Corrected {
 #[non_exhaustive]
 pub enum CorrectError {
     /// The document does not parse.
-    #[error("not acceptable as JSON")]
+    #[error("invalid JSON")]
     Json(#[from] JsonError),
-    /// A stated label is not overruled.
-    #[error("the event is labelled, and a label that can be read is changed at the source only")]
+    /// The event has a valid label, which cannot be overridden.
+    #[error("the event already has a valid label; change it at the source")]
     Labelled,
-    /// One answer cannot mean several labels.
+    /// One correction cannot replace several unreadable labels.
     #[error("several labels cannot be read: `{0}`; replace each at the source")]
     SeveralLabels(String),
-    /// An element that is not there, or twice.
-    #[error("an element with that uuid is not in the event, or more than once")]
+    /// The element is missing or its UUID is not unique.
+    #[error("the event has no element with that uuid, or more than one")]
     NoElement,
-    /// Nothing that a tag can be added to.
+    /// The element cannot have tags.
     #[error("no tag can be added there; add it at the source")]
     NoTags,
-    /// No version to follow.
-    #[error("the event has no usable `timestamp`, so that nothing can follow this version; correct it at the source")]
+    /// The event has no timestamp from which to derive the next version.
+    #[error("the event has no usable `timestamp`, so no later version can be created; correct it at the source")]
     NoVersion,
-    /// Not knowing is no answer.
+    /// The role `unknown` is not a valid correction.
     #[error("say whose identifier it is: the attacker's, a victim's or a bystander's")]
     NoRole,
-    /// A format that takes no corrections.
+    /// The format does not support corrections.
     #[error("documents of this format cannot be corrected here; correct it at the source")]
     Unsupported,
 }

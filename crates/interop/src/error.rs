@@ -1,27 +1,27 @@
-//! Why a document cannot be parsed or rebuilt, and what a rebuilt one lacks.
+//! Errors and losses in parsing and rebuilding documents.
 
 use cresset_protocol::limits::{ATTRIBUTES_MAX, NESTING_DEPTH_MAX, OBJECT_BYTES_MAX};
 use thiserror::Error;
 
-/// Members of one object: they are looked up one by one.
+/// Maximum keys in a JSON object. Key lookup is linear.
 pub(crate) const KEYS_MAX: usize = 1_024;
 
 /// Something that a rebuilt document lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// What it was, without values.
+    /// A description of the missing content, without any values.
     pub what: String,
 }
 
-/// Why bytes are no document of a format.
+/// An error in parsing a document.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ParseError {
-    /// Not strict JSON within limits.
-    #[error("not acceptable as JSON")]
+    /// The input is not strict JSON, or exceeds a limit.
+    #[error("invalid JSON")]
     Json(#[from] JsonError),
-    /// JSON, but no document of this format.
-    #[error("no {format} document: {reason}")]
+    /// The input is not a document of this format.
+    #[error("invalid {format} document: {reason}")]
     NotThisFormat {
         /// The format.
         format: &'static str,
@@ -31,13 +31,13 @@ pub enum ParseError {
     /// Not exactly one object.
     #[error("document holds {0} objects where one is expected")]
     Several(usize),
-    /// An object without identity.
+    /// An object has no valid UUID.
     #[error("{0} has no usable `uuid`")]
     NoUuid(&'static str),
-    /// More in one element, or in all together, than a hub holds in memory.
-    #[error("an element holds too much, or its keys are too long")]
+    /// An element, or the whole document, exceeds the memory limits.
+    #[error("an element is too large, or its keys are too long")]
     Overfull,
-    /// More of something in one STIX document than a hub takes.
+    /// A STIX document exceeds a count limit.
     #[error("more than {max} {what} in one document: divide it into several")]
     TooMany {
         /// What is counted.
@@ -45,63 +45,63 @@ pub enum ParseError {
         /// The limit.
         max: usize,
     },
-    /// A label that is longer than any real one.
-    #[error("label of {0} bytes")]
+    /// A label exceeds the length limit.
+    #[error("label of {0} bytes is too long")]
     LabelTooLong(usize),
     /// More sharing groups than a marking can hold.
-    #[error("object is beyond the limits of a marking")]
+    #[error("the object's marking exceeds a limit")]
     Marking(#[from] cresset_protocol::object::marking::MarkingError),
 }
 
-/// Why a view makes no document.
+/// An error in rebuilding a document from a view.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RebuildError {
     /// A view of another format.
-    #[error("view of media type `{0}`")]
+    #[error("cannot rebuild a view of media type `{0}`")]
     MediaType(String),
-    /// A value that is no JSON scalar or empty container.
+    /// A value is neither a JSON scalar nor an empty array or object.
     #[error("value of an attribute is not a JSON scalar")]
     Value(#[source] JsonError),
-    /// A value that is a container with content.
-    #[error("value of an attribute is a container with content")]
+    /// A value is a non-empty array or object.
+    #[error("value of an attribute is a non-empty array or object")]
     Container,
     /// Paths that contradict each other.
     #[error("paths of two attributes contradict each other")]
     Conflict,
     /// A unit with parts of several elements.
-    #[error("a unit stands in several elements")]
+    #[error("a unit spans several elements")]
     Astride,
-    /// More units in one element than a hub holds in memory.
-    #[error("an element holds too much")]
+    /// An element has too many units.
+    #[error("an element is too large")]
     Overfull,
     /// A number that most readers of JSON cannot hold.
     #[error("a number is out of range")]
     Number,
-    /// A batch of sightings with something else in it, or with too many.
-    #[error("a batch of sightings holds something else, or too much")]
+    /// A batch of sightings has other content, or is too large.
+    #[error("a batch of sightings is too large or has other content")]
     NoSighting,
     /// An invalid message of private matching.
-    #[error("no message of private matching: {0}")]
+    #[error("invalid private matching message: {0}")]
     Match(&'static str),
 }
 
-/// Where and why a document is refused.
+/// A JSON parse error and its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("{fault} at byte {offset}")]
 pub struct JsonError {
     /// Byte offset in the document.
     pub offset: usize,
-    /// What is wrong there.
+    /// The kind of error.
     pub fault: JsonFault,
 }
 
-/// The ways to be refused.
+/// The kind of a JSON parse error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum JsonFault {
-    /// Larger than an object may be.
-    #[error("document beyond {OBJECT_BYTES_MAX} bytes")]
+    /// The document exceeds the object size limit.
+    #[error("document exceeds {OBJECT_BYTES_MAX} bytes")]
     TooLarge,
     /// A byte order mark.
     #[error("byte order mark")]
@@ -112,13 +112,13 @@ pub enum JsonFault {
     /// The document ends inside a value.
     #[error("unexpected end")]
     End,
-    /// A byte that cannot stand here.
+    /// An unexpected byte.
     #[error("unexpected character")]
     Unexpected,
     /// Content after the document.
     #[error("content after the document")]
     Trailing,
-    /// A number that the grammar does not know.
+    /// A malformed number.
     #[error("malformed number")]
     Number,
     /// A raw control character in a string.

@@ -9,7 +9,7 @@ use crate::json::keys;
 use crate::observable::{Observable, mentioned_in, of_typed_value, values_in};
 use crate::topic::{Topic, TopicKind, topics};
 
-/// Something that two objects can share.
+/// A value or technique that objects can have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Feature {
     /// A value other than free text.
@@ -21,13 +21,13 @@ pub enum Feature {
 /// Whether an occurrence of a feature relates its object to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bearing {
-    /// It does.
+    /// The occurrence links its object to others.
     Relates,
-    /// It only makes the feature more common: it is deleted or exempt from correlation, or a name in prose, which is mostly a source.
+    /// The occurrence only counts towards frequency: it is deleted, exempt from correlation, or a name in prose (usually a source).
     Counts,
 }
 
-/// The features of a unit. The index finds its object by each of them.
+/// The features of a unit, under which its object is indexed.
 pub fn features(schema: &dyn Schema, unit: &Unit) -> Vec<(Feature, Bearing)> {
     let is_muted = schema.is_deleted(unit) || is_exempt(unit);
     let bearing = |relates: bool| if relates && !is_muted { Bearing::Relates } else { Bearing::Counts };
@@ -46,20 +46,20 @@ pub fn stated_values(schema: &dyn Schema, unit: &Unit) -> impl Iterator<Item = O
     values.into_iter().flatten().filter(|value| !matches!(value, Observable::Text(_)))
 }
 
-/// Whether the author has switched correlation off for a unit, as MISP lets them. On the container, that holds for the whole object.
+/// Whether the unit has MISP's `disable_correlation` flag. On the container, the flag applies to the whole object.
 pub fn is_exempt(unit: &Unit) -> bool {
     let mut flags = unit.attributes.iter().filter(|field| matches!(field.value.as_str(), "true" | "1" | "\"1\""));
     flags.any(|field| keys(field).next_back() == Some("disable_correlation"))
 }
 
-/// The event that a unit belongs to, in a batch of events that have nothing to do with each other, as IntelMQ sends them.
+/// The event that contains the unit, in a batch of unrelated events such as IntelMQ sends.
 pub fn event_in_batch(unit: &Unit) -> Option<&PathStep> {
     let is_list = |step: &PathStep| matches!(step, PathStep::Key(key) if key.as_str() == "events");
     unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
 }
 
 impl Feature {
-    /// What it is, in words.
+    /// A human-readable name for the kind of feature.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Value(value) => value.kind(),

@@ -21,7 +21,7 @@ pub fn text(field: &Attribute) -> Option<Cow<'_, str>> {
     }
 }
 
-/// The texts of the fields of a unit that have any of these roles, without coarser forms.
+/// The texts of the unit's fields that have any of `roles`, excluding generalised forms.
 pub fn texts<'u>(schema: &'u dyn Schema, unit: &'u Unit, roles: FieldRoles) -> impl Iterator<Item = Cow<'u, str>> {
     let fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
     fields.filter(move |field| schema.roles(unit, field).has(roles)).filter_map(text)
@@ -34,7 +34,7 @@ pub fn of_object(schema: &dyn Schema, units: &Units, role: FieldRoles) -> Option
     candidates.find_map(|unit| texts(schema, &unit, role).next().map(Cow::into_owned))
 }
 
-/// The tags of an object in the order of its units: all with the role `LABEL`, those on the object as a whole with `OBJECT_LABEL`.
+/// An object's tags in unit order. Pass `LABEL` for all tags, or `OBJECT_LABEL` for object-level tags only.
 pub fn labels(schema: &dyn Schema, units: &Units, role: FieldRoles) -> Vec<String> {
     let mut labels = Vec::new();
     for unit in units.of_kind(UnitKind::Tag) {
@@ -43,7 +43,7 @@ pub fn labels(schema: &dyn Schema, units: &Units, role: FieldRoles) -> Vec<Strin
     labels
 }
 
-/// Whether any tag states PAP:AMBER, which a marking does not tell from the PAP:AMBER that is assumed where nobody states any.
+/// Whether a tag explicitly states PAP:AMBER. A marking cannot distinguish that from the default.
 pub fn states_pap_amber(schema: &dyn Schema, units: &Units) -> bool {
     let is_amber = |name: &String| matches!(Label::of_tag(name), Label::Pap(Pap::Amber));
     // MISP has tags inside other units, too.
@@ -52,7 +52,7 @@ pub fn states_pap_amber(schema: &dyn Schema, units: &Units) -> bool {
 
 /// When an object or any element of it was last changed, in POSIX seconds.
 ///
-/// Not every producer raises the version along with the time of an element, and a poll for elements compares their own.
+/// Element times count because some producers change an element without raising the object's version.
 pub fn last_modified(schema: &dyn Schema, version: ObjectVersion, units: &Units) -> u64 {
     let latest = |unit: &Unit| texts(schema, unit, FieldRoles::MODIFIED).filter_map(|text| seconds(&text)).max();
     let times = units.iter().filter_map(|unit| latest(&unit));

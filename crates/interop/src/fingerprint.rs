@@ -1,4 +1,4 @@
-//! What the content of an object is recognised by when it is sent again: in another document, under other ids, or in another format.
+//! Fingerprints that recognise content when it is sent again in another document, with other ids, or in another format.
 
 use std::borrow::Cow;
 
@@ -21,7 +21,7 @@ const VALUE_BYTES_MIN: usize = 4;
 const CATALOGUE_TYPES: [&str; 6] =
     ["attack-pattern", "course-of-action", "location", "vulnerability", "x-mitre-data-source", "x-mitre-tactic"];
 
-/// One thing that a unit is recognised by.
+/// A property by which a unit can be recognised.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fingerprint {
     /// One version of an element.
@@ -40,16 +40,16 @@ pub enum Fingerprint {
     },
     /// A value with the time at which it was first seen. Platforms that assign their own ids keep both.
     Observation {
-        /// In its canonical form.
+        /// The value in canonical form.
         value: String,
         /// In POSIX seconds.
         first_seen: u64,
         /// Whether its element has a [`Self::Version`].
         is_versioned: bool,
     },
-    /// A value that search finds.
+    /// A searchable value.
     Value {
-        /// In its canonical form.
+        /// The value in canonical form.
         value: String,
         /// Whether values of its kind identify a person.
         is_personal: bool,
@@ -59,7 +59,7 @@ pub enum Fingerprint {
 }
 
 impl Fingerprint {
-    /// Equal for the same thing, whichever format has it.
+    /// A byte encoding that is independent of the source format.
     pub fn to_bytes(&self) -> Vec<u8> {
         let parts: &[&[u8]] = match self {
             Self::Version { element, modified } => &[b"version:", &element.0, &modified.to_be_bytes()],
@@ -72,7 +72,7 @@ impl Fingerprint {
     }
 }
 
-/// The fingerprints of a unit. Its object's title has none, because a file is still the same under another name.
+/// The fingerprints of a unit. The object's title is ignored, so that renaming a file does not change them.
 pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
     if CATALOGUE_TYPES.contains(&unit.type_name.as_str()) && unit.kind != UnitKind::Attribute {
         return Vec::new();
@@ -109,7 +109,7 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
     found
 }
 
-/// Everything that a unit says, without ids, handling labels and modification times; and for each text whether it is the title.
+/// A unit's texts, except ids, handling labels and modification times. The flag is true for the title.
 pub fn details<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (Cow<'u, str>, bool)> {
     let bookkeeping = FieldRoles::STRUCTURE | FieldRoles::MODIFIED | FieldRoles::PUBLISHED | FieldRoles::DATE;
     fields(schema, unit).filter_map(move |(roles, text)| {
@@ -119,8 +119,8 @@ pub fn details<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item
     })
 }
 
-/// Digests that a document has only if nothing in it was corrected: one for each element with a modification time, or else one for
-/// the whole object. They cover the TLP, and neither the ids nor the version that a hub assigns.
+/// Digests that change with any correction: one per element that has a modification time, or else one for the whole object. They
+/// cover the TLP, but not ids or the version that a hub assigns.
 pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
     let mut dated = Vec::new();
     let mut all = Vec::new();
@@ -154,7 +154,7 @@ fn stated<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = &'
     unit.attributes.iter().filter(|field| field.coarser_of().is_none() && !schema.is_random(field))
 }
 
-/// A text itself if nobody else would write it, and the mailboxes in it.
+/// Fingerprints the email addresses in a text, and the text itself if it is distinctive.
 fn of_text(roles: FieldRoles, text: &str) -> Vec<Fingerprint> {
     let is_distinct = (roles.has(FieldRoles::NAME) && text.len() >= VALUE_BYTES_MIN)
         || (roles.has(FieldRoles::PROSE | FieldRoles::BODY | FieldRoles::ATTACHMENT) && text.len() >= PROSE_BYTES_MIN);

@@ -1,4 +1,4 @@
-//! What every format offers.
+//! The trait that every document format implements.
 
 use std::collections::BTreeMap;
 
@@ -21,23 +21,23 @@ pub const INTELMQ_MEDIA_TYPE: &str = "application/vnd.cresset.intelmq+json";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TransferScope {
-    /// None: they hold keys, or mean something only between members.
+    /// No transfer: the objects hold keys, or are meaningful only within the consortium.
     Nowhere,
-    /// Only those to an isolated network of the hub's own organisation.
+    /// Only transfers to an isolated network of the hub's own organisation.
     AirGaps,
-    /// Bridges too.
+    /// All transfers, including bridges to other consortia.
     Anywhere,
 }
 
-/// What the objects of a format are to those who read the pool.
+/// How the objects of a format are presented to readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Category {
-    /// They are listed, searched, counted and exported.
+    /// Objects that are listed, searched, counted and exported.
     Content,
-    /// They only refer to another object, as receipts and sightings do, and are shown with that object.
+    /// Objects that refer to another object and are shown with it, such as receipts and sightings.
     Reference,
-    /// Hubs exchange them for a service of their own. Only a reader that asks for their format sees them.
+    /// Objects that hubs exchange internally. They are visible only to a reader that requests their format.
     Internal,
 }
 
@@ -51,7 +51,7 @@ pub trait Format {
         short_name(self.media_type())
     }
 
-    /// What its objects are to readers. By default they are content.
+    /// How this format's objects are presented to readers. The default is `Content`.
     fn category(&self) -> Category {
         Category::Content
     }
@@ -61,13 +61,12 @@ pub trait Format {
         false
     }
 
-    /// Whether [`Format::normalise`] takes several documents that follow each other, so that many files fit in one request.
+    /// Whether [`Format::normalise`] accepts concatenated documents, so that one request can carry many files.
     fn takes_sequence(&self) -> bool {
         false
     }
 
-    /// Puts a file that has no identity of its own into a document with this title, and says whether it did. By default a file is
-    /// the document.
+    /// Wraps a raw file in a document with this title, and returns whether it did. By default the file is returned unchanged.
     ///
     /// # Errors
     /// A file that the format cannot hold.
@@ -75,7 +74,7 @@ pub trait Format {
         Ok((file, false))
     }
 
-    /// The file in a rebuilt document of a format that [wraps](Format::wrap) files: empty if it is withheld. `None` in other formats.
+    /// Extracts the [wrapped](Format::wrap) file from a rebuilt document: empty if withheld, `None` if the format does not wrap.
     fn file_in(&self, _document: &serde_json::Value) -> Option<Vec<u8>> {
         None
     }
@@ -85,7 +84,7 @@ pub trait Format {
         false
     }
 
-    /// Whether a changed object gets a later version. By default it does; else its version says nothing about its content.
+    /// Whether a changed object gets a higher version (the default). If not, the version says nothing about the content.
     fn has_versions(&self) -> bool {
         true
     }
@@ -98,11 +97,10 @@ pub trait Format {
     /// Parses a document that may hold several objects.
     ///
     /// # Errors
-    /// The first fault of the document, with its place.
+    /// The first error in the document, with its position.
     fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError>;
 
-    /// Passes on what the detectors have restricted in a parsed object to the units that depend on it, such as relationships. It only
-    /// tightens markings.
+    /// Propagates the detectors' restrictions to dependent units, such as relationships. It only tightens markings.
     ///
     /// # Errors
     /// Markings that grow beyond their limits.
@@ -110,13 +108,13 @@ pub trait Format {
         Ok(())
     }
 
-    /// Whether the parser has decided who gets the fields that have no role in the [schema](Format::schema). By default it has not,
-    /// and they stay with the own organisation.
+    /// Whether the parser itself marks fields that have no [schema](Format::schema) role. If not (the default), they are not
+    /// shared.
     fn handles_unknown_fields(&self) -> bool {
         false
     }
 
-    /// The positions of the fields of a unit that stay with the own organisation, because the format does not know what they mean.
+    /// The indices of a unit's unknown fields, which are not shared outside the hub's own organisation.
     fn unknown_fields(&self, unit: &Unit) -> Vec<usize> {
         if self.handles_unknown_fields() {
             return Vec::new();
@@ -133,18 +131,18 @@ pub trait Format {
     /// Rebuilds the native document from a view: the whole one from a full copy, else what was disclosed.
     ///
     /// # Errors
-    /// A view that makes no document of this format.
+    /// Fails if the view does not form a valid document of this format.
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError>;
 
     /// What [`Format::rebuild`] cannot carry over from this view.
     fn losses(&self, view: &VerifiedView) -> Vec<Loss>;
 
-    /// What its fields mean. By default none has a role: nothing is indexed, and an obligation leaves nothing.
+    /// The roles of this format's fields. By default there are none, so nothing is indexed and an obligation removes every field.
     fn schema(&self) -> &dyn Schema {
         &NoRoles
     }
 
-    /// Makes sure that [`Format::rebuild`] gives a document back. A format with large objects does so in little memory.
+    /// Checks that [`Format::rebuild`] would succeed. Formats with large objects override this to save memory.
     ///
     /// # Errors
     /// As [`Format::rebuild`].
@@ -180,10 +178,10 @@ pub trait Format {
         Ok(objects.into_iter().map(summary).collect())
     }
 
-    /// Writes what the operator or the hub adds into the objects of a document, in the order of [`Format::summarise`].
+    /// Applies one amendment to each object of a document, in the order of [`Format::summarise`].
     ///
     /// # Errors
-    /// By default any label or distribution.
+    /// The default implementation fails if an amendment sets a label or distribution.
     fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
         if amendments.iter().any(|amendment| amendment.label.is_some() || amendment.distribution.is_some()) {
             return Err(IntakeError::new("documents of this format cannot be labelled here", AT_THE_SOURCE));
@@ -191,16 +189,16 @@ pub trait Format {
         Ok(document)
     }
 
-    /// Writes a reviewer's answer into a document of one object, as its next version.
+    /// Applies a reviewer's correction to a single-object document, producing its next version.
     ///
     /// # Errors
-    /// Anything that has to be decided at the source. By default [`CorrectError::Unsupported`]: the hub then keeps the answer itself.
+    /// Fails if the source must make the correction. On [`CorrectError::Unsupported`] (the default), the hub stores it separately.
     fn correct(&self, _native: &[u8], _correction: &Correction) -> Result<Corrected, CorrectError> {
         Err(CorrectError::Unsupported)
     }
 
-    /// A document that holds the object, for each object in this one, by its [`CtiObject::native_digest`]. A format whose documents
-    /// can hold several objects cuts them apart: the review queue keeps each by itself.
+    /// Splits a document into one per object, keyed by [`CtiObject::native_digest`], because the review queue stores each
+    /// separately.
     ///
     /// # Errors
     /// As [`Format::parse_all`].
@@ -208,8 +206,8 @@ pub trait Format {
         Ok(BTreeMap::from([(self.parse(native)?.native_digest, native)]))
     }
 
-    /// An empty version of an object, for hubs that hold an earlier one and get nothing of the newest. By default it is a
-    /// container without fields, which every obligation leaves as it is.
+    /// An empty version that supersedes an earlier one at hubs that may see nothing of the new version. By default it is a
+    /// container without fields, which obligations do not change.
     ///
     /// # Errors
     /// As [`Format::parse`].
@@ -257,7 +255,6 @@ pub fn short_name(media_type: &str) -> &str {
     subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype)
 }
 
-/// Refuses a view of another format.
 pub(crate) fn check_media_type(view: &VerifiedView, expected: &str) -> Result<(), RebuildError> {
     let found = &view.share().media_type;
     if found == expected { Ok(()) } else { Err(RebuildError::MediaType(found.clone())) }
@@ -265,11 +262,11 @@ pub(crate) fn check_media_type(view: &VerifiedView, expected: &str) -> Result<()
 
 const AT_THE_SOURCE: &str = "correct it at the source and export it again";
 
-/// An object with what its owner should look at.
+/// A parsed object, with warnings for its publisher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parsed {
     /// The object.
     pub object: CtiObject,
-    /// In document order.
+    /// The warnings, in document order.
     pub warnings: Vec<Warning>,
 }

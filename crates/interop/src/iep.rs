@@ -1,7 +1,6 @@
-//! FIRST's Information Exchange Policy 2.0, as a policy of its own, as tags of MISP and as an extension of STIX.
+//! FIRST's Information Exchange Policy (IEP) 2.0, as a standalone document, as MISP tags and as a STIX extension.
 //!
-//! Terms map onto TLP, PAP and attribution; what has no place there stays as terms of use in words. The dates of a policy
-//! limit nothing here: an expired policy says nothing wider, so it goes on counting.
+//! IEP terms map to TLP, PAP and attribution; the rest is kept as textual terms of use. An expired policy still applies.
 
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 
@@ -14,12 +13,11 @@ use crate::labelling::{
 /// Reads a policy.
 ///
 /// # Errors
-/// Not strict JSON, or no policy.
+/// Fails if the input is not strict JSON, or not an IEP policy.
 pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
     read_document(&json::parse(native)?)
 }
 
-/// Whether a document looks like a policy.
 pub(crate) fn is_policy(document: &Value<'_>) -> bool {
     document.get("iep_version").is_some()
 }
@@ -35,7 +33,6 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     Ok(MarkedDocument { format: "IEP", name: "policy".to_owned(), marking, elements: Vec::new(), warnings })
 }
 
-/// Takes in all terms of a policy.
 pub(crate) fn read_policy(policy: &Value<'_>, reading: &mut Reading<'_>) {
     let Kind::Object(fields) = &policy.kind else { return reading.malformed("iep") };
     for (field, value) in fields {
@@ -47,7 +44,7 @@ pub(crate) fn read_policy(policy: &Value<'_>, reading: &mut Reading<'_>) {
     }
 }
 
-/// The terms of a policy that a marking decides.
+/// The IEP terms derived from a marking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IepTerms {
     /// `tlp`.
@@ -64,10 +61,10 @@ pub struct IepTerms {
     pub encrypt_in_transit: &'static str,
 }
 
-/// What IEP can say beside TLP.
+/// The parts of a marking that IEP can express besides TLP.
 pub const SAYABLE: [Part; 2] = [Part::Pap, Part::Attribution];
 
-/// Writes a marking as the terms of a policy. Where a marking is silent, the narrower term stands.
+/// Converts a marking to IEP terms. Terms that the marking does not determine get the stricter value.
 pub fn write_labels(marking: &Marking) -> Written<IepTerms> {
     let tlp = narrowest_tlp(marking, &SAYABLE);
     let mut losses = losses(marking, &SAYABLE);
@@ -85,7 +82,7 @@ pub fn write_labels(marking: &Marking) -> Written<IepTerms> {
             Pap::Green | Pap::Clear => "externally-visible-direct-actions",
         },
         attribution: if marking.strip_attribution { "must-not" } else { "may" },
-        // Whoever must keep it inside the organisation has nobody to tell.
+        // Information confined to the recipient's organisation cannot be passed to affected parties.
         affected_party_notifications: if tlp >= Tlp::AmberStrict { "must-not" } else { "may" },
         unmodified_resale: "must-not",
         encrypt_in_transit: if tlp == Tlp::Clear { "may" } else { "must" },

@@ -1,4 +1,4 @@
-//! From a file of any kind, as an analyst saved it, to a document of a registered format.
+//! Converts a user's file of any kind into a document of a registered format.
 
 use crate::extract::{self, CodePage, LegacyText};
 use crate::files::{FILE_BYTES_MAX, FileKind, intended_kind};
@@ -8,15 +8,14 @@ use crate::list::{self, ColumnChoice, Kind, Layout, List};
 use crate::misp::{self, MispFormat};
 use crate::registry::Formats;
 
-/// The name of lists in `--format`. They become MISP events.
+/// The `--format` name for indicator lists, which are converted to MISP events.
 const LIST: &str = "list";
-/// Longest title.
 const TITLE_CHARS_MAX: usize = 1_000;
 const AS_FILE: &str =
     "`--format file` reads it for labels and shares it unchanged; what cannot be read also needs `--not-inspected`";
 const AS_CSV: &str = "save the indicators as .docx, .xlsx, .ods or CSV and publish that; `--format file` shares it unchanged as a signed file";
 const NO_LIST: &str = "it is text, but neither rules nor a list of indicators";
-/// Files that are named by their first bytes.
+/// Magic bytes of unsupported file types, with descriptions for error messages.
 const SIGNATURES: [(&[u8], &str); 10] = [
     (b"\x7fELF", "a program"),
     (b"MZ\x90", "a program"),
@@ -30,22 +29,22 @@ const SIGNATURES: [(&[u8], &str); 10] = [
     (b"alert ", "a Suricata or Snort rule file"),
 ];
 
-/// What the publisher says about a file.
+/// The publisher's options for importing a file.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct About<'a> {
     /// The name or media type of its format. Without one it is recognised by its content.
     pub format: Option<&'a str>,
     /// The title of a list, a rule file or a signed file.
     pub title: Option<&'a str>,
-    /// Its name, which is the title if none is given.
+    /// The file name, which is the default title.
     pub file_name: Option<&'a str>,
 }
 
-/// What the publisher says about a list.
+/// The publisher's options for importing an indicator list.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ListOptions {
-    /// What its columns mean.
+    /// Overrides for the meaning of columns.
     pub columns: Vec<ColumnChoice>,
     /// The code page of text that is not Unicode. Without one it is detected.
     pub encoding: Option<CodePage>,
@@ -64,21 +63,21 @@ impl ListOptions {
     }
 }
 
-/// A file as a document.
+/// The document produced by importing a file.
 pub struct Imported<'f> {
     /// The format of the document.
     pub format: &'f (dyn Format + Send + Sync),
     /// What the file was read as: the name of that format, or `list`.
     pub name: &'static str,
-    /// What [`Format::normalise`] takes.
+    /// The input for [`Format::normalise`].
     pub document: Vec<u8>,
-    /// What of the file is not in the document.
+    /// Notes for the publisher on what the import left out.
     pub notes: Vec<String>,
-    /// The whole text of a list or a signed file. What of it is in no unit can carry a classification mark too.
+    /// The full text of a list or signed file. Text outside all units can also carry a classification mark.
     pub list_text: Option<String>,
 }
 
-/// A document, and for a list what became of each column and line.
+/// An imported document and, for a list, a report on how each column and line was read.
 pub type WithLayout<'f> = (Imported<'f>, Option<Layout>);
 
 impl<'f> Imported<'f> {
@@ -86,7 +85,7 @@ impl<'f> Imported<'f> {
         Self { format, name: format.name(), document, notes: Vec::new(), list_text: None }
     }
 
-    /// The media type that a request to publish it states: none for MISP.
+    /// The media type to state in a publish request; `None` for MISP.
     pub fn stated_media_type(&self) -> Option<&'static str> {
         Some(self.format.media_type()).filter(|media_type| *media_type != MispFormat.media_type())
     }
@@ -96,12 +95,12 @@ impl Formats {
     /// Decodes a file, finds its format, and wraps or converts it if that format needs it. The document is not checked yet.
     ///
     /// # Errors
-    /// An unknown format, a file of no known format with what it is instead, and a title for a document that has its own.
+    /// Fails if the format is unknown or cannot be detected, or if a title is given for a document that has its own.
     pub fn import(&self, file: Vec<u8>, about: About<'_>, bytes_max: usize) -> Result<Imported<'_>, IntakeError> {
         self.import_with_columns(file, about, &[], bytes_max).map(|(imported, _)| imported)
     }
 
-    /// As [`Formats::import`], with what the publisher says about the columns of a list.
+    /// Like [`Formats::import`], with overrides for the columns of a list.
     ///
     /// # Errors
     /// As [`Formats::import`]; a column that the file does not have, or that names victims.
@@ -120,7 +119,7 @@ impl Formats {
         )
     }
 
-    /// As [`Formats::import`], with what the publisher says about a list.
+    /// Like [`Formats::import`], with options for a list.
     ///
     /// # Errors
     /// As [`Formats::import_with_columns`]; an encoding for a file that is not a list.
@@ -134,7 +133,10 @@ impl Formats {
         let columns = list.columns.as_slice();
         let title = about.title.or(about.file_name).unwrap_or("Untitled");
         if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
-            return Err(IntakeError::new(format!("a title has 1 to {TITLE_CHARS_MAX} characters"), "change `--title`"));
+            return Err(IntakeError::new(
+                format!("the title must have 1 to {TITLE_CHARS_MAX} characters"),
+                "change `--title`",
+            ));
         }
         if file.is_empty() {
             return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
@@ -162,7 +164,6 @@ impl Formats {
                 self.refuse_prefixed_json(&text)?;
                 // A vendor's README can quote rules beside its indicators.
                 match self.recognise(&text).filter(|_| !is_markdown(&text)) {
-                    // It is wrapped already.
                     Some(format) if format.media_type() == FileKind::File.media_type() => {
                         return Ok((Imported::of(format, text), None));
                     }
@@ -170,7 +171,7 @@ impl Formats {
                     None if list::has_records(&text) => return of_list(list::read(&text, options)?),
                     None if is_markup(&text) => (&MispFormat as _, self.as_misp(text)?),
                     None => {
-                        // A damaged rule file gets the fault of its rule, although it may have a hash.
+                        // Report a damaged rule file's error instead of importing its hashes as a list.
                         let rules = intended_kind(&text, about.file_name).filter(|_| !is_markdown(&text));
                         match as_list(&text, options, rules.is_none()) {
                             Err(error) => (rules.and_then(|it| self.named(it.name())).ok_or(error)?, text),
@@ -205,7 +206,6 @@ impl Formats {
         }
     }
 
-    /// The names that `--format` takes.
     fn import_names(&self) -> Vec<&'static str> {
         self.names().filter(|name| !["sightings", "attachment"].contains(name)).chain([LIST]).collect()
     }
@@ -216,7 +216,7 @@ impl Formats {
         IntakeError::new(cause, "leave out `--format`, and the file is recognised by its content")
     }
 
-    /// A JSON document behind a comment or in a code fence. Read as a list, it would lose its markings.
+    /// Rejects a JSON document behind a comment or in a code fence, which would lose its markings if read as a list.
     fn refuse_prefixed_json(&self, text: &[u8]) -> Result<(), IntakeError> {
         const LINES_MAX: usize = 10;
         let lines = text.split_inclusive(|byte| *byte == b'\n').take(LINES_MAX);
@@ -227,14 +227,14 @@ impl Formats {
             || self.recognise(rest).map(|format| format.name()).or_else(|| list::has_records(rest).then_some("n6"));
         match is_prefixed.then(name).flatten() {
             Some(name) => {
-                let cause = format!("other text stands before a JSON document of the format `{name}`");
+                let cause = format!("unexpected text before a JSON document of the format `{name}`");
                 Err(IntakeError::new(cause, "remove the comments or the code fence around it").at(text, prefix.len()))
             }
             None => Ok(()),
         }
     }
 
-    /// JSON or XML that no format recognises. MISP's intake names the fault, unless it is valid JSON of a foreign shape.
+    /// Tries unrecognised JSON or XML as MISP, and reports MISP's error unless the input is clearly another format.
     fn as_misp(&self, text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
         match misp::intake::check(&text) {
             Err(error) if error.cause.ends_with(misp::FOREIGN_JSON) => {

@@ -30,15 +30,15 @@ const LAST_SEEN: [&str; 4] = ["last_seen", "extra.last_seen", "time.source", "ti
 /// One value, or one detection rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Indicator {
-    /// Its unit's, else derived from the object, the type and the value.
+    /// The unit's UUID, or else one derived from the object, type and value.
     pub uuid: ObjectUuid,
-    /// A MISP attribute type: its unit's if that is one, else inferred from the value.
+    /// The MISP attribute type, taken from the unit or inferred from the value.
     pub type_name: String,
-    /// As it was written.
+    /// The value as its author wrote it.
     pub value: String,
-    /// What the value states, in canonical form: both halves of `domain|ip`, but not the host of a URL. None for rules and texts.
+    /// The canonical observables in the value: both halves of `domain|ip`, but not a URL's host. Empty for rules and text.
     pub observables: Vec<Observable>,
-    /// Its unit's.
+    /// The marking of the indicator's unit.
     pub marking: Marking,
     /// Whether detection systems should act on it. Never on a victim or bystander.
     pub to_detect: bool,
@@ -50,7 +50,7 @@ pub struct Indicator {
     pub last_seen: Option<u64>,
     /// When it stops being valid: a field with the key `valid_until`, or IntelMQ's `extra.valid_until`.
     pub valid_until: Option<u64>,
-    /// A remark on it.
+    /// The author's comment.
     pub comment: Option<String>,
 }
 
@@ -59,7 +59,7 @@ pub fn indicators<'v>(schema: &'v dyn Schema, view: &'v VerifiedView) -> impl It
     let media_type = view.share().media_type.as_str();
     let is_misp = media_type == MISP_MEDIA_TYPE;
     let is_intelmq = media_type == INTELMQ_MEDIA_TYPE;
-    // A MISP object and an IntelMQ event state times for the values in them, whose units follow their own.
+    // Values inherit times from their MISP object or IntelMQ event, whose unit comes before theirs.
     let mut enclosing = HashMap::<PathStep, Times>::new();
     view.units().iter().filter_map(move |unit| {
         let indicator = of_unit(schema, view, &unit);
@@ -121,7 +121,7 @@ fn time_under(unit: &Unit, names: &[&str]) -> Option<u64> {
 }
 
 impl Indicator {
-    /// An attribute of a served MISP event, with the object that it is in. Its marking is the default one, not the attribute's.
+    /// Reads an attribute of a served MISP event. The result has the default marking, not the attribute's.
     pub fn of_misp_attribute(object: Option<&Fields>, attribute: &Fields) -> Option<Self> {
         let text = |key: &str| attribute.get(key).and_then(Value::as_str);
         let time = |key: &str| attribute.get(key).and_then(timestamp).or_else(|| timestamp(object?.get(key)?));
@@ -149,14 +149,14 @@ fn observables_of(type_name: &str, value_type: ValueType, value: &str) -> Vec<Ob
     observables
 }
 
-/// The indicator that a unit of a view is.
+/// Reads a unit as an indicator, if it is one.
 pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> Option<Indicator> {
     let is_rule = RULE_TYPES.contains(&unit.type_name.as_str());
     let is_listed = schema.unit_role(unit) == UnitRole::Indicator;
     if !(is_rule || is_listed) || schema.is_deleted(unit) {
         return None;
     }
-    // Once for each field: an export asks this of millions of units.
+    // Look up each field's roles only once, since an export handles millions of units.
     let fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
     let fields: Vec<_> = fields.map(|field| (schema.roles(unit, field), field)).collect();
     let first = |role| fields.iter().filter(|(roles, _)| roles.has(role)).find_map(|(_, field)| text(field));
@@ -195,8 +195,7 @@ pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> 
     })
 }
 
-/// The UUID of something inside an object or element that has none of its own. It confirms a guess of `name`, so it must be shown
-/// only together with that.
+/// Derives a UUID for an item that has none. It can confirm a guess of `name`, so never show it without `name`.
 pub(crate) fn derived_uuid(around: &ObjectUuid, name: &str) -> ObjectUuid {
     ObjectUuid(Uuid::new_v5(&Uuid::from_bytes(around.0), name.as_bytes()).into_bytes())
 }

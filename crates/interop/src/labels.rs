@@ -1,18 +1,18 @@
-//! Handling labels of every language: how a document's labels are read, element by element, and how a marking is written.
+//! Reads and writes the handling labels of every format.
 //!
-//! Reading never widens: an element has the strictest of what it and everything around it state, and a label that cannot
-//! be trusted holds the element for review as TLP:RED. Writing never widens either: what a language cannot say becomes a
-//! stricter label, or a [`Loss`](crate::Loss) where no label covers it.
+//! Neither direction relaxes a restriction. An element gets the strictest of its own and its ancestors' labels, and a suspicious
+//! label holds it for review as TLP:RED. What a target format cannot express becomes a stricter label or, failing that, a
+//! [`Loss`](crate::Loss).
 
 use crate::format::ParseError;
 use crate::json;
 pub use crate::labelling::{MarkedDocument, MarkedElement, Part, Written};
 use crate::{csaf, iep, intelmq, misp, stix};
 
-/// Reads the labels of a document in any language: MISP (one answer for each event), STIX, CSAF, IntelMQ, IEP.
+/// Reads the labels of a MISP (one result per event), STIX, CSAF, IntelMQ or IEP document.
 ///
 /// # Errors
-/// Not strict JSON, or a document of none of these.
+/// Fails if the input is not strict JSON, or is in none of these formats.
 pub fn read_labels(native: &[u8]) -> Result<Vec<MarkedDocument>, ParseError> {
     if native.trim_ascii_start().starts_with(b"<") {
         return Err(ParseError::NotThisFormat { format: "JSON", reason: "it is XML" });

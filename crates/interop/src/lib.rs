@@ -1,14 +1,14 @@
-//! Formats to and from the CTI object: MISP first, others beside it.
+//! Converts between threat intelligence formats, such as MISP, STIX, CSAF and IntelMQ, and Cresset's object model.
 //!
-//! A format parses native bytes strictly into a [`CtiObject`](cresset_protocol::object::cti::CtiObject) with one
-//! effective marking per unit, and rebuilds a native document from a verified view; [`Formats`] finds it by media type. MISP is such a format; of STIX, CSAF,
-//! IntelMQ and IEP the [`labels`] are read and written so far.
+//! Each format parses native bytes strictly into a [`CtiObject`](cresset_protocol::object::cti::CtiObject) with one marking per
+//! unit, and rebuilds a native document from a verified view. [`Formats`] finds a format by media type, and [`labels`] reads the
+//! handling labels of a document.
 //!
-//! Invariants: limits before allocation; numbers and strings keep their exact tokens; unknown fields survive, for the own organisation only; whatever a
-//! format cannot carry is listed as a [`Loss`]; a marking never gets weaker than a label in the document; a label that
-//! cannot be trusted holds its unit for review.
+//! Invariants: limits are checked before allocation; numbers and strings keep their exact tokens; unknown fields are kept but not
+//! shared; whatever a format cannot carry is listed as a [`Loss`]; a marking is never weaker than the document's labels; a
+//! suspicious label holds its unit for review.
 //!
-//! Deliberately absent: decisions (policy), I/O, ciphers, and any logging: input is hostile and confidential.
+//! This crate has no policy decisions, I/O or encryption. It never logs, because its input is untrusted and confidential.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

@@ -8,10 +8,10 @@ use jiff::tz::TimeZone;
 use regex::Regex;
 use serde_json::Value;
 
-/// The first second of the year 9999. Calendars of clients end with that year.
+/// The start of the year 9999, the last year that clients support.
 const SECONDS_MAX: u64 = 253_370_764_800;
 
-/// Seconds of a moment in a search: POSIX seconds, ISO 8601, or a span back from now such as `7d`.
+/// Parses a search time into POSIX seconds: a number, ISO 8601, or a duration before `now` such as `7d`.
 pub(crate) fn seconds(value: &Value, now: u64) -> Option<u64> {
     let text = match value {
         Value::Number(number) => return number.as_u64().or_else(|| whole(number.as_f64()?)),
@@ -36,12 +36,12 @@ pub(crate) fn seconds(value: &Value, now: u64) -> Option<u64> {
     Some(now.saturating_sub(whole(count * f64::from(unit))?))
 }
 
-/// POSIX seconds of a time as somebody types it: such seconds, ISO 8601, or a span back from `now` such as `7d`.
+/// Parses a user-entered time into POSIX seconds: a number, ISO 8601, or a duration before `now` such as `7d`.
 pub fn typed_time(text: &str, now: u64) -> Option<u64> {
     seconds(&text.into(), now)
 }
 
-/// Whole seconds of a time in an event: a number with or without a fraction, in seconds or a smaller unit, or ISO 8601.
+/// Parses an event's time into POSIX seconds: ISO 8601, or a number in seconds or a smaller unit.
 pub(crate) fn timestamp(value: &Value) -> Option<u64> {
     let number = match value {
         Value::String(text) => match text.trim().parse() {
@@ -53,7 +53,7 @@ pub(crate) fn timestamp(value: &Value) -> Option<u64> {
     (0.0..1e19).contains(&number).then(|| in_seconds(number as u64))
 }
 
-/// A time in POSIX seconds. One beyond the calendar was written in milliseconds, microseconds or nanoseconds.
+/// Converts a timestamp to seconds. Values from the year 9999 on are assumed to be milli-, micro- or nanoseconds.
 pub fn in_seconds(mut time: u64) -> u64 {
     while time >= SECONDS_MAX {
         time /= 1_000;
@@ -80,12 +80,11 @@ pub(crate) fn is_local_time(text: &str) -> bool {
     is_iso(text) && text.get(10..).is_some_and(|time| !time.is_empty() && !time.contains(['Z', '+', '-']))
 }
 
-/// A moment in ISO 8601.
 pub(crate) fn iso(seconds: u64) -> String {
     at(seconds).to_string()
 }
 
-/// A moment in UTC as analyst data writes it.
+/// Formats a time in UTC, as MISP's analyst data does.
 pub(crate) fn local_time(seconds: u64) -> String {
     at(seconds).strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
@@ -94,19 +93,19 @@ fn at(seconds: u64) -> Timestamp {
     i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_default()
 }
 
-/// Seconds of a day and a time of day in UTC; `None` if they are none.
+/// Parses a UTC date and time of day into POSIX seconds.
 pub(crate) fn day_and_time(day: &str, time: &str) -> Option<u64> {
     let moment = day.parse::<Date>().ok()?.to_datetime(time.parse::<Time>().ok()?).to_zoned(TimeZone::UTC).ok()?;
     u64::try_from(moment.timestamp().as_second()).ok()
 }
 
-/// The day of a moment, as events write it.
+/// Formats the UTC date, as in MISP events.
 pub(crate) fn date_of(seconds: u64) -> String {
     at(seconds).to_zoned(TimeZone::UTC).date().to_string()
 }
 
 fn whole(seconds: f64) -> Option<u64> {
-    // Beyond this a float has no whole seconds, and no calendar such years.
+    // Larger values are far beyond any calendar.
     (0.0..1e12).contains(&seconds).then_some(seconds as u64)
 }
 

@@ -1,7 +1,7 @@
-//! Passages: the texts of a unit that a search by words looks at, each with what it is.
+//! Passages: the texts of a unit that full-text search covers, each with its kind.
 //!
-//! Roles say where titles, tags, descriptions and names are. No role says that a name is an actor's or a product's, so that is told by
-//! the unit's type. Removing fields from a unit never gives it further words or topics: the index is made from the whole unit.
+//! Field roles identify titles, tags, descriptions and names; the unit's type says whether a name is an actor's or a product's.
+//! Removing fields must never add words or topics, because the index is built from the whole unit.
 
 mod rule;
 
@@ -17,16 +17,16 @@ use crate::json::keys;
 /// Longest id of a technique. `T1059.001` has nine bytes.
 const TECHNIQUE_ID_BYTES_MAX: usize = 16;
 
-/// A text of a unit.
+/// A searchable text of a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passage<'u> {
-    /// What it is.
+    /// The kind of passage.
     pub place: Place,
-    /// What it says.
+    /// The text.
     pub text: Cow<'u, str>,
 }
 
-/// What a passage is.
+/// The kind of a passage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     /// The title of the object.
@@ -41,7 +41,7 @@ pub enum Place {
     Description,
 }
 
-/// What a topic is.
+/// The kind of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TopicKind {
     /// A threat actor or intrusion set.
@@ -58,7 +58,7 @@ pub enum TopicKind {
     Product,
 }
 
-/// What other fields of a unit say about its texts. Each is looked up once: a unit can have a long list in the place of one text.
+/// Caches lookups of a unit's other fields, since a unit can have a long list of texts that need them.
 #[derive(Default)]
 struct Siblings<'u> {
     galaxy: OnceCell<Option<TopicKind>>,
@@ -96,7 +96,7 @@ impl TopicKind {
         }
     }
 
-    /// The kind with a name, in any case.
+    /// Looks up a kind by name, ignoring case.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name.trim()))
     }
@@ -108,7 +108,7 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
     let siblings = Siblings::default();
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let key = keys(field).next_back().unwrap_or_default();
-        // Most fields are these, and asking for their roles would be most of the work.
+        // Skip the most common fields early, because looking up their roles would dominate the cost.
         let has_no_text = field.value == "\"\"" || field.value.starts_with(['t', 'f', 'n', '[', '{']);
         if has_no_text || matches!(key, "uuid" | "type" | "category" | "timestamp" | "distribution") {
             continue;
@@ -126,7 +126,7 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
     found
 }
 
-/// What the clusters of a MISP galaxy are. Those that were made from STIX have its types, behind its version.
+/// The topic kind of a MISP galaxy's clusters. Galaxies made from STIX have names that end in the STIX type.
 pub(crate) fn kind_of_galaxy(galaxy: &str) -> Option<TopicKind> {
     let ends_with = |ends: &[&str]| ends.iter().any(|end| galaxy.ends_with(end));
     Some(match galaxy {
@@ -155,12 +155,12 @@ fn place_of(unit: &Unit, siblings: &Siblings<'_>, field: &Attribute, key: &str, 
     if has(FieldRoles::VALUE) {
         return place_of_value(unit, siblings, field, roles);
     }
-    // What has every role that an obligation drops could be anything, such as the raw fields of a feed.
+    // A field with all removable roles, including `TIME`, is of unknown content, such as a feed's raw field.
     let is_prose = has(FieldRoles::PROSE) && has(FieldRoles::FREE_TEXT) && !has(FieldRoles::TIME);
     let is_creator = has(FieldRoles::ATTRIBUTION) && has(FieldRoles::PUBLIC);
     let is_of_stix_object = || unit.kind == UnitKind::Object && keys(field).eq(["objects", "name"]);
     match key {
-        // The values of a rule, which are found as values.
+        // A rule's values are covered by value search.
         "mentions" => None,
         _ if is_prose || has(FieldRoles::COMMENT) => Some(Place::Description),
         "name" if is_of_stix_object() => place_of_stix_name(&unit.type_name, roles),
@@ -177,7 +177,7 @@ fn place_of(unit: &Unit, siblings: &Siblings<'_>, field: &Attribute, key: &str, 
     }
 }
 
-/// Addresses, hashes and the like are found as values. Words are for those that name something or are text.
+/// Only names and free text are passages. Addresses, hashes and the like are covered by value search.
 fn place_of_value(unit: &Unit, siblings: &Siblings<'_>, field: &Attribute, roles: FieldRoles) -> Option<Place> {
     // An advisory repeats a product for each version and build.
     let has_category = || *siblings.has_category.get_or_init(|| text_of(unit, "category").is_some());
@@ -210,7 +210,7 @@ fn place_of_stix_name(type_name: &str, roles: FieldRoles) -> Option<Place> {
     })
 }
 
-/// STIX has the id of a technique in another field than its name.
+/// Appends a technique's id to its name, since STIX stores them separately.
 fn with_id<'u>(unit: &'u Unit, siblings: &Siblings<'u>, place: Place, name: Cow<'u, str>) -> Cow<'u, str> {
     if place != Place::Topic(TopicKind::Technique) {
         return name;

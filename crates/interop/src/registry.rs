@@ -54,7 +54,7 @@ impl Formats {
 
     /// The first format that recognises a decoded file.
     pub fn recognise(&self, text: &[u8]) -> Option<&(dyn Format + Send + Sync)> {
-        // An event can have hundreds of megabytes, and its first key says enough.
+        // Fast path: a MISP event can have hundreds of megabytes, and its first key identifies it.
         if text
             .trim_ascii_start()
             .strip_prefix(b"{")
@@ -95,7 +95,7 @@ impl Formats {
         self.get(&view.share().media_type)?.rebuild(view)
     }
 
-    /// Makes sure that [`Formats::rebuild`] gives a document back.
+    /// Checks that [`Formats::rebuild`] would succeed.
     ///
     /// # Errors
     /// As [`Formats::get`] and [`Format::check`].

@@ -33,7 +33,7 @@ const WORDS: [(&str, &[&str]); 19] = [
 pub struct Sectors(u32);
 
 impl Sectors {
-    /// Adds those in a tag such as `misp-galaxy:sector="Energy"`, or in a field named `sector` or `sectors`.
+    /// Adds the sectors named in a tag such as `misp-galaxy:sector="Energy"`, or in a field called `sector` or `sectors`.
     pub fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
         if unit.kind == UnitKind::Tag {
             texts(schema, unit, FieldRoles::LABEL).for_each(|tag| self.add_tag(&tag));
@@ -48,12 +48,12 @@ impl Sectors {
         WORDS.iter().enumerate().filter(move |(bit, _)| self.0 >> bit & 1 == 1).map(|(_, (sector, _))| *sector)
     }
 
-    /// Those whose names are wanted.
+    /// The sectors whose names satisfy `is_wanted`.
     pub fn named(is_wanted: impl Fn(&str) -> bool) -> Self {
         Self(WORDS.iter().enumerate().map(|(bit, (sector, _))| u32::from(is_wanted(sector)) << bit).sum())
     }
 
-    /// Those in either set.
+    /// The sectors in either set.
     #[must_use]
     pub fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)

@@ -1,7 +1,7 @@
-//! Sightings on their way between hubs: who has an attribute learns that it was seen, and nobody else anything of it.
+//! The format in which hubs exchange sightings.
 //!
-//! A batch is an object of its own, since only its owner changes an event. It names events and attributes by UUID and repeats nothing
-//! of what they say. Each sighting is marked as its attribute, so that it goes no further than that.
+//! A batch is a separate object, because only an event's owner can change the event. It refers to events and attributes by UUID,
+//! without their content. Each sighting has its attribute's marking, so it is shared no more widely.
 //!
 //! ```json
 //! {
@@ -27,7 +27,7 @@ use crate::json::DocumentBuilder;
 /// Media type of batches.
 pub const SIGHTINGS_MEDIA_TYPE: &str = "application/vnd.cresset.sightings+json";
 
-/// Sightings in one batch.
+/// Maximum number of sightings in a batch.
 pub const BATCH_MAX: usize = 1_000;
 
 /// The format of batches. Only hubs make them, with [`batch`].
@@ -65,29 +65,29 @@ impl Format for SightingsFormat {
     }
 }
 
-/// Somebody saw an attribute.
+/// A report that an attribute was seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sighting {
-    /// Its identity everywhere.
+    /// The sighting's UUID, the same at every hub.
     pub uuid: ObjectUuid,
     /// The event that holds the attribute.
     pub event: ObjectUuid,
-    /// What was seen.
+    /// The attribute that was seen.
     pub attribute: ObjectUuid,
-    /// When.
+    /// When it was seen.
     pub seen: UnixSeconds,
-    /// What it says about the attribute.
+    /// The kind of sighting.
     pub kind: SightingKind,
 }
 
-/// What a sighting says, under MISP's numbers.
+/// The kind of a sighting, as numbered in MISP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SightingKind {
-    /// 0: it was there.
+    /// Type 0: the value was observed.
     Seen,
-    /// 1: it was there, and harmless.
+    /// Type 1: the value is a false positive.
     FalsePositive,
-    /// 2: it means nothing any more.
+    /// Type 2: the value has expired.
     Expired,
 }
 
@@ -101,7 +101,7 @@ impl SightingKind {
         }
     }
 
-    /// The kind with a number.
+    /// Looks up a kind by MISP's number.
     pub const fn of_number(number: u8) -> Option<Self> {
         match number {
             0 => Some(Self::Seen),
@@ -117,15 +117,15 @@ impl SightingKind {
 pub struct MarkedSighting {
     /// The sighting.
     pub sighting: Sighting,
-    /// Whether another hub than the one that sends it reported it.
+    /// Whether the sender is forwarding another hub's sighting.
     pub is_passed_on: bool,
-    /// Strictest of attribute, object and event.
+    /// The strictest marking of the attribute, its MISP object and its event.
     pub marking: Marking,
 }
 
-/// Makes a batch. `exercise` says that all of it belongs to one, since exercise data never mixes with real data.
+/// Creates a batch. `exercise` applies to all of it, since exercise data is never mixed with real data.
 pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[MarkedSighting]) -> CtiObject {
-    // The container says nothing but that there is a batch.
+    // The container reveals only that a batch exists.
     let empty = Handling { pap: Pap::Clear, exercise, ..Handling::new(Tlp::Clear) };
     let marking = Marking::stated(empty).expect("it has no list or text that could be too long");
     let key = |name: &str| PathStep::Key(name.into());
@@ -198,7 +198,7 @@ fn fields(sighting: &Sighting) -> [(&'static str, String); 5] {
 /// The sightings of a view.
 ///
 /// # Errors
-/// A view of another format, more than [`BATCH_MAX`] sightings, and anything in it that is none.
+/// Fails for another format, more than [`BATCH_MAX`] sightings, or a unit that is not a sighting.
 pub fn read(view: &VerifiedView) -> Result<Vec<MarkedSighting>, RebuildError> {
     check_media_type(view, SIGHTINGS_MEDIA_TYPE)?;
     let units = view.units().iter().filter(|unit| unit.kind != UnitKind::Container);

@@ -1,4 +1,4 @@
-//! Cells of CSV: safe to open in a spreadsheet, and with lists in them.
+//! Helpers for CSV cells: spreadsheet-safe quoting, and lists within a cell.
 
 pub use cresset_protocol::csv::quote;
 use unicode_normalization::UnicodeNormalization;

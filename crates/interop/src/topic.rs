@@ -19,9 +19,9 @@ const PLATFORMS: [&str; 10] = ["win", "elf", "apk", "osx", "js", "jar", "ps1", "
 /// Something that objects are about. Topics are equal if their [keys](Topic::key) are, however their names are spelled.
 #[derive(Clone, Debug)]
 pub struct Topic {
-    /// What it is.
+    /// The kind of topic.
     pub kind: TopicKind,
-    /// As the object spells it. That of a technique is its ATT&CK id, followed by its name where the object gives one.
+    /// The name as the object spells it. For a technique, the ATT&CK id followed by its name, if given.
     pub name: String,
     key: String,
 }
@@ -29,14 +29,14 @@ pub struct Topic {
 /// The distinct topics that a unit names.
 pub fn topics(schema: &dyn Schema, unit: &Unit) -> Vec<Topic> {
     let mut found: Vec<Topic> = passages(schema, unit).iter().flat_map(Topic::all_in).collect();
-    // Of equal ones the first stays, and that is to have the technique's name.
+    // `dedup` keeps the first duplicate, so sort the longest name first.
     found.sort_by(|one, other| one.cmp(other).then(other.name.len().cmp(&one.name.len())));
     found.dedup();
     found
 }
 
 impl Topic {
-    /// From a name as an object or a person writes it. `None` if it has no word, or lacks the id that its kind needs.
+    /// Creates a topic from a name. `None` if the name has no word, or lacks the id that its kind needs.
     pub fn new(kind: TopicKind, name: &str) -> Option<Self> {
         let name = Some(name.trim()).filter(|name| name.len() <= NAME_BYTES_MAX)?;
         let (name, identity) = match kind {
@@ -61,13 +61,13 @@ impl Topic {
         (!identity.is_empty()).then(|| Self { kind, name, key: format!("{}:{identity}", kind.name()) })
     }
 
-    /// Reads `KIND:NAME`, such as `actor:Cozy Bear`, and so a [key](Self::key).
+    /// Parses `KIND:NAME`, such as `actor:Cozy Bear`, or a [key](Self::key).
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once(':')?;
         Self::new(TopicKind::named(kind)?, name)
     }
 
-    /// What all spellings have in common: `actor:cozybear`, `technique:T1059.001`, `vulnerability:CVE-2024-3094`.
+    /// The normalised key: `actor:cozybear`, `technique:T1059.001`, `vulnerability:CVE-2024-3094`.
     pub fn key(&self) -> &str {
         &self.key
     }
@@ -132,7 +132,7 @@ fn of_tag(tag: &str) -> Option<Topic> {
     }
 }
 
-/// A name without the id that MISP's ATT&CK galaxies append, without a platform, and of a CPE the product.
+/// Strips a platform prefix or the id that MISP's ATT&CK galaxies append, and reduces a CPE name to its product.
 fn bare_name(kind: TopicKind, name: &str) -> &str {
     let is_id = |id: &str| id.len() == 5 && id.strip_prefix(['G', 'S', 'C']).is_some_and(are_digits);
     let name = name.rsplit_once(" - ").filter(|(_, id)| is_id(id)).map_or(name, |(name, _)| name);

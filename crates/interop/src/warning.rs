@@ -1,4 +1,4 @@
-//! What a publisher should look at in a parsed document.
+//! Warnings for the publisher of a parsed document.
 
 use cresset_protocol::object::marking::Tlp;
 use thiserror::Error;
@@ -9,7 +9,7 @@ use crate::intake::IntakeError;
 /// Identifies a unit or a sign by its content, in every version of its object that leaves it unchanged.
 pub type Fingerprint = [u8; 16];
 
-/// Something that was read in the safest way, and that a person should put right.
+/// A problem that was resolved in the most restrictive way, and that the publisher should fix.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Warning {
@@ -18,7 +18,7 @@ pub enum Warning {
     SeveralLabels {
         /// `TLP` or `PAP`.
         scheme: &'static str,
-        /// What carries them.
+        /// The labelled element.
         place: String,
     },
     /// A label that cannot be trusted; the unit is held for review.
@@ -26,7 +26,7 @@ pub enum Warning {
     HeldLabel {
         /// The label, control characters escaped.
         label: String,
-        /// What carries it.
+        /// The labelled element.
         place: String,
     },
     /// A PAP label that does not exist.
@@ -34,35 +34,35 @@ pub enum Warning {
     UnknownPap {
         /// The label, control characters escaped.
         label: String,
-        /// What carries it.
+        /// The labelled element.
         place: String,
     },
-    /// A sharing group that only its own server can name.
+    /// A sharing group without a UUID, which only its source server can identify.
     #[error("sharing group of this {place} has no UUID: limited to the own organisation")]
     SharingGroupWithoutUuid {
-        /// What is limited.
+        /// The affected element.
         place: String,
     },
     /// A distribution level that does not exist.
     #[error("unknown distribution of this {place}: limited to the own organisation")]
     UnknownDistribution {
-        /// What is limited.
+        /// The affected element.
         place: String,
     },
     /// A distribution that allows less than the label.
     #[error("distribution of this {place} allows less than its {label}: read as {floor}")]
     NarrowedByDistribution {
-        /// What is limited.
+        /// The affected element.
         place: String,
         /// Its label.
         label: Tlp,
-        /// What the distribution leaves of it.
+        /// The effective TLP.
         floor: Tlp,
     },
     /// A distribution that limits an element without any label.
     #[error("this {place} has no TLP label and is for its own community alone: read as TLP:AMBER+STRICT")]
     DistributionAlone {
-        /// What is limited.
+        /// The affected element.
         place: String,
     },
     /// A sharing group beside a distribution that does not use it.
@@ -70,7 +70,7 @@ pub enum Warning {
         "this {place} names a sharing group that its distribution does not use: limited to that group all the same"
     )]
     UnusedSharingGroup {
-        /// What is limited.
+        /// The affected element.
         place: String,
     },
     /// A marking definition that the document refers to and does not hold.
@@ -79,16 +79,16 @@ pub enum Warning {
         /// Its id, control characters escaped.
         id: String,
     },
-    /// A marking definition of a kind that nobody here can read.
+    /// A marking definition of an unsupported kind.
     #[error("marking definition `{id}` is of an unknown kind: what refers to it is held for review as TLP:RED")]
     UnknownDefinition {
         /// Its id, control characters escaped.
         id: String,
     },
-    /// Objects outside the document restrict it. They are not named, because the publisher may not see them.
+    /// Stored STIX objects restrict the document. They are not named, because the publisher may not be allowed to see them.
     #[error("some of it is restricted by STIX objects that this hub has stored")]
     RestrictedByStored,
-    /// A granular marking of something that is not there.
+    /// A granular marking whose selector matches nothing.
     #[error("a granular marking of {place} points at nothing (`{selector}`): it counts for the whole object")]
     SelectorWithoutTarget {
         /// The selector, control characters escaped.
@@ -96,18 +96,18 @@ pub enum Warning {
         /// The object.
         place: String,
     },
-    /// Labels that are not shaped as the format demands.
-    #[error("`{field}` of {place} is not what the format demands: held for review as TLP:RED")]
+    /// A malformed label field.
+    #[error("`{field}` of {place} is malformed: held for review as TLP:RED")]
     MalformedLabels {
         /// The field.
         field: &'static str,
-        /// What carries it.
+        /// The element with the field.
         place: String,
     },
-    /// Something in the place of an element that is none.
-    #[error("this {place} is not shaped as the format demands: held for review as TLP:RED")]
+    /// A malformed element.
+    #[error("this {place} is malformed: held for review as TLP:RED")]
     NoElement {
-        /// What should stand there.
+        /// The kind of element expected.
         place: String,
     },
     /// A colour of TLP inside a tag that is not a TLP label.
@@ -115,17 +115,17 @@ pub enum Warning {
     ColourInTag {
         /// The tag, control characters escaped.
         label: String,
-        /// What carries it.
+        /// The tagged element.
         place: String,
-        /// The colour.
+        /// The TLP level named.
         floor: Tlp,
     },
-    /// A field that the format does not have, or not in this shape.
+    /// A field that is unknown, or has an unexpected shape.
     #[error("`{field}` in the {place} is not a field of a MISP event: it stays at this hub")]
     UnknownField {
         /// Its key, control characters escaped.
         field: String,
-        /// What has it.
+        /// The element with the field.
         place: &'static str,
     },
     /// More unknown fields than are listed.
@@ -150,20 +150,20 @@ pub enum Warning {
     Sign {
         /// Its field and unit.
         place: String,
-        /// What it says, without its text.
+        /// A description of the sign that does not quote it.
         sign: String,
         /// Whether it governs the whole object.
         is_whole: bool,
         /// Whether a person has to decide.
         is_held: bool,
     },
-    /// The signs that wait for an answer.
+    /// Signs of restriction that await review.
     #[error("`cresset review answer` with `--label` or `--false-alarm` settles {} sign(s) of restriction", .0.len())]
     OpenSigns(Vec<Fingerprint>),
     /// The number of signs that a reviewer has answered.
     #[error("a reviewer has answered {0} sign(s) of restriction")]
     AnsweredSigns(usize),
-    /// A field that left its unit.
+    /// A field that was split off into a restricted unit.
     #[error("`{field}` {}", if *is_victim { "names a victim: it stays national" } else { "is not a field of this format: it stays at this hub" })]
     FieldStaysHome {
         /// Its key, control characters escaped.
@@ -182,24 +182,24 @@ pub enum Warning {
         type_name: String,
         /// The position of the unit that has the value.
         source_unit: u32,
-        /// How that one is restricted.
+        /// The restriction on the source unit.
         restriction: String,
     },
-    /// More such units than are listed.
+    /// The number of further units that repeat a restricted value.
     #[error("{0} further units repeat a restricted value and are restricted with it")]
     MoreRepeats(usize),
     /// The publisher's label was not applied, because the event has one.
     #[error("the event says {stated}, so it was not labelled {asked}; change its label at the source")]
     LabelNotApplied {
-        /// The publisher's.
+        /// The label that the publisher requested.
         asked: Tlp,
-        /// The event's.
+        /// The event's own label.
         stated: Tlp,
     },
     /// An invalid event in a file of several.
     #[error("the event in line {line} is not published: {cause}")]
     InvalidEvent {
-        /// Where it begins.
+        /// The line on which the event begins.
         line: usize,
         /// What is wrong, control characters escaped.
         cause: String,
@@ -207,7 +207,7 @@ pub enum Warning {
     /// An invalid STIX object beside valid ones.
     #[error("not published: {0}")]
     InvalidObject(String),
-    /// More such objects than are listed.
+    /// The number of further invalid STIX objects.
     #[error("{0} further invalid objects are not published")]
     MoreInvalidObjects(usize),
     /// A list of the organisations or users who may see an object on the platform that it comes from.
@@ -218,14 +218,14 @@ pub enum Warning {
         /// The object.
         place: String,
     },
-    /// An object without a label of its own that only restricted objects name.
+    /// An unlabelled object that only restricted objects refer to.
     #[error(
         "{place} has no TLP of its own, and a {floor} object contains it or alone names it: restricted with that object"
     )]
     NamedByRestricted {
         /// The object.
         place: String,
-        /// The TLP of those that name it.
+        /// The TLP of the referring objects.
         floor: Tlp,
     },
     /// A YARA rule that a plain scanner cannot compile.
@@ -246,7 +246,7 @@ pub enum Warning {
         /// What is wrong, and where.
         fault: IntakeError,
     },
-    /// More such rules than are listed.
+    /// The number of further invalid rules.
     #[error("{0} further invalid rules stay at this hub")]
     MoreInvalidRules(usize),
     /// A rule that would keep a rule set from loading in YARA, YARA-X or pySigma.
@@ -257,7 +257,7 @@ pub enum Warning {
         /// What the tool refuses, and where.
         fault: IntakeError,
     },
-    /// More such rules than are listed.
+    /// The number of further rules left out of rule sets.
     #[error("{0} further rules are shared, but left out of rule sets")]
     MoreUnloadableRules(usize),
     /// A Sigma filter that would change what the rules of others detect.
@@ -283,7 +283,7 @@ pub enum Warning {
         false => "it is held until you have read it yourself and pass `--not-inspected`",
     })]
     NotInspected {
-        /// Why not.
+        /// Why the file could not be read.
         reason: Unread,
         /// Whether the publisher has accepted that.
         is_accepted: bool,
@@ -291,7 +291,7 @@ pub enum Warning {
     /// No usable version.
     #[error("event has no usable `timestamp`: version 0")]
     NoVersion,
-    /// The manifest of an attachment.
+    /// An attachment, whose content is not inspected.
     #[error("the content was not inspected for labels or personal data: it is shared as its publisher labelled it")]
     ContentNotInspected,
 }

@@ -1,9 +1,9 @@
-//! Words as a search compares them: in lower case, without accents, and whatever stands between them.
+//! Splits text into words for search, ignoring case, accents and separators.
 //!
-//! A word is a run of letters and digits. Where two or more letters are followed by a digit, a new word begins, so that `APT28`,
-//! `APT-28` and `APT 28` are the same two words. The rest of the run stays whole: a hash must not fall into words that all objects have.
+//! A word is a run of letters and digits. The first digit after two or more letters starts a new word, so that `APT28`, `APT-28`
+//! and `APT 28` are equal. The rest of the run stays whole, so that a hash does not split into common fragments.
 //!
-//! The index holds hashes of these words. If the same text gets other words, stored objects have to be indexed again.
+//! The index stores hashes of these words, so changing these rules requires reindexing all objects.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use crate::observable::is_invisible;
 /// Longer words are compared by their beginning.
 const WORD_BYTES_MAX: usize = 64;
 
-/// Shows each word of a text, with the bytes of the text that it was made from.
+/// Calls `visit` with each word of a text and its byte range.
 pub fn each_word(text: &str, visit: impl FnMut(&str, Range<usize>)) {
     let mut cutter = Cutter { word: String::new(), source: 0..0, letters: 0, has_digit: false, visit };
     for (at, character) in text.char_indices() {
@@ -46,13 +46,13 @@ impl Words {
         Self(spaced)
     }
 
-    /// Whether they hold a phrase.
+    /// Whether the words contain a phrase.
     pub fn contain(&self, phrase: &Phrase) -> bool {
         self.0.contains(&phrase.0)
     }
 }
 
-/// One or more words that follow each other. The last one may be a prefix, which stands for every word that begins with it.
+/// One or more consecutive words. The last may be a prefix, which matches every word that begins with it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Phrase(String);
 
@@ -63,7 +63,7 @@ impl Phrase {
         (spaced.len() > 1).then_some(Self(spaced))
     }
 
-    /// The same with the last word as a prefix of at most so many characters.
+    /// Turns the last word into a prefix of at most `chars_max` characters.
     #[must_use]
     pub fn to_prefix(&self, chars_max: usize) -> Self {
         let (others, last) = self.0.trim_end().rsplit_once(' ').unwrap_or_default();
@@ -80,7 +80,7 @@ impl Phrase {
         !self.0.ends_with(' ')
     }
 
-    /// The bytes of a text where it first stands.
+    /// The byte range of the phrase's first occurrence in `text`.
     pub fn find(&self, text: &str) -> Option<Range<usize>> {
         let Words(spaced) = Words::of(text);
         let first = spaced.get(..spaced.find(&self.0)?)?.matches(' ').count();
@@ -102,7 +102,6 @@ pub fn beginning(text: &str, chars: usize) -> &str {
     text.char_indices().nth(chars).and_then(|(end, _)| text.get(..end)).unwrap_or(text)
 }
 
-/// The word that is under way.
 struct Cutter<V> {
     word: String,
     source: Range<usize>,
@@ -143,11 +142,11 @@ impl<V: FnMut(&str, Range<usize>)> Cutter<V> {
     }
 }
 
-/// Shows the plain lower-case letters that somebody would type for a character.
+/// Emits a character as unaccented lower-case letters.
 fn fold(character: char, mut emit: impl FnMut(char)) {
     decompose_compatible(character, |part| {
         for letter in part.to_lowercase().filter(|letter| !is_combining_mark(*letter)) {
-            // Unicode does not take these apart.
+            // These letters have no Unicode decomposition.
             let plain = match letter {
                 'ß' => "ss",
                 'æ' => "ae",

@@ -1,4 +1,4 @@
-//! What an event of 200,000 attributes takes while it is read, checked and served. Alone in its program: nothing else may take any memory.
+//! Measures the memory needed to read, check and serve an event of 200,000 attributes. It needs a process to itself.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -81,7 +81,7 @@ fn publish(folder: &Path) {
 
 const SHARE: &str = "share";
 const PAYLOAD: &str = "payload";
-/// Names the folder to the program that reads it: whoever made an event has had more in memory than that takes.
+/// Passes the directory to the reading process. That is a separate one, because building the event needs more memory.
 const FOLDER: &str = "CRESSET_LARGE_EVENT";
 
 fn serve(folder: &Path) {
@@ -107,7 +107,7 @@ fn serve(folder: &Path) {
     assert!(peak() < RESIDENT_MAX, "{} MiB", peak() >> 20);
 }
 
-/// Says what something took of the processor, and the most that was resident until now; gives the processor's time until now.
+/// Prints the CPU time since `began` and the peak resident memory, and returns the total CPU time.
 fn tell(what: &str, began: u64) -> u64 {
     let spent = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
     let spent = spent.split(' ').next().unwrap().parse::<u64>().unwrap() / 1_000_000;
@@ -115,7 +115,7 @@ fn tell(what: &str, began: u64) -> u64 {
     spent
 }
 
-/// The most that this process ever had resident.
+/// The peak resident memory of this process.
 fn peak() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();

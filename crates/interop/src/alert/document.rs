@@ -15,26 +15,26 @@ pub struct Alert {
     pub id: String,
     /// 1 for the alert, and one more for each update and for the all-clear.
     pub version: u64,
-    /// Its label.
+    /// The TLP label.
     #[serde(with = "tlp_label")]
     pub tlp: Tlp,
     /// Part of an exercise: to be shown with a banner, and never counted.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub exercise: bool,
-    /// What it is about.
+    /// What the alert is about.
     pub kind: AlertKind,
     /// How serious it is.
     pub severity: Severity,
     /// Whether this version is the all-clear.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub cleared: bool,
-    /// One line.
+    /// A one-line summary.
     #[serde(default)]
     pub title: String,
-    /// Plain text.
+    /// Details, in plain text.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// What changed in this version, or why it is over.
+    /// What changed in this version, or the reason for the all-clear.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
     /// Affected sectors, from [`SECTORS`](super::SECTORS).
@@ -43,7 +43,7 @@ pub struct Alert {
     /// Affected countries, as two capital letters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub countries: Vec<String>,
-    /// When the sender became aware of it.
+    /// When the sender became aware of the threat or incident.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aware_at: Option<u64>,
     /// When every recipient should have acknowledged it.
@@ -52,7 +52,7 @@ pub struct Alert {
     /// Hyphenated UUIDs of objects with the details.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub related: Vec<String>,
-    /// Of an early warning: the alert that it passes on.
+    /// For an early warning, the UUID of the alert that it forwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warns_of: Option<String>,
     /// What a sensor observed.

@@ -1,4 +1,4 @@
-//! Alerts and messages as objects: one container each, and a unit for each text of a sensor that may need a stricter marking.
+//! Splits alerts and messages into units. A sensor's asset and imagery are separate units, since they may need stricter markings.
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -23,7 +23,7 @@ pub const ALERT_MEDIA_TYPE: &str = "application/vnd.cresset.alert+json";
 /// Media type of messages.
 pub const MESSAGE_MEDIA_TYPE: &str = "application/vnd.cresset.message+json";
 
-/// Bytes of a document: more than all its fields at their limits.
+/// Maximum document size. It exceeds the sum of all field limits.
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
 /// The format of [`Alert`]s.
@@ -35,9 +35,9 @@ pub struct AlertFormat;
 pub struct MessageFormat;
 
 impl Alert {
-    /// What a view shows of an alert. Identity and label are those that the log commits to, whatever the document says.
+    /// Reads the alert in a view. The UUID, version and TLP come from the logged share, and override those in the document.
     ///
-    /// `None` for another format, an invalid document, and the empty version that tells of a superseded one.
+    /// Returns `None` for another format, an invalid document, or the empty version that only supersedes an earlier one.
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
         let alert = document_of::<Self>(view, ALERT_MEDIA_TYPE)?;
         let share = view.share();
@@ -48,7 +48,7 @@ impl Alert {
 }
 
 impl Message {
-    /// What a view shows of a message, as [`Alert::from_view`].
+    /// Reads the message in a view; see [`Alert::from_view`].
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
         let message = document_of::<Self>(view, MESSAGE_MEDIA_TYPE)?;
         let (tlp, exercise) = label_of(view)?;
@@ -74,7 +74,7 @@ impl Format for AlertFormat {
         let hint = "`cresset alert send` writes a valid alert";
         let alert =
             read(&text, Alert::faults).map_err(|faults| IntakeError::new(format!("invalid alert: {faults}"), hint))?;
-        // It would go to outside addresses without the checks that an early warning gets.
+        // Publishing from a file would skip the checks that an early warning needs before it goes to external addresses.
         if alert.warns_of.is_some() {
             let hint = "`cresset alert early-warning` prepares one";
             return Err(IntakeError::new("early warnings are not published from files", hint));
@@ -114,7 +114,7 @@ impl Format for MessageFormat {
         TransferScope::AirGaps
     }
 
-    /// A file would bypass the marking and audience of the object that it is about.
+    /// Always fails: a message read from a file could bypass the marking and audience of the object that it refers to.
     fn normalise(&self, _: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
         Err(IntakeError::new("messages are not published from files", "`cresset alert ask` sends one"))
     }
@@ -142,7 +142,7 @@ fn invalid(format: &'static str) -> ParseError {
     ParseError::NotThisFormat { format, reason: "a field is missing, unknown or invalid" }
 }
 
-/// Reads a document of this hub. Unknown fields are refused: they would travel unchecked.
+/// Parses a locally written document. Unknown fields are rejected, because they would be shared unchecked.
 fn read<T: Serialize + DeserializeOwned>(native: &[u8], faults: fn(&T) -> Invalid) -> Result<T, Invalid> {
     if native.len() > DOCUMENT_BYTES_MAX {
         return Err(Invalid::of("document", format!("has more than {DOCUMENT_BYTES_MAX} bytes")));
@@ -157,7 +157,7 @@ fn read<T: Serialize + DeserializeOwned>(native: &[u8], faults: fn(&T) -> Invali
     faults.into_result().map(|()| document)
 }
 
-/// A key with content that was lost in reading.
+/// Finds a non-empty field of `stated` that deserialisation dropped.
 fn unknown_key<'v>(stated: &'v Value, known: &Value) -> Option<&'v str> {
     stated.as_object()?.iter().find_map(|(key, value)| match known.get(key) {
         Some(known) => unknown_key(value, known),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Positions in one geometry.
+/// Maximum number of positions in a geometry.
 pub const POSITIONS_MAX: usize = 1_000;
 
 /// A GeoJSON geometry. A position is longitude and latitude in degrees (WGS 84), then optionally the altitude in metres, which is
@@ -38,7 +38,7 @@ impl Geometry {
         middle(&longitudes).zip(middle(&latitudes))
     }
 
-    /// Why it is invalid, if it is.
+    /// Returns the reason if the geometry is invalid.
     pub(crate) fn fault(&self) -> Option<String> {
         let positions: Vec<&Vec<f64>> = match self {
             Self::Point(position) => vec![position],

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::vocabulary::{MessageKind, tlp_label};
 
-/// What one hub tells others about an object. It names the object by UUID and repeats nothing of it.
+/// A message between hubs about an object. It refers to the object by UUID and repeats none of its content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// Its own hyphenated UUID.
+    /// The message's hyphenated UUID.
     pub id: String,
-    /// What it says.
+    /// The kind of message.
     pub kind: MessageKind,
-    /// Its label: at least that of the object.
+    /// The TLP label, at least as strict as the object's.
     #[serde(with = "tlp_label")]
     pub tlp: Tlp,
     /// Part of an exercise.
@@ -22,13 +22,13 @@ pub struct Message {
     pub exercise: bool,
     /// When it was written, in POSIX seconds.
     pub at: u64,
-    /// The object; of an answer, the request. Only a request may have none.
+    /// The UUID of the object concerned or, in an answer, of the request. Optional only in a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub about: Option<String>,
     /// The version of that object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub about_version: Option<u64>,
-    /// Of an acknowledgement: the deadline of that version. It answers no other deadline.
+    /// For an acknowledgement, the deadline of the acknowledged version. It does not count for any other deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<u64>,
     /// One unit of that object, such as a MISP attribute.

@@ -5,7 +5,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 
 use crate::json::keys;
 
-/// No field is a value, so nothing of them is an indicator.
+/// No field has the `VALUE` role, so alerts and messages contain no indicators.
 pub(super) struct AlertSchema;
 
 impl Schema for AlertSchema {

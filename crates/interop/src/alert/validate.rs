@@ -1,4 +1,4 @@
-//! The rules for alerts and messages. Every fault names its field.
+//! Validation of alerts and messages. Every error names its field.
 
 use std::fmt;
 
@@ -9,52 +9,51 @@ use super::document::{Alert, SensorReport};
 use super::message::Message;
 use super::vocabulary::{AlertKind, MessageKind, SECTORS};
 
-/// Characters of a title, an asset or a kind of sensor.
+/// Maximum characters in a title, an asset or a sensor kind.
 pub const TITLE_CHARS_MAX: usize = 300;
-/// Characters of a description, a note or a message.
+/// Maximum characters in a description, a note or a message.
 pub const TEXT_CHARS_MAX: usize = 20_000;
-/// Members of a list.
+/// Maximum number of entries in a list.
 pub const LIST_MAX: usize = 256;
-/// Characters of a reference to imagery.
 const REFERENCE_CHARS_MAX: usize = 2_048;
 /// The end of the year 9999.
 pub(crate) const TIME_MAX: u64 = 253_402_300_799;
 
-/// What is wrong with one field.
+/// A validation error in one field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FieldError {
-    /// Its name, such as `title` or `sensor.geometry`.
+    /// The field name, such as `title` or `sensor.geometry`.
     pub field: String,
-    /// The reason, as a fragment that can stand beside the field.
+    /// The reason, as a phrase to show next to the field.
     pub reason: String,
 }
 
-/// All faults of a document or form.
+/// All validation errors of a document or form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 pub struct Invalid(pub Vec<FieldError>);
 
 impl Invalid {
-    /// A single fault.
+    /// Creates a list with one error.
     pub fn of(field: &str, reason: impl Into<String>) -> Self {
         Self(vec![FieldError { field: field.to_owned(), reason: reason.into() }])
     }
 
-    /// Adds a fault, unless the field has one.
+    /// Adds an error, unless the field already has one.
     pub fn add(&mut self, field: &str, reason: impl Into<String>) {
         if self.reason(field).is_none() {
             self.0.push(FieldError { field: field.to_owned(), reason: reason.into() });
         }
     }
 
-    /// The fault of a field.
+    /// Returns the error for a field, if any.
     pub fn reason(&self, field: &str) -> Option<&str> {
         self.0.iter().find(|fault| fault.field == field).map(|fault| fault.reason.as_str())
     }
 
-    /// `Ok` if there is no fault.
+    /// Returns `Ok` if there are no errors.
     ///
     /// # Errors
-    /// Itself otherwise.
+    /// Returns `self` if it is not empty.
     pub fn into_result(self) -> Result<(), Self> {
         if self.0.is_empty() { Ok(()) } else { Err(self) }
     }
@@ -102,7 +101,7 @@ impl fmt::Display for Invalid {
 }
 
 impl Alert {
-    /// The faults of an alert that is about to be sent.
+    /// Validates an outgoing alert.
     pub fn faults(&self) -> Invalid {
         let mut faults = self.faults_as_received();
         faults.require("title", !self.title.trim().is_empty(), "must not be empty");
@@ -121,7 +120,7 @@ impl Alert {
         faults
     }
 
-    /// Policy may have removed fields, and a later release may know more sectors.
+    /// Validates a received alert leniently: policy may have removed fields, and a later release may know more sectors.
     pub(super) fn faults_as_received(&self) -> Invalid {
         let mut faults = Invalid::default();
         faults.uuid("id", Some(&self.id));
@@ -152,7 +151,7 @@ impl Alert {
 }
 
 impl Message {
-    /// The faults of a message that is about to be sent.
+    /// Validates an outgoing message.
     pub fn faults(&self) -> Invalid {
         let mut faults = self.faults_as_received();
         faults.require("text", self.is_receipt() || !self.text.trim().is_empty(), "must not be empty");

@@ -1,4 +1,4 @@
-//! The words that alerts and messages choose from.
+//! The fixed vocabularies of alerts and messages.
 
 use std::fmt;
 
@@ -36,7 +36,7 @@ macro_rules! vocabulary {
         }
 
         impl $name {
-            /// All of them, in order.
+            /// All variants, in order.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// Its name in documents and on the command line.
@@ -46,7 +46,7 @@ macro_rules! vocabulary {
                 }
             }
 
-            /// The one with this name.
+            /// Looks up a variant by name.
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|known| known.name() == name)
             }
@@ -96,7 +96,7 @@ vocabulary! {
 }
 
 vocabulary! {
-    /// What a message says.
+    /// The kind of a message.
     MessageKind {
         /// The hub has stored an alert. No person has seen it yet.
         Receipt = "receipt",
@@ -120,7 +120,7 @@ pub mod tlp_label {
     /// Writes the label.
     ///
     /// # Errors
-    /// Those of the serializer.
+    /// Fails if the serializer fails.
     pub fn serialize<S: Serializer>(tlp: &Tlp, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(tlp.label())
     }
@@ -128,7 +128,7 @@ pub mod tlp_label {
     /// Reads the label.
     ///
     /// # Errors
-    /// Any other spelling.
+    /// Fails unless the text is a canonical TLP label.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
         let label = String::deserialize(deserializer)?;
         let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label() == label);

@@ -1,4 +1,4 @@
-//! Domains that an organisation can hold.
+//! Parsing of an organisation's domains.
 
 use psl::Psl;
 

@@ -6,11 +6,10 @@ use crate::intake::{IntakeError, Position};
 use crate::list::{Row, read_rows};
 use crate::spreadsheet::{list_cell, list_items};
 
-/// Largest file.
+/// Maximum size of an asset file.
 pub const ASSET_FILE_BYTES_MAX: usize = 4 << 20;
 
-/// Reads a list with assets of any kind on each line, or a table. Of a table, the columns headed `networks`, `domains` and `products`
-/// count; the others hold remarks.
+/// Reads a list or table of assets. In a table, only the columns `networks`, `domains` and `products` are read.
 ///
 /// # Errors
 /// The first entry that is invalid, with its line and column.
@@ -43,7 +42,7 @@ fn without_remark(line: &str) -> &str {
     line.match_indices('#').map(|(at, _)| at).find(is_remark).and_then(|at| line.get(..at)).unwrap_or(line)
 }
 
-/// By its first word, so that a mistyped network or domain gets an error and does not become a product.
+/// Guesses the asset kind from the first word, so that a mistyped network or domain is an error and not a product name.
 fn with_kind(text: &str) -> (Option<AssetKind>, String) {
     let text = text.trim_matches('"');
     let first = text.split_whitespace().next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The networks, domains and products of an organisation, and which victims lie inside them.
+//! The networks, domains and products of an organisation, and matching of victims against them.
 
 mod domain;
 mod file;
@@ -23,12 +23,11 @@ pub use network::AddressRange;
 pub use product::{Notation, Product};
 pub use victims::{Exposure, VictimUnits};
 
-/// Longest entry.
 const ENTRY_BYTES_MAX: usize = 512;
-/// Characters of an entry that an error repeats.
+/// Maximum characters of an entry quoted in an error.
 const QUOTED_CHARS_MAX: usize = 80;
 
-/// The three lists in which assets are written.
+/// The kind of an asset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AssetKind {
     /// Addresses, networks, ranges and autonomous systems.
@@ -48,7 +47,7 @@ pub enum Asset {
     AutonomousSystem(u32),
     /// A domain with its subdomains, in A-labels.
     Domain(String),
-    /// A text that [`Product::read`] takes.
+    /// A product, in a form that [`Product::read`] accepts.
     Product(String),
 }
 
@@ -57,7 +56,7 @@ pub enum Asset {
 pub struct Assets {
     /// Ascending and distinct.
     entries: Vec<Asset>,
-    /// The first and last [number](AddressRange::numbers) of its networks, ascending, and joined where they touch.
+    /// Its networks as sorted, merged [numeric ranges](AddressRange::numbers).
     covered: Vec<(u128, u128)>,
 }
 
@@ -102,7 +101,7 @@ impl Asset {
     /// Reads one entry as people write it.
     ///
     /// # Errors
-    /// A text that is no such asset, or that names what no single organisation has, such as a private network or a public suffix.
+    /// Fails if the text is invalid, or names something shared, such as a private network or a public suffix.
     pub fn read(kind: AssetKind, text: &str) -> Result<Self, AssetError> {
         let text = text.trim();
         let asset = match kind {
@@ -141,7 +140,7 @@ impl Asset {
         Ok(assets)
     }
 
-    /// Reads what [`Display`] wrote. It is not judged again: a newer list of public suffixes must not refuse a stored domain.
+    /// Parses the output of [`Display`] without validation, so that a newer public suffix list cannot reject a stored domain.
     pub fn from_canonical(kind: AssetKind, text: String) -> Option<Self> {
         match (kind, text.strip_prefix("AS")) {
             (AssetKind::Network, Some(number)) => number.parse().ok().map(Self::AutonomousSystem),
@@ -151,7 +150,7 @@ impl Asset {
         }
     }
 
-    /// The list that it belongs in.
+    /// The kind of this asset.
     pub const fn kind(&self) -> AssetKind {
         match self {
             Self::Network(_) | Self::AutonomousSystem(_) => AssetKind::Network,
@@ -197,7 +196,7 @@ impl Assets {
         &self.entries
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -219,7 +218,7 @@ impl Assets {
             .filter_map(|asset| if let Asset::Product(text) = asset { Product::read(text) } else { None })
     }
 
-    /// Whether a value lies inside: all addresses of a network, a name at or below a domain, the host of a URL, the domain of a mailbox.
+    /// Whether the assets cover a value: a whole network, a domain or subdomain, the host of a URL, or the domain of a mailbox.
     pub fn covers(&self, value: &Observable) -> bool {
         match value {
             Observable::Address(address) => self.covers_network(IpNet::from(*address)),
@@ -237,7 +236,7 @@ impl Assets {
         }
     }
 
-    /// Changes with every entry, for caches.
+    /// A digest of all entries, for use as a cache key.
     pub fn digest(&self) -> [u8; 32] {
         let add = |sum: Sha256, asset: &Asset| sum.chain_update(format!("{} {asset}\n", asset.kind().name()));
         self.entries.iter().fold(Sha256::new(), add).finalize().into()

@@ -75,7 +75,7 @@ impl AddressRange {
         Self::network(address(start)?, length.parse().ok().or_else(mask).ok_or(INVALID)?)
     }
 
-    /// Refuses what cannot be one organisation's: it would see the victims of others.
+    /// Rejects ranges that cannot belong to one organisation, which would otherwise see other organisations' victims.
     pub(super) fn registrable(self) -> Result<Self, String> {
         let (first, last) = self.numbers();
         let bits = if self.first.is_ipv4() { IPV4_HOST_BITS_MAX } else { IPV6_HOST_BITS_MAX };
@@ -88,7 +88,7 @@ impl AddressRange {
         Ok(self)
     }
 
-    /// Whether each of its addresses has one holder.
+    /// Whether the range has no private or reserved addresses.
     pub(super) fn is_public(self) -> bool {
         match (self.first, self.last) {
             (IpAddr::V4(first), IpAddr::V4(last)) => !SHARED_IPV4.iter().any(|(start, length)| {
@@ -135,7 +135,6 @@ impl Display for AddressRange {
     }
 }
 
-/// Refuses the numbers that anybody may use (RFC 6996, RFC 7300, RFC 7607).
 pub(super) fn public_system(number: u32) -> Result<u32, String> {
     match number {
         0 | 64_512..=65_535 | 4_200_000_000.. => {

@@ -19,11 +19,11 @@ pub struct Product {
     pub notation: Notation,
     /// The type of a package, such as `maven`.
     pub package_type: Option<String>,
-    /// The vendor of a CPE name, or the namespace of a package. In words, nothing says where the vendor ends: it is part of `name`.
+    /// The CPE vendor or package namespace. In a plain name, the vendor cannot be separated and is part of `name`.
     pub vendor: Option<String>,
     /// Its name.
     pub name: String,
-    /// Its version; `None` stands for all.
+    /// The version; `None` means all versions.
     pub version: Option<String>,
 }
 
@@ -38,7 +38,7 @@ impl Notation {
 }
 
 impl Product {
-    /// `None` for a text that names no product. In words, the version is what follows `@`, or a last word such as `7.2` or `v7.2`.
+    /// Parses a product, or returns `None`. In a plain name, the version follows `@`, or is a last word such as `7.2` or `v7.2`.
     pub fn read(text: &str) -> Option<Self> {
         let text = text.trim().to_lowercase();
         match Notation::of(&text) {
@@ -86,7 +86,7 @@ impl Product {
     }
 }
 
-/// The text under which a product is registered. Only package URLs tell letter case apart.
+/// The canonical form in which a product is registered. Only package URLs are case-sensitive.
 pub(super) fn canonical(text: &str) -> Result<String, String> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if text.contains(|c: char| c.is_control() || matches!(c, ';' | '|')) {

@@ -1,7 +1,8 @@
-//! Which units about victims lie inside an organisation's assets.
+//! Selects the victim units that match an organisation's assets.
 //!
-//! A unit that has an address, a name or an autonomous system of its own is judged by these. Any other unit, such as a victim's name,
-//! follows the innermost element around it that has some: a MISP object, a STIX object, an IntelMQ event. If there is none, it is hidden.
+//! A unit with its own address, domain or autonomous system is matched by those identifiers. Any other unit, such as a victim's
+//! name, inherits the result of the innermost enclosing element (MISP object, STIX object, IntelMQ event) that has identifiers. If
+//! there is none, the unit is hidden.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -29,9 +30,9 @@ type Element = Option<[u8; 16]>;
 pub enum Exposure {
     /// Nothing.
     Hidden,
-    /// What identifies nobody: the unit holds its victims together with those of others.
+    /// Only non-identifying fields, because the unit also contains other organisations' victims.
     Structure,
-    /// All but the texts that mention a victim which is hidden.
+    /// Everything except texts that mention a hidden victim.
     Whole,
 }
 
@@ -48,20 +49,20 @@ pub struct VictimUnits {
 struct Entry {
     number: usize,
     identifiers: Vec<Observable>,
-    /// With identifiers, all elements around it. Without, the one that it follows, if any.
+    /// All enclosing elements if the unit has identifiers; otherwise the element whose result it inherits, if any.
     elements: Vec<usize>,
-    /// What is left of it in an element with victims both inside and outside.
+    /// The unit's exposure if its element has victims both inside and outside the assets.
     if_mixed: Exposure,
 }
 
 impl VictimUnits {
-    /// Looks only at the fields that `is_shown`, which gets a unit's position: what policy hides must not decide anything.
+    /// Collects the victim units. Only fields accepted by `is_shown` are read, so that hidden data cannot affect the result.
     pub fn of(schema: &dyn Schema, view: &VerifiedView, is_shown: impl Fn(usize, &Unit, &Attribute) -> bool) -> Self {
         let is_protected = |unit: &Unit| unit.marking.identifier_role > Some(IdentifierRole::Attacker);
         let container = view.units().of_kind(UnitKind::Container).next();
         let is_all_protected = container.as_deref().is_some_and(is_protected);
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
-        // Its events lack the victim's role, which would keep them from the victims' country.
+        // Events in a victim notification are not marked with the victim role, which would block delivery to the victims' country.
         let is_notification = is_batch && container.as_deref().is_some_and(intelmq::is_notification);
         let mut numbers = HashMap::<Element, usize>::new();
         let mut found = Vec::new();
@@ -100,13 +101,12 @@ impl VictimUnits {
         Self { entries: found.into_iter().map(follow).collect(), elements: numbers.len() }
     }
 
-    /// The position of each unit in the view, ascending, with the addresses, networks, names and autonomous systems by which it lies
-    /// inside an organisation's assets.
+    /// Each unit's index in the view, ascending, with the identifiers that are matched against assets.
     pub fn units(&self) -> impl Iterator<Item = (usize, &[Observable])> {
         self.entries.iter().map(|entry| (entry.number, entry.identifiers.as_slice()))
     }
 
-    /// About the memory that it takes.
+    /// Approximate memory use.
     pub fn bytes(&self) -> usize {
         let of_entry = |entry: &Entry| entry.identifiers.len() * IDENTIFIER_BYTES + size_of_val(&*entry.elements);
         size_of_val(&*self.entries) + self.entries.iter().map(of_entry).sum::<usize>()
@@ -137,7 +137,7 @@ impl VictimUnits {
         self.entries.iter().zip(inside).map(exposure).collect()
     }
 
-    /// Says whether a field of the unit at a position stays, under what [`Self::select`] gave.
+    /// Returns a predicate that says which fields to keep, given the result of [`Self::select`].
     pub fn filter<'a>(
         &'a self,
         schema: &'a dyn Schema,
@@ -163,7 +163,7 @@ impl VictimUnits {
     }
 }
 
-/// A private address or an internal name does not say whose it is.
+/// The unit's public identifiers. Private addresses and internal names are skipped, because they identify no owner.
 fn identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observable> {
     let mut values = of_unit_in(schema, unit);
     if is_batch {
@@ -179,7 +179,7 @@ fn identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observab
     values.into_iter().filter(has_holder).collect()
 }
 
-/// The victim inside must keep the element around it, and its handling labels.
+/// Exposure in an element with victims of several organisations: each still needs the element's structure and handling labels.
 fn if_mixed(schema: &dyn Schema, unit: &Unit) -> Exposure {
     let is_handling =
         |tag: &str| matches!(Label::of_tag(tag), Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Exercise);

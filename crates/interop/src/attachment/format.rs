@@ -1,4 +1,4 @@
-//! Manifests as objects: a container with the key, and units for what search finds them by. All have one marking.
+//! Splits a manifest into a container, which holds the key, and searchable units. All share one marking.
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -16,11 +16,11 @@ use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, che
 use crate::intake::{Context, IntakeError, Normalised, Sample};
 use crate::json::{self, Derived, Part, Step};
 
-/// Bytes of a document: more than all its fields at their limits.
+/// Maximum document size. It exceeds the sum of all field limits.
 const DOCUMENT_BYTES_MAX: usize = 128 << 10;
 /// Content never changes, so neither does its manifest.
 const VERSION: ObjectVersion = ObjectVersion(1);
-/// Recipients know the kind of an object only from such a tag.
+/// Recipients can recognise telemetry only by this tag.
 const TELEMETRY_TAG: &str = "cresset:information=\"telemetry\"";
 
 /// The format of [`Manifest`]s.
@@ -28,7 +28,7 @@ const TELEMETRY_TAG: &str = "cresset:information=\"telemetry\"";
 pub struct AttachmentFormat;
 
 impl Manifest {
-    /// What a view shows of a manifest. Identity and label are those that the log commits to, whatever the document says.
+    /// Reads the manifest in a view. The UUID and TLP come from the logged share, and override those in the document.
     ///
     /// `None` for another format, and for an invalid document or version.
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
@@ -49,7 +49,7 @@ impl Format for AttachmentFormat {
         ["root", "sha256", "size", "kind", "tlp"].iter().all(|key| sample.has(key))
     }
 
-    /// A file could state any root, or that of content which went to other hubs.
+    /// Always fails: a manifest file could claim any root digest, including that of content shared with other hubs.
     fn normalise(&self, _: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
         let hint = "`cresset attachment add FILE` shares the content and makes its manifest";
         Err(IntakeError::new("manifests of attachments are not published from files", hint))
@@ -91,7 +91,7 @@ impl Format for AttachmentFormat {
         Ok(vec![Parsed { object, warnings: vec![Warning::ContentNotInspected] }])
     }
 
-    /// What restricts a title or a name restricts the content, too.
+    /// Applies the strictest marking to all units: a restriction on the title or name also restricts the content.
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
         let strictest = object.units.markings().fold(object.marking.clone(), |all, one| all.merge(one));
         strictest.check_limits()?;

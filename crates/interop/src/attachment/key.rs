@@ -39,7 +39,7 @@ impl fmt::Debug for ContentKey {
 }
 
 impl Manifest {
-    /// The document that is published, which alone has the key.
+    /// The document to publish. No other form of the manifest contains the key.
     pub fn document(&self, key: &ContentKey) -> serde_json::Value {
         let mut document = serde_json::to_value(self).unwrap_or_default();
         if let Some(members) = document.as_object_mut() {
@@ -49,12 +49,11 @@ impl Manifest {
     }
 }
 
-/// A manifest without its key; a view of any other format as it is.
+/// Removes the key from a manifest's view. Views of other formats are unchanged.
 pub fn without_key(view: VerifiedView) -> VerifiedView {
     if view.share().media_type == ATTACHMENT_MEDIA_TYPE { view.only(|_, _, field| !is_key(field)) } else { view }
 }
 
-/// Whether a field of a manifest is its key.
 pub(super) fn is_key(field: &Attribute) -> bool {
     matches!(field.path.first(), Some(PathStep::Key(key)) if key == KEY)
 }

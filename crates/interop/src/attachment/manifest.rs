@@ -10,9 +10,9 @@ use crate::alert::{Geometry, Invalid, TIME_MAX, TITLE_CHARS_MAX, tlp_label};
 
 /// Media type of manifests.
 pub const ATTACHMENT_MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
-/// Bytes of an attachment's content.
+/// Maximum size of an attachment's content.
 pub const ATTACHMENT_BYTES_MAX: u64 = 64 << 30;
-/// Bytes of a file name, and of a media type.
+/// Maximum length of a file name or media type.
 pub const NAME_BYTES_MAX: usize = 255;
 
 /// What an attachment holds.
@@ -33,7 +33,7 @@ pub enum AttachmentKind {
 }
 
 impl AttachmentKind {
-    /// All of them, in order.
+    /// All variants, in order.
     pub const ALL: &'static [Self] = &[Self::Imagery, Self::Capture, Self::Sensor, Self::Sample, Self::Other];
 
     /// Its name in documents and on the command line.
@@ -47,7 +47,7 @@ impl AttachmentKind {
         }
     }
 
-    /// The one with this name.
+    /// Looks up a variant by name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|known| known.name() == name)
     }
@@ -67,15 +67,15 @@ impl fmt::Display for AttachmentKind {
 /// What a publisher says about a file. Policy may withhold its texts, which are then empty.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Description {
-    /// One line.
+    /// A one-line summary.
     #[serde(default)]
     pub title: String,
-    /// The name of the file, without a directory. Another hub's is not trusted: make no path from it unchecked.
+    /// The file name, without a directory. It is untrusted if it comes from another hub: check it before using it in a path.
     #[serde(default)]
     pub name: String,
     /// Such as `image/tiff`. It is only shown: content is served as `application/octet-stream`.
     pub media_type: String,
-    /// What it holds.
+    /// The kind of content.
     pub kind: AttachmentKind,
     /// Hyphenated UUID of the object that it belongs to, such as an alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -92,7 +92,7 @@ pub struct Description {
 }
 
 impl Description {
-    /// The faults of a description that is about to be published.
+    /// Validates a description before publishing.
     pub fn faults(&self) -> Invalid {
         let mut faults = self.faults_as_received();
         faults.require("title", !self.title.trim().is_empty(), "must not be empty");
@@ -131,13 +131,13 @@ pub struct Manifest {
     /// Its UUID.
     #[serde(with = "hyphenated")]
     pub id: ObjectUuid,
-    /// Its label.
+    /// The TLP label.
     #[serde(with = "tlp_label")]
     pub tlp: Tlp,
     /// What its publisher says about it.
     #[serde(flatten)]
     pub description: Description,
-    /// Bytes of the content.
+    /// Content size in bytes.
     pub size: u64,
     /// SHA-256 of the content in lower-case hexadecimal; empty if policy withholds it.
     #[serde(default)]
@@ -148,7 +148,7 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// The faults of a manifest that is about to be published.
+    /// Validates a manifest before publishing.
     pub fn faults(&self) -> Invalid {
         let mut faults = self.description.faults();
         faults.0.extend(self.content_faults().0);
@@ -174,7 +174,6 @@ impl Manifest {
     }
 }
 
-/// 32 bytes in lower-case hexadecimal.
 pub(super) mod digest {
     use data_encoding::HEXLOWER;
     use serde::de::Error;

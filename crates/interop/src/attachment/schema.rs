@@ -50,7 +50,7 @@ impl Schema for AttachmentSchema {
         is_key(field)
     }
 
-    /// Name and digest are there to be found by. Nothing says that the file is malicious.
+    /// The name and digest are only for search; the file is not necessarily malicious.
     fn is_for_detection(&self, _: &Unit) -> bool {
         false
     }

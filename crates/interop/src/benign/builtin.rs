@@ -27,7 +27,7 @@ pub(super) const MEMBER_STATES: [&str; 27] = [
 /// Everything but public suffixes and national sites. It is built on first use.
 pub(super) static BUILT_IN: LazyLock<Index> = LazyLock::new(|| {
     let mut unpacked = String::new();
-    // The bytes are part of the program, and a test reads their last section.
+    // Cannot fail: the data is compiled in, and a test checks its last section.
     let _ = GzDecoder::new(FROM_WARNING_LISTS).read_to_string(&mut unpacked);
     index(&[CURATED, SHARED, &unpacked])
 });
@@ -35,7 +35,7 @@ pub(super) static BUILT_IN: LazyLock<Index> = LazyLock::new(|| {
 /// The sites of the member states. Unlike popular hosts, they do not stop a warning list from guarding their URLs.
 pub(super) static NATIONAL: LazyLock<Index> = LazyLock::new(|| index(&[NATIONAL_SITES, WIKIDATA_BANKS]));
 
-/// The bytes that identify this data.
+/// The raw data, hashed into the guard's cache key.
 pub(super) const SOURCES: [&[u8]; 5] =
     [CURATED.as_bytes(), FROM_WARNING_LISTS, SHARED.as_bytes(), NATIONAL_SITES.as_bytes(), WIKIDATA_BANKS.as_bytes()];
 
@@ -83,7 +83,6 @@ pub(super) fn section(line: &str) -> Option<(Category, Scope)> {
     })
 }
 
-/// Reads an address or network that is written plainly.
 pub(super) fn network(text: &str) -> Option<IpNet> {
     if text.contains('/') { text.parse().ok() } else { text.parse::<IpAddr>().ok().map(IpNet::from) }
 }

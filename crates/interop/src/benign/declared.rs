@@ -10,13 +10,11 @@ use super::reason::Category;
 use super::suffix_len;
 use crate::observable::Observable;
 
-/// Sites of one hub.
+/// Maximum number of sites that one hub can declare.
 pub const SITES_MAX: usize = 5_000;
-/// Of those, domains outside its country's top-level domain.
+/// Maximum number of declared domains outside the hub's national top-level domain.
 const OTHER_DOMAINS_MAX: usize = 200;
-/// Of those, addresses and networks.
 const NETWORKS_MAX: usize = 64;
-/// The widest networks.
 const IPV4_PREFIX_MIN: u8 = 24;
 const IPV6_PREFIX_MIN: u8 = 48;
 
@@ -27,10 +25,10 @@ pub enum SiteError {
     /// A URL, a hash or other text.
     #[error("it is not a domain, address or network")]
     NotASite,
-    /// It does not belong to one organisation.
+    /// The site does not belong to a single organisation.
     #[error("it is {0}")]
     Shared(Category),
-    /// Only that state's hub can declare it.
+    /// The domain belongs to another member state, whose hub must declare it.
     #[error("it is below the top-level domain of another member state")]
     OtherState,
     /// A network that is too wide.
@@ -51,7 +49,7 @@ pub struct SiteChecker {
 }
 
 impl SiteChecker {
-    /// For a hub of this country.
+    /// Creates a checker for a hub in `country`.
     pub fn new(country: Country) -> Self {
         Self { country, sites: 0, other_domains: 0, networks: 0 }
     }
@@ -117,7 +115,7 @@ fn count(counter: &mut usize, limit: usize, what: &'static str) -> Result<(), Si
 pub struct RefusedSites(Index);
 
 impl RefusedSites {
-    /// Indexes them.
+    /// Builds an index of the sites.
     pub fn new(sites: impl IntoIterator<Item = Observable>) -> Self {
         let mut index = Index::default();
         index.begin(Category::Operator);
@@ -125,7 +123,7 @@ impl RefusedSites {
         Self(index.finish())
     }
 
-    /// Whether a site is one of them, part of one, or contains one. Each of these would guard the refused value.
+    /// Whether `site` equals, is inside or contains a refused site. Accepting it would then guard the refused value.
     pub fn overlaps(&self, site: &Observable) -> bool {
         match site {
             Observable::Domain(name) => {

@@ -11,7 +11,7 @@ use crate::observable::Observable;
 /// How much an entry for a name guards, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
-    /// The name, because an entry lies below it: resolvers, proxies and IDS rules block a domain with its subdomains.
+    /// Only the name, as the parent of another entry: blocking a domain also blocks its subdomains.
     Parent,
     /// The name and its `www`.
     Host,
@@ -43,19 +43,19 @@ struct Network {
 #[derive(Debug, Default)]
 pub(super) struct Index {
     categories: Vec<Category>,
-    /// Has every parent of its names, so a lookup ends at the first label that is absent.
+    /// Also contains all parents of each name, so a lookup can stop at the first missing label.
     names: HashMap<Box<str>, Name>,
     /// Ascending and disjoint.
     networks: Vec<Network>,
     others: HashMap<Observable, u32>,
 }
 
-/// What the indexes have about a name and its parents.
+/// The index entries that match a name or its parents.
 #[derive(Default)]
 pub(super) struct Matches<'a> {
     /// An entry for the name itself; one with [`Scope::Parent`] only if there is no other.
     pub(super) exact: Option<(Scope, &'a Category)>,
-    /// A parent that guards it in any case.
+    /// A parent entry that guards the name unconditionally.
     pub(super) parent: Option<(&'a str, &'a Category)>,
     /// The nearest parent with [`Scope::Site`].
     pub(super) site: Option<(&'a str, &'a Category)>,

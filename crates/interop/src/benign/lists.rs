@@ -21,7 +21,7 @@ const SHARED_HOSTING_WORDS: [&str; 5] = ["dynamic dns", "living off trusted site
 pub struct IndexedLists {
     lists: WarningLists,
     pub(super) index: Index,
-    /// For each [`Kind`], the lists that must be asked because the index does not have their entries.
+    /// For each [`Kind`], the lists that must be searched directly because their entries are not indexed.
     unindexed: [Vec<Arc<WarningList>>; Kind::ALL.len()],
     pub(super) digest: [u8; 32],
 }
@@ -49,7 +49,7 @@ impl Kind {
         })
     }
 
-    /// Whether a list is for any MISP type with such values. A block list has the value without its type.
+    /// Whether the list applies to any MISP type of this kind. The exact type is unknown, since block lists carry only values.
     fn is_in(self, list: &WarningList) -> bool {
         let prefixes: &[&str] = match self {
             Self::Network => &["ip"],

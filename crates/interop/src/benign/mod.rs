@@ -1,4 +1,4 @@
-//! The guard: values that no block list, rule or stream may name, whoever reports them.
+//! The guard keeps known benign values out of block lists, rules and streams, whoever reports them.
 //!
 //! Blocking a domain blocks its subdomains, and blocking a network blocks its addresses. So a value is also guarded if it contains
 //! one that is. A URL with a path, and a tenant's subdomain of shared hosting, block nothing else and are not guarded by their host.
@@ -50,7 +50,7 @@ pub struct LocalValues {
     pub constituents: Vec<Observable>,
     /// Operators' benign values. A name covers all its subdomains.
     pub benign: Vec<Observable>,
-    /// Values that may be listed after all. A network covers what is in it, except own and benign addresses; a name only itself.
+    /// Exceptions that may be listed. A network covers its addresses except own and benign ones; a name covers only itself.
     pub allowed: Vec<Observable>,
     /// Declared sites, with the domain of each declaring hub. A name covers its subdomains, except those of tenants.
     pub declared: Vec<(String, Vec<Observable>)>,
@@ -138,7 +138,7 @@ impl Guard {
             .filter(|_| !self.allowed.contains(value))
     }
 
-    /// Why an indicator must not be acted on as a whole: any of its values is guarded. Detection rules never are.
+    /// Returns a reason if any of the indicator's values is guarded. Detection rules are never guarded.
     pub fn check_indicator(&self, indicator: &Indicator) -> Option<Reason> {
         let Indicator { type_name, value, observables, .. } = indicator;
         if let Some(reason) = wildcard_parent(type_name, value).and_then(|parent| self.check(&parent)) {
@@ -263,7 +263,7 @@ impl Guard {
     }
 }
 
-/// Whether [`Guard::check`] has an opinion on such a value.
+/// Whether [`Guard::check`] applies to this kind of value.
 pub fn is_checked(value: &Observable) -> bool {
     !matches!(
         value,

@@ -70,7 +70,7 @@ impl Display for Category {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Relation {
-    /// It is the entry.
+    /// The value equals the entry.
     Same,
     /// It is a subdomain, address or URL of this entry.
     Within(String),
@@ -101,7 +101,7 @@ impl Reason {
         Self { category: category.clone(), relation: Relation::Contains }
     }
 
-    /// The reason for a URL, port or mailbox whose host is guarded for this one.
+    /// Turns the reason for a host into the reason for a URL, port or mailbox on that host.
     pub(super) fn of_host(self, host: impl Display) -> Self {
         if self.relation == Relation::Same { Self::within(&self.category, host) } else { self }
     }

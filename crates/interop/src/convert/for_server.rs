@@ -1,8 +1,8 @@
 //! Converted events for MISP servers, which store a copy and may send it back.
 //!
-//! The UUID of each element ends in bytes that follow from the UUID of its event. Every hub therefore recognises such a copy, without
-//! having its source, and whatever tags somebody removes. The rest of an attribute's UUID follows from its type and value, because MISP
-//! keeps each value once in an event, and drops a second attribute that has it.
+//! Each element's UUID ends in bytes derived from the event's UUID, so every hub can recognise a copy, even without the source
+//! object or the tags. The rest of an attribute's UUID is derived from its type and value, because MISP drops attributes that
+//! repeat a value within an event.
 
 use cresset_protocol::ids::ObjectUuid;
 use uuid::Builder;
@@ -13,7 +13,7 @@ use crate::misp::server::portable_uuid;
 /// The last group of a UUID.
 type Suffix = [u8; 6];
 
-/// Whether an element is one that a conversion gave to an event.
+/// Whether a conversion generated this element of the event.
 pub fn is_converted_element(event: &ObjectUuid, element: &ObjectUuid) -> bool {
     element.0.ends_with(&suffix(event))
 }
@@ -24,15 +24,14 @@ pub fn is_converted_copy(event: &ObjectUuid, document: &[u8]) -> bool {
     String::from_utf8_lossy(document).contains(&format!("-{digits}\""))
 }
 
-/// The UUID of an element. It confirms a guess of `name`, so it must reach only those who have been shown that.
+/// Derives an element's UUID. It can confirm a guess of `name`, so only readers who may see `name` may get it.
 pub(super) fn element_uuid(event: &ObjectUuid, name: &str) -> ObjectUuid {
     let mut bytes = derived_uuid(event, name).0;
     bytes.iter_mut().rev().zip(suffix(event).iter().rev()).for_each(|(byte, own)| *byte = *own);
     ObjectUuid(Builder::from_random_bytes(bytes).into_uuid().into_bytes())
 }
 
-/// The tag that tells a server's users what an event was made from. Hubs of releases without [`is_converted_copy`] read it as an invalid
-/// condition, and hold the copy back.
+/// The tag that names the source format. Releases without [`is_converted_copy`] read it as invalid, and so hold the copy back.
 pub(super) fn origin_tag(format: &str) -> String {
     format!("cresset:converted-from=\"{format}\"")
 }

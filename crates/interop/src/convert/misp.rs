@@ -22,30 +22,30 @@ use crate::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::moment::in_seconds;
 use crate::registry::Formats;
 
-/// Tags of one element that its values get.
+/// Maximum number of tags that values inherit from their element.
 const TAGS_MAX: usize = 32;
-/// Types that a loss report names.
+/// Maximum number of types named in a loss report.
 const TYPES_MAX: usize = 64;
 
 /// An object of another format, to be served as a MISP event.
 #[derive(Clone, Debug)]
 pub struct MispEvent {
-    /// It has the UUID of the object and the markings of its units. It was never published, and proves nothing.
+    /// A view with the source's UUID and unit markings. It was never published, so it carries no proof.
     pub view: VerifiedView,
-    /// What it lacks. An event report in it says the same.
+    /// What the conversion dropped. The event also lists this in an event report.
     pub losses: Vec<Loss>,
 }
 
 /// Converts the view of an object that is not a MISP event; `None` if it shows no indicator.
 ///
 /// # Errors
-/// An unknown format, and more values than one event can hold.
+/// Fails for an unknown format, or too many values for one event.
 pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
     convert(formats, view, Purpose::Reading)
 }
 
-/// The same for a MISP server to store: with each value once, with the object's texts and conditions of use, and with UUIDs by which
-/// [`is_converted_copy`](super::is_converted_copy) recognises it.
+/// Like [`to_misp`], for storage on a MISP server: removes duplicate values, adds texts and conditions of use, and assigns UUIDs
+/// that [`is_converted_copy`](super::is_converted_copy) recognises.
 ///
 /// # Errors
 /// As [`to_misp`].
@@ -67,7 +67,6 @@ fn convert(formats: &Formats, view: &VerifiedView, purpose: Purpose) -> Result<O
     Ok(Some(MispEvent { view: view_of(view, units)?, losses }))
 }
 
-/// What an event is made for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// Attributes keep the UUIDs of their units.
@@ -76,7 +75,6 @@ pub(super) enum Purpose {
     Server,
 }
 
-/// The units of a converted event.
 pub(super) struct Event {
     pub(super) units: Units,
     pub(super) losses: Vec<Loss>,
@@ -168,7 +166,7 @@ pub(super) fn view_of(source: &VerifiedView, units: Units) -> Result<VerifiedVie
     VerifiedView::of_own(object, share.suite, AttributeSeed::new([0; 32])).map_err(|_| RebuildError::Overfull)
 }
 
-/// A marking that allows no more than any unit's. That of the share also counts units that were hidden since.
+/// The strictest marking of the units. The share's marking is not used, because it also covers hidden units.
 pub(super) fn strictest(units: &Units) -> Marking {
     units.markings().cloned().reduce(|all, marking| all.merge(&marking)).unwrap_or_else(Marking::unlabelled)
 }
@@ -245,11 +243,11 @@ fn key(name: &str) -> PathStep {
     PathStep::Key(name.into())
 }
 
-/// Tags that say nothing about handling: markings say that.
+/// Descriptive tags. Handling tags are left out, because markings carry that information.
 #[derive(Default)]
 struct Tags {
     of_object: BTreeMap<String, Marking>,
-    /// By the member of the outermost list that they stand in.
+    /// Keyed by the path of the outermost list element that contains the tag.
     of_elements: HashMap<Vec<PathStep>, BTreeMap<String, Marking>>,
 }
 
@@ -281,7 +279,7 @@ fn element_of(unit: &Unit) -> Option<&[PathStep]> {
     path.get(..=path.iter().position(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)))?)
 }
 
-/// Counts what is not an indicator.
+/// Counts dropped content for the loss report.
 #[derive(Default)]
 struct Report {
     by_type: BTreeMap<String, usize>,

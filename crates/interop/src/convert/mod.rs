@@ -1,8 +1,8 @@
-//! One pool: an object of any format as a MISP event, and as STIX objects.
+//! Converts an object of any format to a MISP event or to STIX objects.
 //!
-//! Conversions take the view that policy has already cut, so they cannot show more than it does. Each value keeps its marking, and
-//! whatever has no place in the other format is named in a loss report. Formats other than MISP and STIX are read through their
-//! [indicators](crate::indicator), and reach STIX by way of a MISP event.
+//! Conversions work on a view that policy has already filtered, so they cannot reveal more. Each value keeps its marking, and a
+//! loss report lists what the target format cannot express. Formats other than MISP and STIX are converted through their
+//! [indicators](crate::indicator), and to STIX through a MISP event.
 
 mod for_server;
 mod misp;

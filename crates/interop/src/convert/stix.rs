@@ -20,15 +20,15 @@ use crate::stix::{
     write_labels,
 };
 
-/// The creator of what names none: UUIDv5 of `cresset/unnamed-source` in the namespace for URLs.
+/// The default creator: UUIDv5 of `cresset/unnamed-source` in the URL namespace.
 const UNNAMED_SOURCE: u128 = 0xa7d9_27c7_15f7_549c_87d9_109d_5d68_ac19;
 
-/// What an object is in STIX. The same view always gives the same.
+/// The result of converting a view to STIX. The conversion is deterministic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StixObjects {
-    /// With the marking definitions and the creator that they refer to, which other objects may repeat.
+    /// The objects, including referenced marking definitions and the creator, which other conversions may repeat.
     pub objects: Vec<StixObject>,
-    /// What they lack. For other formats than STIX a `note` among them says the same.
+    /// What the conversion dropped. If the source is not STIX, a `note` object also lists this.
     pub losses: Vec<Loss>,
 }
 
@@ -43,19 +43,19 @@ pub struct StixObject {
     pub spec_version: &'static str,
     /// Its `modified`, else its `created`. Observables have neither.
     pub version: Option<String>,
-    /// That of its marking.
+    /// The TLP of `marking`.
     pub tlp: Tlp,
-    /// The strictest of all that it shows.
+    /// The strictest marking of the object's content.
     pub marking: Marking,
-    /// Its text. It states its TLP, also where that is a default.
+    /// The JSON text. It always states the TLP, even a default one.
     pub json: String,
 }
 
-/// Converts a view. STIX stays as it is, apart from what redaction makes necessary; an object without indicators in a format other than
-/// STIX and MISP gives nothing.
+/// Converts a view to STIX. STIX input changes only as redaction requires. Formats other than STIX and MISP yield nothing unless
+/// they have indicators.
 ///
 /// # Errors
-/// An unknown format, and a view that makes no document.
+/// Fails for an unknown format, or a view that cannot be rebuilt.
 pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, RebuildError> {
     match view.share().media_type.as_str() {
         STIX_MEDIA_TYPE => native(view),
@@ -84,7 +84,7 @@ fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
         objects.push(object_of);
     })?;
     losses.extend(json::generalised_losses(view.units()));
-    // The definitions of TLP are fixed, and yet many readers look for them.
+    // The TLP definitions are predefined, but many consumers expect them in the bundle.
     objects.iter().for_each(|object| drop(colours.remove(&object.id)));
     for (id, marking) in colours {
         let definition = definition_of(&id).and_then(|text| serde_json::from_str(&text).ok());
@@ -113,7 +113,7 @@ fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, Rebuil
     Ok(StixObjects { objects, losses })
 }
 
-/// Finds the marking of a converted object by the definitions that it refers to, which say less.
+/// Recovers a converted object's full marking from its STIX marking references, which carry less information.
 struct Markings {
     by_definitions: HashMap<BTreeSet<String>, Marking>,
     container: Marking,

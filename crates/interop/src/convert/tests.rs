@@ -74,7 +74,7 @@ fn a_server_gets_each_value_once_and_each_text_under_its_marking() {
     let uuid = view.share().uuid;
     assert!(is_converted_copy(&uuid, attribute.to_string().as_bytes()));
     assert!(!is_converted_copy(&ObjectUuid([7; 16]), event.to_string().as_bytes()));
-    // What a hub makes of it that does not know such copies.
+    // A hub that does not recognise converted copies treats the event as TLP:RED.
     let copy = MispFormat.parse(json!({ "Event": event }).to_string().as_bytes()).unwrap();
     assert_eq!(copy.marking.tlp, Tlp::Red);
 }

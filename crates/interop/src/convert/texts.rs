@@ -10,7 +10,7 @@ use cresset_protocol::object::units::Units;
 use crate::fields::texts;
 use crate::labelling::printable;
 
-/// All reports of one event. MISP renders a report as one page.
+/// Maximum total size of an event's reports. MISP renders each report as one page.
 const TEXTS_BYTES_MAX: usize = 1 << 20;
 
 /// The texts of an object that belong to no single value.
@@ -18,7 +18,6 @@ const TEXTS_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Texts {
     /// One report for each marking, so that a stricter text does not restrict the others.
     pub(super) by_marking: BTreeMap<Marking, String>,
-    /// Texts beyond the limit.
     pub(super) omitted: usize,
 }
 

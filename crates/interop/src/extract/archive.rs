@@ -6,9 +6,9 @@ use zip::{CompressionMethod, ZipArchive};
 
 use super::{Unread, spend};
 
-/// Members of one archive. A presentation has about four for each slide.
+/// Maximum members in an archive. A presentation has about four per slide.
 const MEMBERS_MAX: usize = 10_000;
-/// One member, decompressed.
+/// Maximum decompressed size of a member.
 const MEMBER_BYTES_MAX: usize = 128 << 20;
 
 pub(crate) fn is_zip(file: &[u8]) -> bool {

@@ -9,12 +9,12 @@ use encoding_rs::{Encoding, WINDOWS_1252};
 
 use crate::intake::IntakeError;
 
-/// Distinct text outside ASCII that is read in every code page. With more than this, detection is reliable.
+/// Maximum size of the non-ASCII sample that is decoded in every code page. Detection is reliable at this size.
 const SAMPLE_BYTES_MAX: usize = 64 << 10;
 /// The Windows code pages of the EU, each with a top-level domain that makes the detector expect it.
 const WINDOWS: [(&str, &str); 5] =
     [("cp1252", "fr"), ("cp1250", "cz"), ("cp1257", "lt"), ("cp1251", "bg"), ("cp1253", "gr")];
-/// Further code pages in which signs are looked for.
+/// Further code pages that are searched for signs of restriction.
 const OTHERS: &str = "iso-8859-2 iso-8859-3 iso-8859-4 iso-8859-5 iso-8859-7 iso-8859-15 iso-8859-16 koi8-u macintosh \
                       x-mac-cyrillic cp866 cp737 cp775 cp850 cp852";
 /// The upper halves of the code pages of Excel's "CSV (MS-DOS)" that `encoding_rs` lacks.
@@ -108,10 +108,9 @@ impl CodePage {
 /// The distinct cells and clauses of a text that are not UTF-8.
 pub(crate) struct LegacyText<'b>(Vec<&'b [u8]>);
 
-/// The most likely code page of a text.
 pub(crate) struct Detection {
     pub(crate) code_page: CodePage,
-    /// Another one that is about as likely, and gives a different text.
+    /// Another code page that is about as likely, and decodes differently.
     pub(crate) rival: Option<CodePage>,
 }
 
@@ -133,7 +132,7 @@ impl<'b> LegacyText<'b> {
         Some(Self(fragments.collect()))
     }
 
-    /// The detector's statistics need more than the few words of a list, so its guess must also spell a European language.
+    /// Guesses the code page. Statistics are unreliable for few words, so the result must also fit a European alphabet.
     pub(crate) fn detect(&self) -> Detection {
         let sample = self.0.join(&b'\n');
         let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
@@ -158,13 +157,13 @@ impl<'b> LegacyText<'b> {
         Detection { code_page, rival: candidates.into_iter().find(|page| page.decode(&sample) != text) }
     }
 
-    /// The first fragment that reads differently in two code pages, in both.
+    /// Both decodings of the first fragment on which two code pages differ.
     pub(crate) fn difference(&self, pages: [CodePage; 2]) -> [String; 2] {
         let mut readings = self.0.iter().map(|fragment| pages.map(|page| page.decode(fragment)));
         readings.find(|[one, other]| one != other).unwrap_or_default()
     }
 
-    /// Each fragment in the chosen code page, with what it reads as in the others.
+    /// Each fragment decoded in the chosen code page, with its plausible decodings in other code pages.
     pub(crate) fn readings(&self, chosen: CodePage) -> impl Iterator<Item = (String, BTreeSet<String>)> {
         let names = WINDOWS.into_iter().map(|(name, _)| name).chain(OTHERS.split_whitespace());
         let pages: Vec<CodePage> = names.filter_map(|name| name.parse().ok()).collect();
@@ -181,7 +180,7 @@ impl<'b> LegacyText<'b> {
     }
 }
 
-/// Whether no symbol stands beside a letter, as in `Fa³szywa`.
+/// Whether the text has no symbol next to a letter, which suggests a wrong code page (`Fa³szywa`).
 fn has_only_words(text: &str) -> bool {
     let is_symbol = |c: char| !c.is_ascii() && !c.is_alphabetic() && !PUNCTUATION.contains(c);
     let mut pairs = text.chars().zip(text.chars().skip(1));

@@ -2,7 +2,7 @@
 
 use super::{TEXT_BYTES_MAX, Unread};
 
-/// Tables inside tables, with which HTML mail is laid out.
+/// Maximum table nesting. HTML mail uses nested tables for layout.
 const DEPTH_MAX: usize = 64;
 const COLUMNS_MAX: usize = 256;
 
@@ -49,7 +49,6 @@ impl Table {
     }
 }
 
-/// The text of a document so far.
 #[derive(Default)]
 pub(crate) struct Grid {
     text: String,

@@ -1,4 +1,4 @@
-//! HTML as it reads: `<b>TLP:</b>&nbsp;RED` is one label. The converter of `mail-parser` is not used, because it joins table cells.
+//! Extracts text from HTML, so that `<b>TLP:</b>&nbsp;RED` is one label. `mail-parser`'s converter would join table cells.
 
 use mail_parser::decoders::html::add_html_token;
 
@@ -35,7 +35,6 @@ const INLINE: [&str; 25] = [
 ];
 const ENTITY_BYTES_MAX: usize = 34;
 
-/// The text of an HTML document.
 pub(crate) struct Html {
     pub(crate) text: String,
     /// Comments, tooltips and the descriptions of pictures.
@@ -77,7 +76,7 @@ pub(crate) fn read(markup: &str) -> Result<Html, Unread> {
         match (name.unwrap_or_default().to_ascii_lowercase().as_str(), is_end) {
             ("style" | "script", false) => {
                 let (code, after) = rest.split_at(rest.find("</").unwrap_or(rest.len()));
-                // A style sheet can draw a label, and has other words that only look like one.
+                // A style sheet can display a TLP label. Its other lines are skipped, since they cause false matches.
                 hidden.extend(code.lines().filter(|line| line.contains("TLP")).flat_map(|line| [line, "\n"]));
                 rest = after;
             }

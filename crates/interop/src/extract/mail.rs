@@ -11,9 +11,9 @@ use mail_parser::{Message, MessageParser, MimeHeaders};
 use super::{CodePage, Piece, Place, Unread, find};
 
 const PARTS_MAX: usize = 1_000;
-/// Multiparts inside multiparts.
+/// Maximum multipart nesting.
 const DEPTH_MAX: usize = 16;
-/// The headers of all parts.
+/// Maximum total size of the headers of all parts.
 const HEADER_BYTES_MAX: usize = 1 << 20;
 /// Headers that a mail program writes, and that are missing in a pasted mail.
 const TECHNICAL: [&str; 6] =
@@ -23,7 +23,7 @@ const OPAQUE: [&str; 7] = ["dkim", "arc-", "spam", "x-gm-", "diagnostics", "thre
 const SIGNATURES: [&str; 4] = ["pgp-signature", "pgp-keys", "pkcs7-signature", "x-pkcs7-signature"];
 const ENCRYPTED: [&str; 4] = ["encrypted", "pkcs7-mime", "x-pkcs7-mime", "x-microsoft-rpmsg-message"];
 
-/// A message. One that is attached to it is a part.
+/// A parsed mail. An attached mail is one of its parts.
 #[derive(Default)]
 pub(crate) struct Mail {
     pub(crate) subject: String,
@@ -62,7 +62,7 @@ pub(crate) fn is_mail(file: &[u8]) -> bool {
     is_technical && is_message && !is_note && !body.is_empty()
 }
 
-/// The messages of an mbox file, or the one of any other file.
+/// Splits an mbox file into messages. Any other file is a single message.
 pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>, Unread> {
     if !file.starts_with(b"From ") {
         return Ok(vec![file]);
@@ -72,14 +72,13 @@ pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>, Unread> {
 }
 
 /// # Errors
-/// A message that is cut off or beyond a limit. A fault in one part is in its `content`.
+/// Fails if the message is truncated or exceeds a limit. An error in a single part is returned in that part's `content`.
 pub(crate) fn read(file: &[u8]) -> Result<Mail, Unread> {
     let mut mail = Mail::default();
     mail.entity(without_prefix(file), Role::Body, 0)?;
     Ok(mail)
 }
 
-/// `None` if it is invalid.
 pub(super) fn quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
     let (end, decoded) = MessageStream::new(bytes).decode_quoted_printable_mime(b"");
     (end != usize::MAX).then(|| decoded.into_owned())
@@ -92,7 +91,7 @@ impl Mail {
         if depth > DEPTH_MAX || self.parts.len() >= PARTS_MAX || self.header_bytes > HEADER_BYTES_MAX {
             return Err(Unread::TooLarge);
         }
-        // The added header makes a message of a part that has none.
+        // Add a header, so that a part without headers still parses.
         let terminated = [b"MIME-Version: 1.0\n", head, b"\n\n"].concat();
         let parser = MessageParser::new().with_mime_headers().default_header_text();
         let headers = parser.parse_headers(&terminated).ok_or(Unread::Damaged)?;
@@ -154,7 +153,7 @@ impl Mail {
         self.add_hidden(epilogue);
         let first = self.parts.len();
         entities.iter().try_for_each(|entity| self.entity(entity, role, depth + 1))?;
-        // The plain version of an HTML body has lost its tables, and with them whose address a cell holds.
+        // Prefer the HTML body: the plain version has lost the table headings that say whether an address is a victim's.
         let added = self.parts.get_mut(first..).unwrap_or_default();
         if is_alternative && added.iter().any(|part| part.role == Role::Body && part.is_html) {
             added.iter_mut().filter(|it| it.role == Role::Body && !it.is_html).for_each(|it| it.role = Role::Hidden);
@@ -191,7 +190,7 @@ impl Mail {
     }
 }
 
-/// Undoes the transfer encoding, and a character set that does not extend ASCII.
+/// Decodes the transfer encoding, and converts character sets that are not ASCII-compatible.
 fn decode_body(body: &[u8], transfer_encoding: &str, charset: &str) -> Result<Vec<u8>, Unread> {
     let bytes = match transfer_encoding.trim().to_ascii_lowercase().as_str() {
         // The library drops an incomplete last group without an error.

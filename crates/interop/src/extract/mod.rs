@@ -1,7 +1,7 @@
-//! The text and metadata of a file, for finding labels and people in it: PDF, Office Open XML, OpenDocument, mail and plain text.
+//! Extracts text and metadata from PDF, Office Open XML, OpenDocument, mail and text files, to find labels and personal data.
 //!
-//! Reading never fails. It gives what it found, and says why the rest could not be read. All parts of a file share one budget
-//! for decompressed bytes and one for text, so no file costs more than these.
+//! Extraction never fails: it returns what it found, and why the rest was unreadable. All parts of a file share one budget for
+//! decompressed bytes and one for text.
 
 mod archive;
 mod code_page;
@@ -28,20 +28,20 @@ pub use text::decode_text;
 pub(crate) use text::{declares_quoted_printable, encoded_content, windows_1252};
 pub(crate) use xml::attributes;
 
-/// Text of one file.
+/// Maximum text extracted from one file.
 const TEXT_BYTES_MAX: usize = 64 << 20;
-/// All that one file decompresses to. A spreadsheet of 500,000 rows has about 100 MiB of XML.
+/// Maximum decompressed size of one file. A spreadsheet of 500,000 rows has about 100 MiB of XML.
 pub(crate) const INFLATED_BYTES_MAX: usize = 256 << 20;
-/// Documents inside documents, such as the workbook of a chart.
+/// Maximum nesting of embedded documents, such as a chart's workbook.
 const EMBEDDING_DEPTH_MAX: usize = 2;
 
 const ARCHIVES: [&[u8]; 6] = [b"\x1f\x8b", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh", b"7z\xbc\xaf", b"Rar!"];
 const IMAGES: [&[u8]; 5] = [b"\x89PNG", b"\xff\xd8\xff", b"GIF8", b"II*\0", b"MM\0*"];
 
-/// What was read of a file.
+/// The text extracted from a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extracted {
-    /// Its texts.
+    /// The text fragments found.
     pub pieces: Vec<Piece>,
     /// Why some or all of it could not be read.
     pub unread: Option<Unread>,
@@ -66,12 +66,12 @@ impl Extracted {
     }
 }
 
-/// A text of a file.
+/// A fragment of text from a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// Where it stands.
+    /// Where in the file the text was found.
     pub place: Place,
-    /// With line breaks between paragraphs and rows, and tabs between cells.
+    /// The text, with line breaks between paragraphs and rows, and tabs between cells.
     pub text: String,
 }
 
@@ -81,7 +81,7 @@ impl Piece {
     }
 }
 
-/// Where a text stands in a file.
+/// The part of a file in which a text was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     /// The content. In a PDF it includes headers and footers.
@@ -116,7 +116,7 @@ pub enum Unread {
     /// Anything else that is not text.
     #[error("its format cannot be read")]
     Binary,
-    /// It violates its format.
+    /// The file is malformed.
     #[error("it is damaged")]
     Damaged,
     /// It exceeds a limit on size, count or depth.
@@ -127,25 +127,25 @@ pub enum Unread {
     Compression,
 }
 
-/// Reads a file of any kind. Of a format that it does not know, it gives the runs of printable characters.
+/// Extracts text from any file. For an unknown format, returns the runs of printable characters.
 pub fn read(file: &[u8]) -> Extracted {
     let mut sink = Sink::new();
     read_into(&mut sink, file);
     sink.found
 }
 
-/// Reads the attachments of one object, which together decompress to no more than one file may, plus a multiple of their size.
+/// Extracts text from an object's attachments. They share one file's decompression budget, plus `RATIO` times their size.
 #[derive(Default)]
 pub(crate) struct Attachments {
-    /// Decompressed bytes beyond that multiple.
+    /// Bytes decompressed beyond the `RATIO` allowance.
     overdrawn: usize,
 }
 
 impl Attachments {
-    /// More than ordinary documents are compressed by.
+    /// A compression ratio that ordinary documents do not reach.
     const RATIO: usize = 50;
 
-    /// The text of one more file; `None` if it is cut short only because of the files before it.
+    /// Extracts the next file's text. Returns `None` if earlier files left too little budget.
     pub(crate) fn text(&mut self, file: &[u8]) -> Option<String> {
         self.overdrawn = self.overdrawn.saturating_sub(file.len().saturating_mul(Self::RATIO));
         let allowed = INFLATED_BYTES_MAX - self.overdrawn;
@@ -156,8 +156,8 @@ impl Attachments {
     }
 }
 
-/// All of an `.xlsx` or `.ods` file that is not a cell: headers, footers, comments, text boxes and properties. It decompresses
-/// each part within the limits, so a library that opens the file afterwards meets no decompression bomb.
+/// Extracts the headers, footers, comments, text boxes and properties of an `.xlsx` or `.ods` file. Every part is decompressed
+/// within the limits, so a successful call also rules out a decompression bomb.
 ///
 /// # Errors
 /// A file that is encrypted, damaged, beyond a limit, or not an office document.
@@ -170,13 +170,12 @@ pub(crate) fn outside_cells_within(file: &[u8], inflated_left: &mut usize) -> Re
     Ok(Sink::within(inflated_left, |sink| office::read(sink, file, xml::Cells::Skip))?.found.pieces)
 }
 
-/// A PDF or Word document, with what a reader sees apart from the rest.
+/// The text of a PDF or Word document, split into the visible body and the rest.
 pub(crate) struct Content {
     /// The current pages in their order, or the main text.
     pub(crate) body: Vec<String>,
     /// Margins, comments, properties, embedded files and earlier revisions.
     pub(crate) other: Vec<Piece>,
-    /// Why a part could not be read.
     pub(crate) unread: Option<Unread>,
 }
 
@@ -264,7 +263,7 @@ impl Sink {
         if rest.is_empty() { Ok(()) } else { Err(Unread::TooLarge) }
     }
 
-    /// Accounts for decompressed bytes, or for work and memory that are worth as much.
+    /// Charges decompressed bytes, or equivalent work or memory, to the budget.
     fn spend(&mut self, bytes: usize) -> Result<(), Unread> {
         spend(&mut self.inflated_left, bytes)
     }
@@ -274,7 +273,6 @@ impl Sink {
         self.found.unread.get_or_insert(reason);
     }
 
-    /// Reads a file inside the file.
     fn embedded(&mut self, file: &[u8]) {
         if self.depth == EMBEDDING_DEPTH_MAX {
             return self.note(Unread::Embedded);

@@ -7,7 +7,7 @@ fn texts(pieces: &[Piece], place: &Place) -> Vec<String> {
     pieces.iter().filter(|piece| piece.place == *place).map(|piece| piece.text.clone()).collect()
 }
 
-/// The texts in one place of a file that is read whole.
+/// The texts found at `place`. Asserts that the whole file was readable.
 fn found(file: &[u8], place: Place) -> Vec<String> {
     let extracted = read(file);
     assert_eq!(extracted.unread, None);

@@ -42,7 +42,7 @@ fn unmarked_encoding(bytes: &[u8]) -> &'static Encoding {
     }
 }
 
-/// Adds the text of a file, and what it says without its transfer encoding and markup, and in other code pages.
+/// Adds a file's text as is, and again without transfer encoding, without markup, and in other code pages.
 pub(super) fn read(sink: &mut Sink, file: &[u8], text: &str) -> Result<(), Unread> {
     let is_mail = mail::is_mail(file);
     push_readings(sink, file, text, !is_mail && !is_quoted_printable(text))?;
@@ -56,7 +56,7 @@ pub(super) fn read(sink: &mut Sink, file: &[u8], text: &str) -> Result<(), Unrea
         let decoded: Vec<u8> = text.split_inclusive('\n').flat_map(decode).collect();
         push_readings(sink, &decoded, decode_text(&decoded).as_deref().unwrap_or(text), true)?;
     }
-    // The detectors of personal data do not see what is encoded, although its labels were read.
+    // Labels in encoded content were read, but the personal data detectors cannot see it, so report it as unread.
     encoded_content(text).map_or(Ok(()), Err)
 }
 
@@ -88,7 +88,7 @@ fn read_mail(sink: &mut Sink, message: &[u8]) -> Result<(), Unread> {
     Ok(())
 }
 
-/// Why a text has content that cannot be read as it stands.
+/// Detects encrypted or encoded content within a text.
 pub(crate) fn encoded_content(text: &str) -> Option<Unread> {
     let has_line = |start| lines_after(text, start).next().is_some();
     if has_line("-----BEGIN PGP MESSAGE") || has_line("-----BEGIN AGE ENCRYPTED") {
@@ -111,7 +111,7 @@ fn declares_encoding(text: &str, name: &str) -> bool {
     lines_after(text, "Content-Transfer-Encoding:").any(|value| value.to_ascii_lowercase().contains(name))
 }
 
-/// The rest of each line that begins like this, in any case, also where it is indented or quoted.
+/// The rest of each line that begins with `start`, ignoring case, indentation and mail quoting.
 fn lines_after<'t>(text: &'t str, start: &'t str) -> impl Iterator<Item = &'t str> {
     let lines = text.lines().map(|line| line.trim_start_matches(['>', ' ', '\t']));
     let halves = lines.filter_map(|line| line.split_at_checked(start.len()));

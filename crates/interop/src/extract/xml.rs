@@ -10,7 +10,6 @@ use super::{Place, Sink, TEXT_BYTES_MAX, Unread};
 
 const DEPTH_MAX: usize = 256;
 const SHARED_STRINGS_MAX: usize = 2_000_000;
-/// Longest name of a property.
 const NAME_BYTES_MAX: usize = 256;
 /// Empty cells that are written out in a row, so that a value stays below its heading.
 const EMPTY_CELLS_MAX: usize = 64;
@@ -19,14 +18,13 @@ const VALUES: [&str; 10] = ["Alt", "Bag", "Seq", "li", "lpstr", "lpwstr", "bstr"
 /// Elements whose text is a number or a formula for the layout.
 const LAYOUT: [&str; 7] = ["posOffset", "align", "pctWidth", "pctHeight", "ClientData", "from", "to"];
 
-/// Whether the cells of spreadsheets are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cells {
     Read,
     Skip,
 }
 
-/// The texts that the cells of a workbook refer to by number, and whether one does.
+/// A workbook's shared strings, each with a flag that is set once a cell uses it.
 #[derive(Default)]
 pub(super) struct SharedStrings(Vec<(Box<str>, bool)>);
 
@@ -36,7 +34,7 @@ impl SharedStrings {
     }
 }
 
-/// What becomes of the text in an element.
+/// Where an element's text is written.
 enum Target {
     Piece(Place),
     /// A header or footer of a worksheet, which has formatting codes.
@@ -47,14 +45,14 @@ enum Target {
     Nothing,
 }
 
-/// An element whose text is collected apart from that around it.
+/// An element whose text is collected separately from its parent's.
 struct Scope {
     depth: usize,
     target: Target,
     text: String,
 }
 
-/// Reads a part whose text stands in `place`. In a part of properties, each element is a property.
+/// Extracts the text of an XML part as `place`. In a properties part, each element becomes a property.
 pub(super) fn read(
     sink: &mut Sink,
     xml: &str,
@@ -66,7 +64,7 @@ pub(super) fn read(
     let scopes = vec![Scope { depth: 0, target: Target::Piece(place), text: String::new() }];
     let mut walk = Walk { sink, strings, cells, is_properties, scopes, depth: 0, column: 0, repeats: 1 };
     let outcome = walk.all(xml);
-    // What was read before a fault still counts.
+    // Keep the text that was read before an error.
     while !walk.scopes.is_empty() {
         walk.close_scope()?;
     }
@@ -82,7 +80,7 @@ struct Walk<'w> {
     depth: usize,
     /// Cells so far in this row.
     column: usize,
-    /// Columns that the current cell stands for.
+    /// How many columns the current cell repeats over.
     repeats: usize,
 }
 
@@ -102,7 +100,7 @@ impl Walk<'_> {
                 Event::CData(text) => self.write(&text)?,
                 Event::GeneralRef(name) => match name.resolve_char_ref() {
                     Ok(Some(character)) => self.write(character.encode_utf8(&mut [0; 4]))?,
-                    // Entities of a DTD are not expanded: a few can stand for gigabytes.
+                    // DTD entities are not expanded, since a few can expand to gigabytes.
                     _ => self.write(resolve_predefined_entity(&name).ok_or(Unread::Damaged)?)?,
                 },
                 Event::Comment(text) => self.sink.push(Place::Comment, &text)?,
@@ -242,7 +240,6 @@ fn property(name: &str) -> Place {
     Place::Property(name.split_at(name.floor_char_boundary(NAME_BYTES_MAX)).0.to_owned())
 }
 
-/// Local names and values.
 pub(crate) fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item = (&'e str, Cow<'e, str>)> {
     let mut all = element.attributes();
     // The check for duplicates would keep every name.

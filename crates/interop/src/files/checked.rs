@@ -10,13 +10,13 @@ use super::{sigma, units, yara};
 /// Estimated memory of one name or reference beside its text.
 const ENTRY_BYTES: usize = 96;
 
-/// The costly half of joining a file to a [`RuleSet`](super::RuleSet), which a server can cache.
+/// A parsed and linted rule file, ready to add to a [`RuleSet`](super::RuleSet). Servers can cache it, as checking is costly.
 ///
 /// Every hub checks each file itself: its origin may run a release that checks less.
 pub struct CheckedFile {
     pub(super) text: String,
     pub(super) digest: [u8; 32],
-    /// Its parts, or why it cannot be cut into any.
+    /// The parsed rules, or the parse error.
     pub(super) rules: Result<Rules, String>,
     tlp: Tlp,
 }
@@ -28,7 +28,7 @@ pub(super) enum Rules {
 }
 
 impl CheckedFile {
-    /// Checks the file that some units make.
+    /// Rebuilds a file from its units and checks it.
     pub fn new(kind: FileKind, units: &Units) -> Self {
         let text = units::rebuild(kind, units).ok().and_then(|(document, _)| document.text).unwrap_or_default();
         let text = if kind == FileKind::Yara { yara::joinable(&text) } else { text };
@@ -52,12 +52,12 @@ impl CheckedFile {
         self.tlp
     }
 
-    /// Equal for files with the same text, of which a set has one.
+    /// A digest of the text, by which rule sets skip duplicate files.
     pub const fn digest(&self) -> [u8; 32] {
         self.digest
     }
 
-    /// About the heap memory that it takes.
+    /// Approximate heap memory use.
     pub fn bytes(&self) -> usize {
         let of_part = |part: &Part, entries: usize| {
             let needs = 2 * size_of_val(part.needs.as_slice());

@@ -12,7 +12,7 @@ use crate::intake::IntakeError;
 
 /// Largest file. The largest public YARA collections have about 20 MiB.
 pub const FILE_BYTES_MAX: usize = 32 << 20;
-/// The member that tells a wrapped file from other JSON.
+/// The JSON key that identifies a wrapped file.
 pub(super) const KIND_KEY: &str = "cresset_format";
 
 /// What a file holds.
@@ -23,7 +23,7 @@ pub enum FileKind {
     Sigma,
     /// YARA rules.
     Yara,
-    /// Anything: it is not interpreted.
+    /// Any other file. Its content is not interpreted.
     #[default]
     File,
 }
@@ -75,7 +75,7 @@ pub(super) struct Document {
     /// The file, if it is text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) text: Option<String>,
-    /// The file, if it is not.
+    /// The file, if it is binary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) base64: Option<String>,
 }
@@ -85,7 +85,6 @@ impl Document {
         Self { kind, ..Self::default() }
     }
 
-    /// Wraps a file.
     pub(super) fn of(kind: FileKind, title: &str, bytes: Vec<u8>) -> Result<Self, IntakeError> {
         let mut document = Self { title: Some(title.to_owned()), ..Self::empty(kind) };
         check_size(bytes.len())?;
@@ -99,7 +98,7 @@ impl Document {
         Ok(document)
     }
 
-    /// The documents of a sequence, each with its line.
+    /// Iterates over the documents in JSON Lines input, each with its raw line.
     pub(super) fn each(kind: FileKind, native: &[u8]) -> impl Iterator<Item = Result<(Self, &[u8]), IntakeError>> {
         let mut stream = serde_json::Deserializer::from_slice(native).into_iter::<Self>();
         std::iter::from_fn(move || {
@@ -127,10 +126,10 @@ impl Document {
         text.or_else(|| Some(BASE64.decode(self.base64.as_ref()?.as_bytes()).ok()?.into()))
     }
 
-    /// Appends it to a sequence.
+    /// Appends the document to JSON Lines output.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.extend((!out.is_empty()).then_some(b'\n'));
-        // Strings and numbers always serialise, and a vector takes all that is written.
+        // Cannot fail: strings and numbers always serialise, and writing to a `Vec` succeeds.
         let _ = serde_json::to_writer(out, self);
     }
 
@@ -139,7 +138,7 @@ impl Document {
     }
 }
 
-/// Records in wrapped files that their publisher accepts what the hub cannot read for labels. Without that, such a file is held.
+/// Records that the publisher accepts content which the hub cannot inspect for labels. Otherwise such a file is held.
 ///
 /// # Errors
 /// A document that is not a signed file.
@@ -164,14 +163,13 @@ pub(super) fn invalid(cause: &str) -> IntakeError {
     IntakeError::new(format!("invalid wrapped file: {}", cause.escape_debug()), "publish the file itself")
 }
 
-/// A digest of some fields.
 pub(super) fn digest(fields: &[&[u8]]) -> [u8; 32] {
     let add =
         |hasher: Sha256, field: &&[u8]| hasher.chain_update((field.len() as u64).to_be_bytes()).chain_update(field);
     fields.iter().fold(Sha256::new(), add).finalize().into()
 }
 
-/// A UUID that is the same for the same fields, and of version 4, which every tool takes.
+/// Derives a deterministic UUID from `fields`. It is marked as version 4, which all tools accept.
 pub(super) fn derived_uuid(fields: &[&[u8]]) -> ObjectUuid {
     let bytes = digest(fields).first_chunk().copied().unwrap_or_default();
     ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())

@@ -27,7 +27,7 @@ impl Schema for FileFormat {
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         let path = field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path);
         let Some(PathStep::Key(key)) = path.last() else { return FieldRoles::NONE };
-        // A text names its author and cannot be changed, so an obligation on either withholds all of it.
+        // The text names its author and cannot be redacted, so an obligation on free text or attribution withholds all of it.
         let content = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION;
         match key.as_str() {
             KIND_KEY | "needs" => FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC,
@@ -35,11 +35,11 @@ impl Schema for FileFormat {
             "tag" => FieldRoles::LABEL | FieldRoles::VOCABULARY,
             "name" => content | FieldRoles::NAME | FieldRoles::DESCRIPTION,
             "mentions" => content | FieldRoles::PROSE,
-            // Unrelated rules share references and licences: of a rule only `mentions` counts as prose.
+            // For rules, only `mentions` counts as prose, because unrelated rules share references and licence texts.
             "text" => {
                 content | FieldRoles::BODY | FieldRoles::DESCRIPTION | FieldRoles::PROSE.when(unit.type_name == "file")
             }
-            // What looks like a telephone number in Base64 is none.
+            // Base64 would cause false detector matches, such as telephone numbers.
             "base64" => content | FieldRoles::ATTACHMENT | FieldRoles::PUBLIC,
             _ => FieldRoles::NONE,
         }
@@ -201,13 +201,13 @@ impl Format for FileFormat {
 }
 
 impl FileFormat {
-    /// Intake has the details: what reaches the parser has passed it.
+    /// A generic error is enough here, because intake has already reported any details.
     const fn not_normalised(self) -> ParseError {
         ParseError::NotThisFormat { format: self.0.name(), reason: "it is not a wrapped file that passed intake" }
     }
 }
 
-/// A rule file replaces an earlier one with the same title and first rule. Any other file is known by its content.
+/// Identifies a rule file by its title and first rule, so that edits become new versions, and other files by title and content.
 fn identity(document: &Document) -> Result<[u8; 32], IntakeError> {
     let parts = marked::parts(document)?;
     let content = match (document.kind, &document.text, &document.base64) {

@@ -1,4 +1,4 @@
-//! What a file that travels unchanged says about its handling.
+//! Finds signs of restriction in a file that is shared unchanged.
 
 use cresset_protocol::object::marking::Tlp;
 
@@ -6,12 +6,11 @@ use crate::extract::{self, Place, Unread};
 use crate::signs::{self, Signs};
 
 const DELIMITERS: [char; 4] = ['\t', '|', ';', ','];
-/// Columns of a table that are read, and the longest heading of one.
 const COLUMNS_MAX: usize = 256;
 const HEADING_BYTES_MAX: usize = 60;
 
-/// The signs in a file, and why some of it could not be read. Unclear signs in its running text are left out, because the hub
-/// reads that of every unit; those that only the file's structure or encoding shows are not.
+/// Returns the signs of restriction in a file, and why any part was unreadable. Ambiguous signs in running text are omitted, since
+/// the hub scans every unit's text anyway. Those that only the file's structure or encoding reveals are kept.
 pub(super) fn inspect(file: &[u8], is_text: bool) -> (Signs, Option<Unread>) {
     let extracted = extract::read(file);
     let mut all = Signs::default();
@@ -27,7 +26,7 @@ pub(super) fn inspect(file: &[u8], is_text: bool) -> (Signs, Option<Unread>) {
             Place::Body | Place::Comment => clear(signs::in_text(&piece.text)).and(in_tables(&piece.text)),
         });
     }
-    // Whose data a victim's column holds takes a person to say, whatever the label.
+    // A victim column always needs human review, whatever the label.
     let suspected = all.suspected.max(all.victim.then_some(Tlp::Red));
     (Signs { suspected, ..all }, extracted.unread)
 }
@@ -36,7 +35,7 @@ fn clear(signs: Signs) -> Signs {
     Signs { suspected: None, victim: false, ..signs }
 }
 
-/// The signs that a cell gives because of the heading above it or the cell before it.
+/// Finds signs of restriction in table cells, using the column heading or the preceding cell as the field name.
 fn in_tables(text: &str) -> Signs {
     // The delimiter and headings of the table so far. Only headings that mean something are kept.
     let mut all = Signs::default();

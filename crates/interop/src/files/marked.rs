@@ -14,21 +14,21 @@ use crate::intake::IntakeError;
 use crate::labelling::{Label, Reading, Stated, printable};
 use crate::signs::{self, Signs};
 
-/// Invalid rules of one file that are named one by one.
+/// Maximum number of invalid rules reported individually per file.
 const FAULTS_LISTED_MAX: usize = 20;
 
-/// A file, cut and with what each part states about handling.
+/// A file split into parts, with the handling labels of each.
 pub(super) struct Marked {
     pub(super) parts: Vec<Part>,
     pub(super) container: Stated,
-    /// Of each part.
+    /// The labels of each part.
     pub(super) stated: Vec<Stated>,
-    /// A signed file waits for a person: it cannot be read, or its structure has an unclear sign.
+    /// Whether a signed file needs review, because it is unreadable or has an ambiguous sign of restriction.
     pub(super) has_question: bool,
     pub(super) warnings: Vec<Warning>,
 }
 
-/// Lints a file and cuts it.
+/// Lints a file and splits it into parts.
 pub(super) fn parts(document: &Document) -> Result<Vec<Part>, IntakeError> {
     let text = document.text.as_deref().unwrap_or_default();
     let parts: Vec<Part> = match document.kind {
@@ -61,7 +61,7 @@ impl Marked {
         Ok(marked)
     }
 
-    /// The marking of the file, or of something in it that states more.
+    /// Combines a part's labels with the file's into a marking.
     pub(super) fn marking(&self, stated: &Stated) -> Result<Marking, MarkingError> {
         let held = self.has_question.then_some(HeldReason::UnknownLabel);
         stated.and(&self.container).and(&Stated { held, ..Stated::default() }).marking()
@@ -79,8 +79,7 @@ impl Marked {
 
     fn read_rules(&mut self, text: &str) {
         let signs_in = |range: Range<usize>| signs::in_text(text.get(range).unwrap_or_default());
-        // A restriction in a comment between rules counts for all that follow, and one after the last rule for all, unless a
-        // rule has its own label.
+        // A restriction in a comment applies to all later rules, or to all rules if it ends the file. Labelled rules are exempt.
         let footer = self.parts.last().map(|last| signs_in(last.body.end..last.range.end)).unwrap_or_default();
         let mut section = read("file", &mut self.warnings, restricting(footer));
         for part in &self.parts {
@@ -105,7 +104,7 @@ impl Marked {
         self.report_rules(text);
     }
 
-    /// Names the rules that stay at this hub, and those that rule sets leave out.
+    /// Adds warnings for invalid rules, which are not shared, and for rules that rule sets omit.
     fn report_rules(&mut self, text: &str) {
         let mut faults = self.parts.iter().filter_map(|part| Some((printable(&part.name), part.fault.as_ref()?)));
         for (rule, fault) in faults.by_ref().take(FAULTS_LISTED_MAX) {
@@ -128,7 +127,7 @@ impl Marked {
         self.warnings.extend((more > 0).then_some(Warning::MoreUnloadableRules(more)));
     }
 
-    /// A rule is as restricted as each rule that it needs, directly or not.
+    /// Makes each rule at least as restricted as its transitive dependencies.
     fn restrict_by_needs(&mut self) {
         let users = users(self.parts.iter());
         let mut changed: BTreeSet<usize> = (0..self.parts.len()).collect();
@@ -145,7 +144,7 @@ impl Marked {
         }
     }
 
-    /// The file is as restricted as its widest valid rule, and labelled if all of them are.
+    /// Gives the container the level of its least restricted valid rule. It counts as labelled only if all valid rules are.
     fn mark_container(&mut self) {
         let is_rule = |part: &Part| part.kind == PartKind::Content && part.fault.is_none();
         let rules = || self.parts.iter().zip(&self.stated).filter(|(part, _)| is_rule(part)).map(|(_, stated)| stated);
@@ -159,12 +158,12 @@ impl Marked {
     }
 }
 
-/// The strictest colour that is stated.
+/// The strictest stated TLP level.
 pub(super) fn level(stated: &Stated) -> Option<Tlp> {
     stated.held.map(|_| Tlp::Red).max(stated.tlp).max(stated.floor)
 }
 
-/// Whether the comments around a rule have a sign that only a person can read, and that may be about other rules too.
+/// Whether the comments around a rule have an ambiguous sign of restriction, which may also apply to other rules.
 pub(super) fn has_unclear_comment(kind: FileKind, text: &str) -> bool {
     let comments = match kind {
         FileKind::Sigma => text.split_inclusive('\n').filter(|line| line.starts_with('#')).collect(),
@@ -174,7 +173,7 @@ pub(super) fn has_unclear_comment(kind: FileKind, text: &str) -> bool {
     signs::in_text(&comments).holds(Some(Tlp::Green))
 }
 
-/// The signs of a text that can restrict an element, but not label it.
+/// Keeps only the signs that tighten a marking, and drops those that would set a label.
 fn restricting(found: Signs) -> Signs {
     Signs { label: None, pap: found.pap.filter(|pap| *pap > Pap::Green), ..found }
 }

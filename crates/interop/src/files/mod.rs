@@ -1,4 +1,4 @@
-//! Files that travel as they are: Sigma rules, YARA rules, and anything else as a signed file.
+//! Files that are shared unchanged: Sigma rules, YARA rules, and any other file (a "signed file").
 //!
 //! A file is wrapped in a small JSON document that adds identity, version, title and label
 //! (`protocol-spec/15-files.md`). A rule file is linted and cut into one unit per rule; the texts of the units, one after another,

@@ -1,4 +1,4 @@
-//! Passes what the detectors have restricted in a rule on to the rules that use it.
+//! Propagates restrictions that detectors put on a rule to the rules that depend on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use cresset_protocol::object::units::Units;
 use crate::fields;
 use crate::format::ParseError;
 
-/// Gives each rule the identifier role and the limits of the rules that it needs, directly or not.
+/// Merges into each rule's marking the markings of its transitive dependencies.
 pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
     let mut markings = BTreeMap::<ObjectUuid, Marking>::new();
     let mut users = BTreeMap::<ObjectUuid, Vec<ObjectUuid>>::new();
@@ -27,7 +27,7 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
     if users.is_empty() {
         return Ok(());
     }
-    // A part that is marked like the container adds nothing: no rule goes where the container does not.
+    // Skip parts marked like the container, whose marking already limits every rule.
     let container = units.first().map(|container| container.marking.clone());
     let mut changed: BTreeSet<ObjectUuid> = users.keys().copied().collect();
     while let Some(uuid) = changed.pop_first() {

@@ -1,4 +1,4 @@
-//! A stretch of a file that is marked and released by itself.
+//! A section of a file that is marked and released separately.
 
 use std::ops::Range;
 
@@ -7,11 +7,11 @@ use crate::intake::IntakeError;
 use crate::labelling::printable;
 use crate::signs::{self, FieldKind, Signs};
 
-/// Rules of one file. The largest public collections have about 12,000.
+/// Maximum rules per file. The largest public collections have about 12,000.
 pub(super) const PARTS_MAX: usize = 100_000;
-/// One rule. A parser's tree of it can be fifty times as large.
+/// Maximum size of a rule. Its parse tree can be fifty times as large.
 const RULE_BYTES_MAX: usize = 2 << 20;
-/// References between the rules of one file, with wildcards expanded.
+/// Maximum references between the rules of a file, after expanding wildcards.
 pub(super) const REFERENCES_MAX: usize = 1_000_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(super) enum PartKind {
     Content,
 }
 
-/// What a rule needs that a rule set does not have.
+/// An unmet requirement that keeps a rule out of rule sets.
 #[derive(Clone, Debug)]
 pub(super) enum External {
     /// A variable or module that a plain YARA scanner does not have.
@@ -36,32 +36,32 @@ pub(super) enum External {
     Rules,
     /// A converter for the aggregations of Sigma 1. pySigma loads such a rule, and then fails to convert the set.
     Aggregation,
-    /// A correction, because one of the tools that must load a set refuses it. The rule is still shared: its author's tool may accept it.
+    /// At least one supported tool rejects the rule. It is still shared, since its author's tool may accept it.
     Unloadable(Fault),
 }
 
-/// The parts of a file follow each other without a gap.
+/// A section of a file. The parts cover the file without gaps.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Part {
     pub(super) kind: PartKind,
     pub(super) range: Range<usize>,
-    /// Where the comments above it end and those after the last rule of the file begin.
+    /// The range without leading comments and without the file's trailing comments.
     pub(super) body: Range<usize>,
     pub(super) name: String,
     /// What identifies a rule across versions of its file.
     pub(super) identity: String,
     /// What its fields and tags say about handling.
     pub(super) signs: Signs,
-    /// The value of a TLP field that is not a colour.
+    /// The value of a TLP field that is not a valid level.
     pub(super) unreadable_label: Option<String>,
-    /// Positions of the parts that it does not work without.
+    /// Indices of the parts that this part depends on.
     pub(super) needs: Vec<usize>,
-    /// The texts that it looks for, and the ids that other rules know it by, one a line.
+    /// The rule's search strings and ids, one per line.
     pub(super) values: String,
     pub(super) external: Option<External>,
-    /// Why its tools would not load it.
+    /// Why the rule is invalid, if it is.
     pub(super) fault: Option<Fault>,
-    /// Whether that is only the fault of a rule that it needs.
+    /// Whether the rule is invalid only because a dependency is.
     pub(super) has_inherited_fault: bool,
 }
 
@@ -85,7 +85,7 @@ impl Part {
     }
 }
 
-/// A fault in a rule file. Its line is found only when it is shown, because that takes a pass over the file.
+/// An error in a rule file. The line number is computed only for display, since that requires scanning the file.
 #[derive(Clone, Debug)]
 pub(super) struct Fault {
     at: usize,
@@ -108,7 +108,7 @@ impl Fault {
         &self.cause
     }
 
-    /// The same fault, found in a stretch that begins at an offset of the file.
+    /// Moves the error's offset by `start`.
     pub(super) fn shifted(self, start: usize) -> Self {
         Self { at: start + self.at, ..self }
     }
@@ -136,7 +136,7 @@ pub(super) fn users<'p>(parts: impl ExactSizeIterator<Item = &'p Part>) -> Vec<V
     users
 }
 
-/// A rule fails with the rules that it needs. A file fails if it has no rule at all.
+/// Marks rules that depend on an invalid rule as invalid. Fails if the file has no rules.
 pub(super) fn spread_faults(mut parts: Vec<&mut Part>, no_rule: &str) -> Result<(), IntakeError> {
     if parts.iter().all(|part| part.kind != PartKind::Content) {
         return Err(IntakeError::new(no_rule, "publish a file that has one"));
@@ -160,15 +160,14 @@ pub(super) fn spread_faults(mut parts: Vec<&mut Part>, no_rule: &str) -> Result<
     Ok(())
 }
 
-/// Refuses a file that has no valid rule, with its first fault.
+/// Returns the first rule error if the file has no valid rule.
 pub(super) fn require_valid_rule(text: &str, parts: &[Part]) -> Result<(), IntakeError> {
     let has_valid = parts.iter().any(|part| part.kind == PartKind::Content && part.fault.is_none());
     let first = parts.iter().filter(|part| !part.has_inherited_fault).find_map(|part| part.fault.as_ref());
     first.filter(|_| !has_valid).map_or(Ok(()), |fault| Err(fault.in_file(text)))
 }
 
-/// Where a file's header ends: after the last blank line among its first comments, given the white space between them. What stands directly above a rule is
-/// about that rule.
+/// Finds the end of the file header: the last blank line in the leading comments. Comments directly above a rule belong to it.
 pub(super) fn header_end(text: &str, gaps: impl Iterator<Item = Range<usize>>) -> usize {
     let blank_line = |gap: Range<usize>| {
         let space = text.get(gap.clone())?;
@@ -178,8 +177,7 @@ pub(super) fn header_end(text: &str, gaps: impl Iterator<Item = Range<usize>>) -
     gaps.filter_map(blank_line).last().unwrap_or(0)
 }
 
-/// Refuses a text that is too large, or has characters that tools disagree about: what one takes for the end of a comment,
-/// another does not.
+/// Rejects text that is too large, or has characters that only some tools treat as the end of a comment.
 pub(super) fn check_text(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
     // Another hub can send more than intake accepts.
     if text.len() > FILE_BYTES_MAX {
@@ -196,10 +194,10 @@ pub(super) fn too_many(what: &str, limit: usize) -> IntakeError {
     IntakeError::new(format!("it has more than {limit} {what}"), "publish it in parts")
 }
 
-/// Replaces ranges of a text, which must not overlap, and appends the stretch `within` to `out`.
+/// Appends the range `within` of `text` to `out`, applying `edits`, which must not overlap.
 pub(super) fn splice(out: &mut String, text: &str, within: Range<usize>, mut edits: Vec<(Range<usize>, String)>) {
     edits.sort_by_key(|(range, _)| (range.start, range.end));
-    // A YAML alias gives the place of its anchor again.
+    // A YAML alias repeats its anchor's range.
     edits.dedup_by_key(|(range, _)| range.clone());
     let mut at = within.start;
     for (range, replacement) in edits {

@@ -1,4 +1,4 @@
-//! From a rule file as an editor or a chat saved it to the text that its tools load.
+//! Repairs the damage that editors and chat programs do to rule files.
 
 use super::document::FileKind;
 use super::{sigma, yara};
@@ -6,7 +6,7 @@ use crate::extract::windows_1252;
 
 const NO_BREAK_SPACE: &str = "\u{a0}";
 
-/// UTF-8 without a Markdown code fence, and with line ends and spaces that tools agree about. A file that is like that stays as it is.
+/// Converts to UTF-8, strips a Markdown code fence, and normalises line ends and spaces. A clean file is unchanged.
 pub(super) fn rule_text(kind: FileKind, bytes: Vec<u8>) -> String {
     let text = String::from_utf8(bytes).unwrap_or_else(|error| {
         error.as_bytes().split_inclusive(|byte| b"\r\n".contains(byte)).map(|line| decode_line(kind, line)).collect()
@@ -17,7 +17,7 @@ pub(super) fn rule_text(kind: FileKind, bytes: Vec<u8>) -> String {
         inner if inner.len() < text.len() => inner.to_owned(),
         _ => text,
     };
-    // Web pages and PDF files indent with these.
+    // Web pages and PDF files indent with no-break spaces.
     match kind {
         FileKind::Yara if text.contains(NO_BREAK_SPACE) => yara::with_spaces_for(NO_BREAK_SPACE, &text),
         FileKind::Sigma if text.contains(NO_BREAK_SPACE) => repaired_sigma(text),
@@ -25,7 +25,7 @@ pub(super) fn rule_text(kind: FileKind, bytes: Vec<u8>) -> String {
     }
 }
 
-/// With plain spaces in its indentation and after its keys, if only that makes it valid. In a value they may be meant.
+/// Replaces no-break spaces in indentation and after keys, if that makes an invalid file valid. In values they may be intended.
 fn repaired_sigma(text: String) -> String {
     let is_valid = |text: &str| sigma::items(text).is_ok_and(|items| items.iter().all(|it| it.part.fault.is_none()));
     if is_valid(&text) {

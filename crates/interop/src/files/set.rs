@@ -14,9 +14,8 @@ use super::part::{External, Part, PartKind, splice, users};
 use super::{sigma, yara};
 use crate::labelling::printable;
 
-/// The length of a name's suffix.
 const SUFFIX_BYTES: usize = 9;
-/// The most that a name, or the comment about a rule, is longer in one set than in another.
+/// Upper bound on how much a name or a rule's comment can grow from one set to another.
 const GROWTH_BYTES_MAX: usize = 16;
 
 /// A rule set that is written one object at a time.
@@ -29,10 +28,9 @@ pub struct RuleSet {
     reserved: BTreeSet<String>,
     /// Rule names and ids.
     taken: BTreeSet<String>,
-    /// By a name's first alternative, the next attempt to try. Starting over would make many clashes cost quadratic time.
+    /// The next attempt number, keyed by a name's first alternative. Restarting at zero would make many clashes quadratic.
     attempts: BTreeMap<String, u32>,
     imported: BTreeSet<String>,
-    /// Digests of the files so far.
     files: BTreeSet<[u8; 32]>,
 }
 
@@ -72,7 +70,7 @@ impl RuleSet {
         }
     }
 
-    /// The most that a file adds to any set, whichever names are taken there and whatever its reader defines.
+    /// An upper bound on the bytes that a file adds to any set, regardless of name clashes and defined externals.
     pub fn bytes_max(kind: FileKind, origin: &str, file: &CheckedFile) -> usize {
         let mut set = Self::new(kind, false);
         let names: usize = match &file.rules {
@@ -87,13 +85,13 @@ impl RuleSet {
         set.add_checked(ObjectUuid([0; 16]), origin, file).len() + GROWTH_BYTES_MAX * names
     }
 
-    /// The comment that stands in for a rule or file. `subject` must be printable; what could end the comment is replaced in `reason`.
+    /// The comment that replaces an omitted rule or file. `subject` must be printable; `reason` is sanitised.
     pub fn note(&self, subject: &str, reason: &str) -> String {
         let marker = if self.kind == FileKind::Sigma { "#" } else { "//" };
         format!("{marker} Left out: {subject} {}.\n", reason.replace(|c: char| !(' '..='~').contains(&c), "?"))
     }
 
-    /// Takes a name, or the first free one of its alternatives from attempt `first` on.
+    /// Claims `name` or, if it is taken, the first free alternative from attempt `first` on.
     fn take(&mut self, name: &str, first: u32, alternative: impl Fn(u32) -> String) -> String {
         let mut claim = |it: &str| !self.reserved.contains(it) && self.taken.insert(it.to_owned());
         if claim(name) {
@@ -107,7 +105,7 @@ impl RuleSet {
     }
 
     fn sigma(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::Item]) -> String {
-        // By each name as written: what its first rule is called in the set, and how many rules have it.
+        // Maps each original name to its first rule's name in the set, and to the number of rules that have it.
         let mut renamed = BTreeMap::<&str, (String, u32)>::new();
         let mut edits = Vec::new();
         for item in items {
@@ -138,7 +136,7 @@ impl RuleSet {
                 let given = renamed.get(name.text.as_str()).filter(|(given, _)| *given != name.text);
                 edits.extend(given.map(|(given, _)| (name.range.clone(), given.clone())));
             }
-            // Only comments stay of what surrounds a rule, so that each rule is exactly one document.
+            // Keep only comments from around a rule, so that each rule is exactly one YAML document.
             let above = text.get(part.range.start..part.body.start).unwrap_or_default();
             let above = above.get(..above.rfind('\n').map_or(0, |end| end + 1)).unwrap_or_default();
             let mut rule = String::new();
@@ -156,12 +154,12 @@ impl RuleSet {
         out
     }
 
-    /// Why a set cannot have a YARA rule or import, if it needs no other that is left out.
+    /// Why the set must omit a YARA rule or import, ignoring its dependencies.
     fn yara_reason(&mut self, item: &yara::Item) -> Option<String> {
         if let Some(reason) = own_reason(&item.part) {
             return Some(reason);
         }
-        // The rule of another file must not stand in for a variable.
+        // An external variable must not resolve to a rule from another file.
         let is_lacking =
             |name: &&String| !(self.with_externals || self.defined.contains(*name)) || self.taken.contains(*name);
         if let Some(name) = item.externals.iter().find(is_lacking) {
@@ -226,7 +224,7 @@ impl RuleSet {
     }
 }
 
-/// Why no set can have a rule, whatever its reader's tools offer.
+/// Why every set must omit this rule, whatever the reader's tools support.
 fn own_reason(part: &Part) -> Option<String> {
     match (&part.fault, &part.external) {
         (Some(fault), _) => Some(format!("is invalid: {}", fault.cause())),
@@ -238,7 +236,7 @@ fn own_reason(part: &Part) -> Option<String> {
     }
 }
 
-/// Gives a reason also to each part that needs one with a reason, directly or not.
+/// Extends `reasons` to all parts that transitively depend on an omitted part.
 fn with_dependents(parts: &[&Part], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
     let users = users(parts.iter().copied());
     let mut open: Vec<usize> = (0..).zip(&reasons).filter(|(_, it)| it.is_some()).map(|(at, _)| at).collect();
@@ -276,7 +274,7 @@ fn sigma_name(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
     }
 }
 
-/// `name_1a2b3c4d`, after the object that it is in.
+/// Appends a suffix derived from the object's UUID, as in `name_1a2b3c4d`.
 fn with_suffix(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
     let [a, b, c, d, ..] = uuid.0;
     format!("{name}_{:08x}", u32::from_be_bytes([a, b, c, d]).wrapping_add(attempt))

@@ -16,9 +16,9 @@ use super::yaml::{self, Budget, Node, Value};
 use crate::intake::IntakeError;
 use crate::labelling::printable;
 
-/// Keys of which a rule has several.
+/// Typical top-level keys, used to recognise a rule.
 const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correlation", "falsepositives"];
-/// Filters of one rule. Each puts its condition into further brackets, which pySigma parses recursively.
+/// Maximum filters per rule. Each adds a level of brackets, which pySigma parses recursively.
 const FILTERS_MAX: usize = 8;
 
 /// A part of a Sigma file with the places that [`RuleSet`](super::RuleSet) rewrites.
@@ -36,7 +36,7 @@ pub(super) struct Item {
     is_filter: bool,
 }
 
-/// An id or a name, in the form that is compared, and where it is written.
+/// A normalised id or name, and its range in the file.
 pub(super) struct Name {
     pub(super) text: String,
     pub(super) range: Range<usize>,
@@ -59,7 +59,7 @@ fn value_of<'t>(text: &'t str, key: &str) -> Option<&'t str> {
     text.lines().filter_map(|line| line.split_once(':')).find(|(name, _)| is_key(name)).map(|(_, it)| it.trim())
 }
 
-/// The parts of a file, also the rules that have a fault.
+/// Splits a file into parts, including invalid rules.
 pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
     check_text(text, |c| (c.is_control() && !"\t\r\n".contains(c)) || "\u{2028}\u{2029}\u{fffe}\u{ffff}".contains(c))?;
     if text.lines().filter(|line| is_separator(line)).count() > PARTS_MAX {
@@ -106,7 +106,7 @@ struct File<'t> {
 }
 
 impl File<'_> {
-    /// Fails only for a template, and for what is not a rule, because those can be about other rules.
+    /// Records a rule's error in its item. An invalid template or non-rule fails the whole file, since it may affect other rules.
     fn item(&mut self, part: Part, root: Result<Node, Fault>) -> Result<Item, Fault> {
         let mut item = Item { part, ..Item::default() };
         let source = self.text.get(item.part.range.clone()).unwrap_or_default();
@@ -173,7 +173,7 @@ impl File<'_> {
                 }
             }
         }
-        // pySigma takes the result for a detection rule, whatever else it has.
+        // pySigma always treats the merged document as a detection rule.
         let is_plain = root.get("correlation").or(root.get("filter")).is_none();
         require::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
         check(&mut item.part, &root)?;
@@ -186,7 +186,7 @@ impl File<'_> {
     }
 }
 
-/// Lints a rule. One with a minor fault is shared, and left out of rule sets.
+/// Lints a rule. A rule with only a minor error is shared, but omitted from rule sets.
 fn check(part: &mut Part, root: &Node) -> Result<(), Fault> {
     match lint::rule(root) {
         Err(fault) if fault.is_minor => part.external = Some(External::Unloadable(fault)),
@@ -195,7 +195,6 @@ fn check(part: &mut Part, root: &Node) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Each line with its offset.
 fn lines(text: &str, start: usize) -> impl Iterator<Item = (usize, &str)> {
     text.get(start..).unwrap_or_default().split_inclusive('\n').scan(start, |at, line| {
         *at += line.len();
@@ -277,7 +276,7 @@ fn refer(text: &str, item: &mut Item, root: &Node) -> Result<(), Fault> {
     let aliased = aliases.flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule);
     let named: Vec<&Node> = rules.iter().chain(aliased).collect();
     item.references = named.iter().map(|node| name(text, node)).collect::<Result<_, _>>()?;
-    // pySigma takes a number for a position, and applies such a filter to the rules of every file.
+    // pySigma treats a number as an index, and applies such a filter to the rules of every file.
     if let Some(node) = named.iter().find(|node| !node.is_string()) {
         item.part.external = Some(External::Unloadable(invalid(node.at, "the name of the rule needs quotes")));
     }
@@ -317,7 +316,7 @@ pub(super) fn resembles_id(name: &str) -> bool {
     digits.chars().count() == 32 && digits.chars().all(is_digit)
 }
 
-/// A correlation needs its rules in its own file, because other hubs need not have the rest. A filter may name others.
+/// Resolves references. Unlike a filter, a correlation may refer only to its own file, since other hubs may lack other files.
 fn resolve(items: &mut [Item]) {
     // `None` for a name that several rules have.
     let mut positions = BTreeMap::<String, Option<usize>>::new();
@@ -331,7 +330,7 @@ fn resolve(items: &mut [Item]) {
     }
     let with_id = items.iter().filter(|item| item.has_id && item.part.kind == PartKind::Content);
     let ids: BTreeSet<String> = with_id.filter_map(|item| item.names.first()).map(|id| id.text.clone()).collect();
-    // A template's id or name replaces that of its rules, and takes it from any other rule in a set.
+    // A template's id or name overrides that of its rules, and shadows any other rule in a set.
     let templates = items.iter().filter(|item| item.part.kind == PartKind::Template);
     let mut overridden: BTreeSet<String> = templates.flat_map(|item| &item.names).map(|it| it.text.clone()).collect();
     overridden.extend(items.iter().flat_map(|item| &item.overridden).cloned());
@@ -346,7 +345,7 @@ fn resolve(items: &mut [Item]) {
                 Some(Some(needed)) if *needed != position => {
                     part.needs.push(*needed);
                     if resembles_id(text) && !ids.contains(text) {
-                        let cause = format!("pySigma takes the name `{}` for an id", printable(text));
+                        let cause = format!("pySigma treats the name `{}` as an id", printable(text));
                         part.external = Some(External::Unloadable(Fault::new(range.start, cause, "rename that rule")));
                     }
                     if overridden.contains(text) {
@@ -379,7 +378,7 @@ fn resolve(items: &mut [Item]) {
 /// pySigma loads correlations that refer to each other, and then fails to convert the set.
 fn mark_cycles(items: &mut [Item]) {
     let users = users(items.iter().map(|item| &item.part));
-    // A topological sort: what still waits at its end is in a cycle, or needs one.
+    // Topological sort: parts still waiting at the end are in a cycle or depend on one.
     let mut waiting: Vec<usize> = items.iter().map(|item| item.part.needs.len()).collect();
     let mut ready: Vec<usize> = (0..).zip(&waiting).filter(|(_, count)| **count == 0).map(|(at, _)| at).collect();
     while let Some(position) = ready.pop() {

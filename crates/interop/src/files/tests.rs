@@ -199,7 +199,7 @@ fn faults_are_named_with_their_line() {
         (sigma("selection_*", "filter_*"), "no selection matches `filter_*` (line 9,"),
         (sigma("condition: keywords", "condition: keywords and"), "incomplete (line 16,"),
         (sigma("[failed,", "[other,"), "`other` is not among the other rules of this file (line 22,"),
-        (sigma("name: failed", "title: Again"), "`title` stands twice; put `---` between rules (line 4, column 1)"),
+        (sigma("name: failed", "title: Again"), "`title` appears twice; put `---` between rules (line 4, column 1)"),
         (sigma("    condition: 1", "  condition: 1"), "invalid YAML"),
         (sigma("[x]", "[!run x]"), "tags are not supported (line 16,"),
         (sigma("title: Many", "level: severe\ntitle: Many"), "`level` must be one of informational"),

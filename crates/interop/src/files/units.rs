@@ -1,4 +1,4 @@
-//! From a wrapped file to marked units, and back.
+//! Converts between a wrapped file and marked units.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::fields;
 use crate::format::{ParseError, RebuildError};
 use crate::misp::server::indicators;
 
-/// All `needs` of one file: its references, and each rule's imports, template and global rules.
+/// Maximum `needs` entries per file: references, plus each rule's imports, template and global rules.
 const NEEDS_MAX: usize = 4 * REFERENCES_MAX;
 /// Most protected first.
 const ROLES: [IdentifierRole; 3] = [IdentifierRole::Victim, IdentifierRole::Bystander, IdentifierRole::Attacker];
@@ -73,7 +73,7 @@ pub(super) fn of(document: &Document, marked: &Marked, uuid: ObjectUuid) -> Resu
     Ok(units)
 }
 
-/// A rule keeps its UUID in later versions of its file. Positions do not count: they would show where a rule is withheld.
+/// Derives part UUIDs that are stable across versions. Positions are not used, as they would reveal withheld rules.
 fn part_ids(parts: &[Part], object: ObjectUuid) -> Vec<ObjectUuid> {
     let mut seen = BTreeMap::new();
     let id = |part: &Part| {
@@ -85,8 +85,8 @@ fn part_ids(parts: &[Part], object: ObjectUuid) -> Vec<ObjectUuid> {
     parts.iter().map(id).collect()
 }
 
-/// The addresses, names, hashes and ids among the values of a rule. Search finds the rule by them, and no wider part may repeat
-/// them. File names are left out: unrelated rules share them.
+/// The addresses, domains, hashes and ids in a rule's values. They are indexed for search, and less restricted parts may not repeat
+/// them. File names are omitted, because unrelated rules share them.
 fn mentions(values: &str) -> String {
     let found = values.lines().flat_map(indicators).filter(|found| found.type_name != "filename");
     let ids =
@@ -98,7 +98,7 @@ fn field(place: &[PathStep], key: &str, text: &str) -> Attribute {
     Attribute { path: [place, &[PathStep::Key(key.into())]].concat(), value: serde_json::Value::from(text).to_string() }
 }
 
-/// The document that some units make, and how many rules it leaves out because they need one that is not among the units.
+/// Rebuilds the document from units. Also returns the number of rules omitted because a dependency is missing.
 pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(Document, usize), RebuildError> {
     let mut document = Document::empty(kind);
     let mut texts = Vec::new();
@@ -149,7 +149,7 @@ pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(Document, usize)
     Ok((document, shown - present.len()))
 }
 
-/// The file that some units make; `None` if all of it is withheld.
+/// Rebuilds the file from units; `None` if all of it is withheld.
 pub fn file_of(kind: FileKind, units: &Units) -> Option<Vec<u8>> {
     Some(rebuild(kind, units).ok()?.0.file()?.into_owned())
 }

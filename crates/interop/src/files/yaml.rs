@@ -1,4 +1,4 @@
-//! One YAML document as a tree that knows where each value stands.
+//! Parses a YAML document into a tree with source offsets.
 
 mod dialect;
 mod scalar;
@@ -13,11 +13,11 @@ use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput};
 use super::part::{Fault, check_rule_size};
 pub(super) use scalar::Type;
 
-/// Lines and commas of one document, which bound its values. The parser may buffer a whole `[…]` before its first event.
+/// Maximum lines and commas per document, which bounds its values. The parser may buffer a whole `[…]` before its first event.
 const SEPARATORS_MAX: usize = 200_000;
-/// Strings and lists of one document whose lines are joined. Each takes another pass.
+/// Maximum under-indented strings and lists repaired per document. Each needs another parse.
 const JOINS_MAX: usize = 16;
-/// All that the aliases and templates of one file may copy, by [`Node::weight`].
+/// Maximum total [`Node::weight`] that the aliases and templates of a file may copy.
 const COPIED_BYTES_MAX: usize = 32 << 20;
 /// Values that the aliases of one document may copy, and the length of a key: pySigma's limits.
 const ALIASED_MAX: usize = 10_000;
@@ -26,7 +26,6 @@ const CORRECT: &str = "correct the file there; check the indentation, and quote 
 
 #[derive(Clone)]
 pub(super) struct Node {
-    /// Its offset in the file.
     pub(super) at: usize,
     pub(super) value: Value,
 }
@@ -36,11 +35,11 @@ pub(super) enum Value {
     Null,
     Scalar(String, Type),
     List(Vec<Node>),
-    /// Keys are scalars. Of equal keys the last one counts.
+    /// Keys are scalars. For duplicate keys, the last one wins.
     Map(Vec<(Node, Node)>),
 }
 
-/// What a file may still copy. A few aliases can stand for gigabytes.
+/// The remaining bytes that a file may copy. A few aliases can expand to gigabytes.
 pub(super) struct Budget(usize);
 
 impl Budget {
@@ -48,9 +47,9 @@ impl Budget {
         Self(COPIED_BYTES_MAX)
     }
 
-    /// A copy of a node, for use at an offset.
+    /// Clones a node and charges it to the budget. `at` is the offset for errors.
     pub(super) fn copy(&mut self, node: &Node, at: usize) -> Result<Node, Fault> {
-        // Once it is used up, not even weighing may take time.
+        // Skip `weight()` once the budget is spent, because it walks the whole node.
         self.0 = if self.0 == 0 { 0 } else { self.0.saturating_sub(node.weight()) };
         if self.0 == 0 {
             let cause = format!("aliases and templates expand to more than {} MiB", COPIED_BYTES_MAX >> 20);
@@ -76,7 +75,7 @@ impl Node {
         if let Value::List(items) = &self.value { items } else { std::slice::from_ref(self) }
     }
 
-    /// The members of a map that count, by their keys.
+    /// A map's members by key. For duplicate keys, the last one wins.
     pub(super) fn distinct_members(&self) -> BTreeMap<&str, (&Self, &Self)> {
         self.members().iter().map(|(key, value)| (key.text().unwrap_or_default(), (key, value))).collect()
     }
@@ -98,7 +97,7 @@ impl Node {
         self.is(Type::Number) && self.text().is_some_and(scalar::is_finite)
     }
 
-    /// Adds the members of another map, also to the maps inside this one. Any other value replaces this one.
+    /// Merges another map into this one recursively. A non-map value replaces this node.
     pub(super) fn update(&mut self, other: Self) -> Result<(), Fault> {
         match (&mut self.value, other.value) {
             (Value::Map(members), Value::Map(others)) => {
@@ -123,7 +122,7 @@ impl Node {
         items.iter().chain(self.members().iter().flat_map(|(key, value)| [key, value]))
     }
 
-    /// About the memory that it takes.
+    /// Approximate memory use.
     fn weight(&self) -> usize {
         2 * size_of::<Self>() + self.text().map_or(0, str::len) + self.children().map(Self::weight).sum::<usize>()
     }
@@ -137,7 +136,7 @@ impl Node {
     }
 }
 
-/// Parses the one document in a stretch of a file; `None` if there are only comments.
+/// Parses the single document in a range of a file; `None` if it has only comments.
 pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut Budget) -> Result<Option<Node>, Fault> {
     check_rule_size(&within)?;
     let source = text.get(within.clone()).unwrap_or_default();
@@ -170,11 +169,10 @@ struct Reader<'t> {
     parser: Parser<'t, StrInput<'t>>,
     /// The offset of the source in its file.
     start: usize,
-    /// The last place that was looked up, in characters and as an offset in the source: the parser counts characters.
+    /// The last position looked up, as character index and byte offset. The parser counts characters.
     last: (usize, usize),
     anchors: BTreeMap<usize, Node>,
     anchor_names: BTreeSet<&'t str>,
-    /// Values that aliases have copied.
     aliased: usize,
     /// Whether the last event began `[…]` or `{…}`, and whether the next value is inside one.
     opens_flow: bool,
@@ -321,7 +319,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// What `<<` merges in comes first, so that the map's own members count.
+    /// Reads a map. Members merged by `<<` come first, so that the map's own override them.
     fn members(&mut self, depth: usize) -> Result<Vec<(Node, Node)>, Fault> {
         let mut children = self.children(depth)?.into_iter();
         let mut merged = Vec::new();

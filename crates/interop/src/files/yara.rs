@@ -1,7 +1,6 @@
 //! Lints a YARA file and cuts it into rules. `boreal-parser` checks the syntax, and names are checked here.
 //!
-//! A rule that passes is then checked against all that YARA or YARA-X refuses when it compiles. No library knows both, and each
-//! refuses rules that the other accepts.
+//! Rules are then checked against the compile errors of YARA and YARA-X. Each rejects some rules that the other accepts.
 
 mod cut;
 mod modules;
@@ -35,7 +34,7 @@ pub(super) use words::NAME_BYTES_MAX;
 const USUAL_VARIABLES: [&str; 5] = ["extension", "filename", "filepath", "filetype", "owner"];
 /// Modules of some scanners, and functions of YARA-X.
 const OTHER_NAMES: &str = "crx cuckoo dex lnk macho magic vt float32 float32be float64 float64be int64 int64be";
-/// Groups of a regular expression, or alternatives of a hex string, inside each other.
+/// Maximum nesting of regular expression groups or hex string alternatives.
 const PATTERN_NESTING_MAX: u8 = 30;
 const CORRECT: &str = "correct the rule there; `yr check FILE` says more";
 
@@ -47,7 +46,6 @@ pub(super) struct Item {
     pub(super) name: Range<usize>,
     /// The keyword `global`.
     pub(super) global: Option<Range<usize>>,
-    /// From its first token to the end of its last.
     pub(super) condition: Range<usize>,
     /// Names and wildcards in the condition, with the positions of the rules that they stand for.
     pub(super) references: Vec<(Range<usize>, Vec<usize>)>,
@@ -67,7 +65,7 @@ pub(super) fn reserved_names() -> impl Iterator<Item = &'static str> {
     MODULES.into_iter().chain(USUAL_VARIABLES).chain(OTHER_NAMES.split(' '))
 }
 
-/// A text that other files can follow, and that has no white space which scanners refuse.
+/// Prepares a file for concatenation: closes an open comment, and replaces form feeds, which scanners reject.
 pub(super) fn joinable(text: &str) -> String {
     let mut joinable = String::with_capacity(text.len());
     for token in tokens(text, 0) {
@@ -80,7 +78,7 @@ pub(super) fn joinable(text: &str) -> String {
     joinable
 }
 
-/// With a space for each such character outside strings and comments.
+/// Replaces `character` with a space outside strings and comments.
 pub(super) fn with_spaces_for(character: &str, text: &str) -> String {
     tokens(text, 0).map(|token| if token.text == character { " " } else { token.text }).collect()
 }
@@ -109,7 +107,7 @@ pub(super) fn comments_around(text: &str) -> String {
     [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
 }
 
-/// The parts of a file, also the rules that have a fault.
+/// Splits a file into parts, including invalid rules.
 pub(super) fn items(text: &str) -> Result<Vec<Item>, IntakeError> {
     check_text(text, |c| c == '\0')?;
     let comments = tokens(text, 0).take_while(|token| !token.is_code());
@@ -142,7 +140,7 @@ fn syntax_error(at: usize) -> Fault {
     Fault::new(at, "invalid YARA: syntax error", CORRECT)
 }
 
-/// Names a typographic quote or a terminal's escape code in some code, which an editor hardly shows.
+/// Reports a stray character that is hard to see in an editor, such as a typographic quote or a terminal escape code.
 fn foreign_character(text: &str, within: &Range<usize>) -> Option<Fault> {
     code(text, within).filter(|token| token.kind == Kind::Mark).find_map(|token| {
         let character = token.text.chars().find(|c| !c.is_ascii_graphic())?;
@@ -155,14 +153,14 @@ fn foreign_character(text: &str, within: &Range<usize>) -> Option<Fault> {
 struct File<'t> {
     text: &'t str,
     items: Vec<Item>,
-    /// Positions by name.
+    /// Indices into `items`, by name.
     rules: BTreeMap<String, usize>,
     imports: BTreeMap<String, usize>,
     references: usize,
 }
 
 impl<'t> File<'t> {
-    /// Fails only for what is not a rule, because nobody knows which rules that is about.
+    /// Records a rule's error in its item. An error outside a rule fails the whole file, since it could affect any rule.
     fn add(&mut self, part: Part, extent: &Extent<'t>) -> Result<(), Fault> {
         let Some(name) = extent.name else {
             return match self.items.last_mut().filter(|last| last.part.fault.is_some()) {
@@ -182,7 +180,7 @@ impl<'t> File<'t> {
             let part = &mut item.part;
             (part.fault, part.external) = (foreign_character(self.text, &extent.code).or(Some(fault)), None);
             add_literals(part, self.text, &extent.code);
-            // Without its brace, any of its text may be meant for the rules that follow, as a comment above them is.
+            // An unclosed rule may contain labels meant for later rules, so treat all of it as a leading comment.
             if !extent.is_closed {
                 part.body.start = part.body.end;
             }
@@ -212,7 +210,7 @@ impl<'t> File<'t> {
             let hint = "publish the included files themselves, or paste their rules in";
             return Err(Fault::new(extent.code.start, "`include` names a file that other hubs do not have", hint));
         };
-        // YARA-X takes no escape here.
+        // YARA-X rejects escapes in an import.
         if code(self.text, &extent.code).any(|token| token.text.contains('\\')) {
             return Err(syntax_error(extent.code.start));
         }
@@ -226,7 +224,7 @@ impl<'t> File<'t> {
     fn rule(&mut self, item: &mut Item, extent: &Extent<'t>) -> Result<(), Fault> {
         check_rule_size(&extent.code)?;
         let code: Vec<Token<'_>> = code(self.text, &extent.code).collect();
-        // The limits hold only if the parser sees the same strings as the tokens do.
+        // The limits are only effective if the parser and our tokeniser agree on where strings end.
         if let Some(open) = code.iter().find(|token| token.kind == Kind::Literal && token.text.ends_with('\n')) {
             return Err(Fault::new(open.start, "invalid YARA: the string does not end in its line", CORRECT));
         }
@@ -289,7 +287,7 @@ impl<'t> File<'t> {
         let mut seen = BTreeSet::new();
         for token in condition.iter().filter(|token| token.kind == Kind::Pattern || token.text == "them") {
             let name = if token.kind == Kind::Pattern { token.text.get(1..).unwrap_or_default() } else { "*" };
-            // `$` alone is the string of a loop.
+            // A bare `$` refers to the current string of a loop.
             if name.is_empty() || !seen.insert(name) {
                 continue;
             }
@@ -316,7 +314,7 @@ impl<'t> File<'t> {
         let mut modules = BTreeSet::new();
         for (at, token) in condition.iter().enumerate() {
             let name = token.text;
-            // The parser takes a keyword for a name where it expects one.
+            // The parser accepts a keyword where it expects a name.
             if ["and", "or"].contains(&name) && ["", "(", "and", "or", "not"].contains(&text_at(at.wrapping_sub(1))) {
                 return Err(syntax_error(token.start));
             }
@@ -380,8 +378,7 @@ fn code<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<
     tokens(text.get(..within.end).unwrap_or_default(), within.start).filter(Token::is_code)
 }
 
-/// The text of a rule, with a letter for each underscore of the names in its condition: the parser would take `not_packed`
-/// for `not _packed`. Every byte keeps its offset.
+/// Replaces underscores in the condition's names with `X`, because the parser would read `not_packed` as `not _packed`.
 fn masked(text: &str, code: &Range<usize>, condition: &[Token<'_>]) -> String {
     let follows_dot = std::iter::once(false).chain(condition.iter().map(|token| token.text == "."));
     let names = condition.iter().zip(follows_dot).filter(|(token, is_field)| token.kind == Kind::Word && !is_field);
@@ -415,7 +412,7 @@ fn describe(part: &mut Part, rule: &Rule) {
     }
 }
 
-/// The values of a rule that may not parse. If it is restricted, no wider rule may repeat them.
+/// Collects the string literals of an invalid rule. If it is restricted, less restricted rules may not repeat them.
 fn add_literals(part: &mut Part, text: &str, within: &Range<usize>) {
     let mut before = [Kind::Space; 2];
     for token in code(text, within) {

@@ -1,4 +1,4 @@
-//! From a file as it was saved to UTF-8 without a byte order mark.
+//! Decodes a submitted file to UTF-8 without a byte order mark.
 
 use std::io::Read;
 
@@ -34,7 +34,7 @@ pub fn decode(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeErr
             "unpack it and publish the files or their folder",
         ));
     }
-    // JSON begins with an ASCII character, so a zero byte there tells UTF-16 without a mark.
+    // JSON begins with an ASCII character, so a zero byte there indicates UTF-16 without a byte order mark.
     match bytes.as_slice() {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => {
             return Err(IntakeError::new("it is UTF-32 or binary data", "save the event as UTF-8"));

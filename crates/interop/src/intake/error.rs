@@ -7,9 +7,9 @@ use thiserror::Error;
 /// A place in a text, as an editor shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// From 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// In characters, from 1.
+    /// The column in characters, starting at 1.
     pub column: usize,
 }
 
@@ -26,15 +26,15 @@ impl Position {
     }
 }
 
-/// A refused file. Displays as one sentence with cause and position.
+/// Why a file was rejected. Displays the cause and position.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub struct IntakeError {
     /// What is wrong.
     pub cause: String,
-    /// Where, unless it concerns the file as a whole.
+    /// The position of the error, unless it concerns the whole file.
     pub position: Option<Position>,
-    /// What to do.
+    /// How to fix the error.
     pub hint: &'static str,
 }
 
@@ -48,7 +48,7 @@ impl fmt::Display for IntakeError {
 }
 
 impl IntakeError {
-    /// A refusal of the file as a whole.
+    /// Creates an error without a position.
     pub fn new(cause: impl Into<String>, hint: &'static str) -> Self {
         Self { cause: cause.into(), position: None, hint }
     }

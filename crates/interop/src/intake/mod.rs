@@ -14,7 +14,7 @@ pub use sample::Sample;
 pub(crate) use sample::is_markup;
 pub use summary::{Amendment, StatedLabel, Summary};
 
-/// A document that the parser takes: one object or several.
+/// A document that is ready for parsing. It may hold several objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Normalised {
     /// Its bytes.
@@ -23,10 +23,10 @@ pub struct Normalised {
     pub lacks_timestamp: bool,
 }
 
-/// What a format may use of the hub to normalise a document.
+/// The hub's data that a format needs to normalise a document.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
-    /// For deriving missing UUIDs: it keeps whoever sees one from confirming a guess about the content.
+    /// A secret for deriving missing UUIDs, so that a UUID cannot be used to confirm a guess about the content.
     pub secret: &'a [u8; 32],
     /// The sharing groups that the hub knows.
     pub groups: &'a [GroupId],

@@ -1,4 +1,4 @@
-//! What formats are shown of a file to [recognise](crate::Format::recognises) it.
+//! The input for [format detection](crate::Format::recognises).
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ pub struct Sample<'a> {
 }
 
 impl<'a> Sample<'a> {
-    /// Looks at a decoded file.
+    /// Parses the start of a decoded file.
     pub fn of(text: &'a [u8]) -> Self {
         let json = json::parse_sequence(text).ok().and_then(|mut values| values.next()?.ok());
         let json = json.filter(|value| !matches!(value.kind, Kind::Scalar));
@@ -31,12 +31,12 @@ impl<'a> Sample<'a> {
         self.first_member.as_ref().or(self.json()).filter(|value| matches!(value.kind, Kind::Object(_)))
     }
 
-    /// Whether [that object](Self::object) has a member.
+    /// Whether the [first object](Self::object) has this key.
     pub fn has(&self, key: &str) -> bool {
         self.object().is_some_and(|object| object.get(key).is_some())
     }
 
-    /// A string member of [that object](Self::object).
+    /// A string member of the [first object](Self::object).
     pub fn text_of(&self, key: &str) -> Option<Cow<'a, str>> {
         self.object()?.get(key)?.text()
     }

@@ -1,18 +1,18 @@
-//! What the intake reads of an object before it is parsed, and what it may add.
+//! Summaries of objects before parsing, and the amendments that intake can make to them.
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-/// What an object itself says of its TLP.
+/// The TLP that an object states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatedLabel {
-    /// Nothing.
+    /// No label.
     Absent,
-    /// No tag, but its title, a comment or a report names a colour. That releases nothing, and no label may be added that is weaker.
+    /// No tag, but the title, a comment or a report names a level. That permits no release, and forbids adding a weaker label.
     InText(Tlp),
-    /// A tag.
+    /// A TLP tag.
     Tag(Tlp),
-    /// Something that holds the object for review.
+    /// An unreadable label, which holds the object for review.
     Unreadable,
 }
 
@@ -23,7 +23,7 @@ pub struct Summary {
     pub uuid: Option<ObjectUuid>,
     /// Its version.
     pub timestamp: Option<u64>,
-    /// Where it has no version: a digest of its content.
+    /// A digest of the content, for an object without a version.
     pub digest: Option<[u8; 32]>,
     /// Its TLP.
     pub label: StatedLabel,
@@ -47,14 +47,14 @@ impl Summary {
     }
 }
 
-/// What to write into an object.
+/// Changes to apply to an object before parsing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amendment {
-    /// A TLP tag, if the object [takes it](Summary::takes_label). Stricter labels of elements go on counting.
+    /// A TLP tag to add, if the object [accepts it](Summary::takes_label). Stricter labels on elements still apply.
     pub label: Option<Tlp>,
-    /// A level, if the object [takes it](Summary::takes_distribution). Elements that repeat the object's level follow; those with
-    /// another level, or with 0, keep theirs.
+    /// A distribution level to set, if the object [accepts it](Summary::takes_distribution). Elements with the object's old level
+    /// change too, unless that level is 0.
     pub distribution: Option<u8>,
-    /// Its version.
+    /// The version to set.
     pub timestamp: Option<u64>,
 }

@@ -20,11 +20,11 @@ const ALIASES: [(&str, &str, &str); 2] =
 /// What a tag says about conditions of use.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Condition {
-    /// Nothing.
+    /// The tag is not a condition.
     None,
     /// A marking that has this condition and no other limit, to be merged into the element's.
     Stated(Marking),
-    /// It is in the namespace, but its predicate or value is invalid. A mistyped embargo must not release early.
+    /// The tag is in the namespace, but its predicate or value is invalid. A mistyped embargo must not cause an early release.
     Invalid,
 }
 
@@ -46,7 +46,7 @@ impl Condition {
     }
 
     fn of(predicate: &str, value: &str) -> Self {
-        // The detectors read this one: it concerns the whole object.
+        // These tags apply to the whole object, and are handled by the detectors.
         if predicate == "information" && matches!(value, "telemetry" | "victim-notification") {
             return Self::None;
         }

@@ -13,10 +13,10 @@ pub(crate) const LIMITS: [&str; 7] = [
     "encrypt_in_transit",
 ];
 
-/// What IEP permits, in PAP's terms: the strictest that allows no more.
+/// Maps IEP's permitted actions to a PAP level.
 pub(super) fn pap_of(actions: &str) -> Option<Pap> {
     match actions {
-        // PAP has nothing below undetectable actions; both of the first ask to do even less.
+        // `none` and `contact-for-instruction` are stricter than any PAP level, so RED is the closest.
         "none" | "contact-for-instruction" | "internally-visible-actions" => Some(Pap::Red),
         "externally-visible-indirect-actions" => Some(Pap::Amber),
         "externally-visible-direct-actions" => Some(Pap::Green),

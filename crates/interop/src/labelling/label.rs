@@ -1,33 +1,30 @@
-//! What one label says. Every language asks here, so that a look-alike in one is a look-alike in all.
+//! Parses handling labels. All formats use this module, so that they detect the same look-alikes.
 
 use cresset_protocol::object::marking::{HeldReason, Pap, Tlp};
 
-/// One label, read.
+/// A parsed handling label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Label<'t> {
-    /// A colour of TLP.
+    /// A TLP level.
     Tlp(Tlp),
-    /// A colour of TLP inside other text: it restricts, and never counts as the element's label.
+    /// A TLP level mentioned in other text. It restricts the element, but does not count as its label.
     AtLeast(Tlp),
     /// `misp:should-not-sync`.
     NoSync,
     /// `tlp:ex:chr`.
     ChathamHouse,
-    /// A colour of PAP.
+    /// A PAP level.
     Pap(Pap),
-    /// Reads like PAP and is none of its colours.
+    /// A PAP label with an unknown level.
     UnknownPap,
-    /// Cannot be trusted.
+    /// An unreadable or suspicious label, which holds the element for review.
     Held(HeldReason),
     /// A national or EU classification mark, by its scheme.
     Classified(&'static str),
-    /// Exercise data.
     Exercise,
     /// One term of an IEP 2.0 policy.
     Iep {
-        /// Its field.
         field: &'t str,
-        /// Its value.
         value: &'t str,
     },
     /// Says nothing about handling.
@@ -48,7 +45,7 @@ impl<'t> Label<'t> {
         known.unwrap_or_else(|| Self::of_odd_name(name))
     }
 
-    /// Free text: a label if it is nothing else. Prose that names a colour is held.
+    /// Parses free text. It is a label only if it contains nothing else; prose that names a TLP level is held.
     pub(crate) fn of_text(text: &'t str) -> Self {
         match Self::of_tag(text) {
             Self::Other if names_a_colour(&skeleton(text)) => Self::Held(HeldReason::UnknownLabel),
@@ -56,7 +53,7 @@ impl<'t> Label<'t> {
         }
     }
 
-    /// The value of a field that holds a colour of TLP and nothing else.
+    /// Parses a field that should contain only a TLP level.
     pub(crate) fn of_colour(value: &str) -> Self {
         match tlp(&without_case_and_spaces(value)) {
             Some(tlp) => Self::Tlp(tlp),
@@ -92,7 +89,7 @@ impl<'t> Label<'t> {
             }
             None => {}
         }
-        // The other colours of PAP are wider than its default.
+        // The other PAP levels are less strict than the default.
         let colours = [("papred", Pap::Red), ("papamber", Pap::Amber)];
         let stated = colours.into_iter().find(|(name, _)| has_word(name) || has_word("pap") && joined.contains(name));
         labels.extend(stated.map(|(_, pap)| Self::Pap(pap)));
@@ -114,7 +111,7 @@ impl<'t> Label<'t> {
         }
         match namespace {
             "exercise" => Self::Exercise,
-            // An older IEP, one written oddly, or one that is somewhere else: it limits, and nobody here knows how.
+            // An older, malformed or externally referenced IEP policy imposes restrictions that cannot be determined.
             "iep" | "iep2-policy" | "iep2-reference" => Self::Held(HeldReason::UnknownLabel),
             _ => Self::Other,
         }
@@ -124,7 +121,7 @@ impl<'t> Label<'t> {
 /// Namespaces of national and EU classification marks.
 const CLASSIFIED: [&str; 5] = ["de-vs", "fr-classif", "eu-classified", "nato-classified", "nato"];
 
-/// A label as it is compared: letter case and white space never matter.
+/// Normalises a label for comparison.
 pub(crate) fn without_case_and_spaces(label: &str) -> String {
     label.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_ascii_lowercase()).collect()
 }
@@ -157,19 +154,19 @@ fn iep_term(term: &str) -> Option<Label<'_>> {
     Some(Label::Iep { field, value })
 }
 
-/// Whether a name reads as a label of the scheme: the scheme's letters, then a colour or no letter or digit at all.
+/// Whether a name looks like a label of `scheme`: the scheme is followed by a colour, or by no letter or digit.
 fn claims(skeleton: &str, scheme: &str) -> bool {
     skeleton.strip_prefix(scheme).is_some_and(|rest| {
         !rest.starts_with(|next: char| next.is_alphanumeric()) || COLOURS.iter().any(|colour| rest.starts_with(colour))
     })
 }
 
-/// Whether `tlp` and a colour stand together anywhere in a text.
+/// Whether `tlp` is directly followed by a colour anywhere in the text.
 fn names_a_colour(skeleton: &str) -> bool {
     skeleton.split("tlp").skip(1).any(begins_with_colour)
 }
 
-/// The same at the beginning, where a capital `I` may pass for the `l`. Alone it says nothing: tags such as `TIP:vendor` exist.
+/// Detects a leading `TIP:RED`, where `I` imitates `l`. A colour must follow, because tags such as `TIP:vendor` exist.
 fn names_a_colour_at_once(name: &str) -> bool {
     name.contains('I') && skeleton(&name.replace('I', "l")).strip_prefix("tlp").is_some_and(begins_with_colour)
 }
@@ -182,13 +179,13 @@ fn begins_with_colour(rest: &str) -> bool {
 /// Strictest first. The last one is `WHITE` with its `I` taken for an `l`.
 const COLOURS: [&str; 6] = ["red", "amber", "green", "clear", "white", "whlte"];
 
-/// Whether a value is what it looks like: no look-alike or invisible characters.
+/// Whether a value has no look-alike or invisible characters.
 fn is_plain(value: &str) -> bool {
     let value = without_case_and_spaces(value);
     value.is_ascii() && skeleton(&value) == value
 }
 
-/// What a reader takes a name for: white space and invisible characters gone, look-alikes folded, lower case.
+/// Folds a name to how it looks: lower case, look-alikes replaced, white space and invisible characters removed.
 fn skeleton(name: &str) -> String {
     name.chars().filter(|c| !is_invisible(*c)).map(look_alike).flat_map(char::to_lowercase).collect()
 }
@@ -200,7 +197,7 @@ pub(crate) fn is_invisible(c: char) -> bool {
         || matches!(c, '\u{2060}'..='\u{206f}' | '\u{300}'..='\u{36f}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}')
 }
 
-/// Folds the characters that pass for those of `tlp:`, `pap:` and the colours (Unicode TS 39 confusables, the ones that matter).
+/// Maps the Unicode TS 39 confusables of the characters in `tlp:`, `pap:` and the colours to ASCII.
 pub(crate) fn look_alike(c: char) -> char {
     match c {
         '\u{ff01}'..='\u{ff5e}' => char::from_u32(c as u32 - 0xfee0).unwrap_or(c),

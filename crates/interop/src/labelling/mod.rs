@@ -1,4 +1,4 @@
-//! What the formats share to read and write handling labels. [`crate::labels`] has the rules and the public paths.
+//! Shared code for reading and writing handling labels. See [`crate::labels`] for the rules and the public API.
 
 mod conditions;
 mod iep_terms;
@@ -22,23 +22,22 @@ use crate::format::Warning;
 /// How the labels of one document were read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MarkedDocument {
-    /// The language: `MISP`, `STIX`, `CSAF`, `IntelMQ`, `IEP`.
+    /// The format: `MISP`, `STIX`, `CSAF`, `IntelMQ` or `IEP`.
     pub format: &'static str,
-    /// Type and identity, never content.
+    /// The document's type and id. It never includes content.
     pub name: String,
-    /// Marking of the document itself. `None` where it cannot have one and each element counts for itself: a STIX bundle,
-    /// a list of IntelMQ events.
+    /// The document's marking. `None` for a STIX bundle or a list of IntelMQ events, where only elements have markings.
     pub marking: Option<Marking>,
     /// Everything inside that can have a marking of its own, in document order.
     pub elements: Vec<MarkedElement>,
-    /// What a person should put right, in document order.
+    /// Warnings for the publisher, in document order.
     pub warnings: Vec<Warning>,
 }
 
 /// An element of a document and its effective marking.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MarkedElement {
-    /// Type and identity, never content.
+    /// The element's type and id. It never includes content.
     pub name: String,
     /// The strictest of its own labels and those around it.
     pub marking: Marking,

@@ -1,6 +1,6 @@
-//! What an element and everything around it state about handling, and what that adds up to.
+//! Combines the handling labels of an element and its ancestors into a marking.
 //!
-//! The default for unlabelled elements applies only where nobody around states a TLP, so that it never hides a stated one.
+//! The default for unlabelled elements applies only if no ancestor states a TLP, so it never overrides a stated one.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::labelling::label::Label;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Stated {
     pub(crate) tlp: Option<Tlp>,
-    /// No label, and still no wider than this: MISP's distribution, or a colour inside other text.
+    /// A minimum TLP that does not count as a label. It comes from MISP's distribution, or a level mentioned in text.
     pub(crate) floor: Option<Tlp>,
     pub(crate) pap: Option<Pap>,
     pub(crate) groups: Option<BTreeSet<GroupId>>,
@@ -32,7 +32,7 @@ pub(crate) struct Stated {
 }
 
 impl Stated {
-    /// Something that nobody here can read.
+    /// The handling for an unreadable label: held for review.
     pub(crate) fn held() -> Self {
         Self { held: Some(HeldReason::UnknownLabel), ..Self::default() }
     }
@@ -42,12 +42,12 @@ impl Stated {
         self.limited_to(BTreeSet::new())
     }
 
-    /// Limited to the members of any of these groups, and to no more than before.
+    /// Further restricts recipients to members of these groups.
     pub(crate) fn limited_to(self, groups: BTreeSet<GroupId>) -> Self {
         self.and(&Self { groups: Some(groups), ..Self::default() })
     }
 
-    /// Both together: the stricter in every respect. Holds for two labels of one element as for an element inside another.
+    /// Merges two sets of labels, taking the stricter value of each property.
     pub(crate) fn and(&self, other: &Self) -> Self {
         let groups = match (&self.groups, &other.groups) {
             (Some(one), Some(other)) => Some(one & other),
@@ -73,7 +73,7 @@ impl Stated {
         both
     }
 
-    /// Terms of use in the source's words.
+    /// Adds terms of use in the source's words.
     pub(crate) fn add_term(&mut self, text: &str) {
         let term = shortened(text);
         let fits = self.terms.len() < TERMS_MAX || self.terms.contains(&term);
@@ -83,12 +83,12 @@ impl Stated {
     /// The effective marking.
     ///
     /// # Errors
-    /// More than a marking can hold.
+    /// Fails if the marking would exceed its limits.
     pub(crate) fn marking(&self) -> Result<Marking, MarkingError> {
         let base = match (self.held, self.tlp, self.floor) {
             (Some(reason), ..) => Handling::held(reason),
             (None, Some(tlp), floor) => Handling::new(tlp.max(floor.unwrap_or(tlp))),
-            // A default that somebody agrees for the source must not lift the floor.
+            // Mark it as labelled, so that a default TLP agreed for the source cannot override the floor.
             (None, None, Some(floor)) if floor >= Tlp::Amber => Handling::new(floor.max(Tlp::AmberStrict)),
             (None, None, _) => Handling::unlabelled(),
         };
@@ -108,11 +108,11 @@ impl Stated {
     }
 }
 
-/// Terms that are kept. Every element has a copy, so that a small document with more would fill the memory.
+/// Maximum terms of use kept. Every element gets a copy, so more would let a small document exhaust memory.
 const TERMS_MAX: usize = 8;
 const FURTHER_TERMS: &str = "further terms in the document";
 
-/// Cut to what a marking can hold, visibly.
+/// Truncates text to a marking's limit, with an ellipsis.
 fn shortened(text: &str) -> String {
     const MARK: &str = "…";
     if text.len() <= MARKING_TEXT_BYTES_MAX {
@@ -122,7 +122,7 @@ fn shortened(text: &str) -> String {
     format!("{kept}{MARK}")
 }
 
-/// Takes in the labels of one element and remembers what its owner should look at.
+/// Accumulates the labels of one element, and warnings about them.
 pub(crate) struct Reading<'r> {
     place: &'r str,
     warnings: &'r mut Vec<Warning>,
@@ -132,12 +132,12 @@ pub(crate) struct Reading<'r> {
 }
 
 impl<'r> Reading<'r> {
-    /// Nothing read yet; `place` is what warnings call the element.
+    /// `place` names the element in warnings.
     pub(crate) fn new(place: &'r str, warnings: &'r mut Vec<Warning>) -> Self {
         Self { place, warnings, stated: Stated::default(), tlps: BTreeSet::new(), paps: BTreeSet::new() }
     }
 
-    /// Takes in a label; `written` is its text for warnings.
+    /// Adds a label; `written` is its original text.
     pub(crate) fn label(&mut self, label: Label<'_>, written: &str) {
         match label {
             Label::Tlp(tlp) => self.add(&Stated { tlp: Some(tlp), ..Stated::default() }),
@@ -171,14 +171,14 @@ impl<'r> Reading<'r> {
     fn condition(&mut self, tag: &str) {
         match Condition::of_tag(tag) {
             Condition::None => {}
-            // A list that is over its limit already refuses the document: it need not grow with every further tag.
+            // Once a limit is exceeded the document will be rejected, so stop accumulating.
             Condition::Stated(_) if self.stated.conditions.as_ref().is_some_and(|all| all.check_limits().is_err()) => {}
             Condition::Stated(marking) => self.add(&Stated { conditions: Some(marking), ..Stated::default() }),
             Condition::Invalid => self.label(Label::Held(HeldReason::UnknownLabel), tag),
         }
     }
 
-    /// Takes in a tag: the label that it is, and any restriction that it names beside that.
+    /// Adds a tag's label, and any other restriction that the tag mentions.
     pub(crate) fn tag(&mut self, name: &str) {
         let label = Label::of_tag(name);
         self.label(label, name);
@@ -191,12 +191,12 @@ impl<'r> Reading<'r> {
         }
     }
 
-    /// Takes in the restrictions that a text names. Nothing in it widens the marking.
+    /// Adds the restrictions that a text mentions. This never relaxes the marking.
     pub(crate) fn mentions(&mut self, text: &str) {
         Label::mentioned_in(text).into_iter().for_each(|label| self.label(label, text));
     }
 
-    /// Takes in a text that is a label or, if not, terms of use.
+    /// Adds a text as a label if it is one, and otherwise as terms of use.
     pub(crate) fn text(&mut self, text: &str) {
         match Label::of_text(text) {
             Label::Other => self.stated.add_term(text),
@@ -204,14 +204,13 @@ impl<'r> Reading<'r> {
         }
     }
 
-    /// Takes in what somebody else has read.
     pub(crate) fn add(&mut self, other: &Stated) {
         self.tlps.extend(other.tlp);
         self.paps.extend(other.pap);
         self.stated = self.stated.and(other);
     }
 
-    /// Labels of a shape that the format does not know could mean anything.
+    /// Holds the element, because a malformed label field could mean anything.
     pub(crate) fn malformed(&mut self, field: &'static str) {
         self.add(&Stated::held());
         self.warn(Warning::MalformedLabels { field, place: self.place.to_owned() });
@@ -221,7 +220,7 @@ impl<'r> Reading<'r> {
         self.warnings.push(warning);
     }
 
-    /// What the element itself states.
+    /// Returns the element's own labels, and warns if they conflict.
     pub(crate) fn finish(self) -> Stated {
         for (scheme, count) in [("TLP", self.tlps.len()), ("PAP", self.paps.len())] {
             if count > 1 {
@@ -232,7 +231,7 @@ impl<'r> Reading<'r> {
     }
 }
 
-/// Whether a tag limits who may have its element to fewer than TLP:GREEN does.
+/// Whether a tag is more restrictive than TLP:GREEN.
 pub(crate) fn is_restriction(tag: &str) -> bool {
     let mut warnings = Vec::new();
     let mut reading = Reading::new("tag", &mut warnings);
@@ -244,12 +243,12 @@ pub(crate) fn is_restriction(tag: &str) -> bool {
         || stated.conditions.is_some()
 }
 
-/// A label as a warning may show it: hostile text must not reach a terminal.
+/// Truncates and escapes untrusted text for display in a terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.chars().take(80).flat_map(char::escape_default).collect()
 }
 
-/// Takes in one term.
+/// Adds one IEP term to `reading`.
 pub(crate) fn read_term(reading: &mut Reading<'_>, field: &str, value: &str) {
     let label = match (field, value) {
         ("tlp", colour) => Label::of_colour(colour),

@@ -1,4 +1,4 @@
-//! Tells a PAP:AMBER that a publisher stated from the one that is assumed where nobody states any.
+//! Distinguishes an explicit PAP:AMBER from the default.
 
 use cresset_protocol::object::cti::{Attribute, PathStep};
 use cresset_protocol::object::marking::Pap;

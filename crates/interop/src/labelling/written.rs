@@ -1,4 +1,4 @@
-//! What a language can say beside TLP, and what becomes of the rest.
+//! Writes markings in formats that can express only some of their parts.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,12 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 
 use crate::format::Loss;
 
-/// Labels in another language, and what that language cannot say.
+/// A marking as labels of a target format, and what that format cannot express.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written<T> {
     /// The labels.
     pub labels: T,
-    /// In words, without values.
+    /// The parts of the marking that were lost.
     pub losses: Vec<Loss>,
 }
 
@@ -20,9 +20,9 @@ pub struct Written<T> {
 pub enum Part {
     /// PAP.
     Pap,
-    /// The one sharing group that it is limited to.
+    /// Restriction to a single sharing group.
     Group,
-    /// Countries and hubs that it may or must not go to.
+    /// Permitted and forbidden countries and hubs.
     Releasability,
     /// Purpose and lawful basis.
     Purpose,
@@ -55,7 +55,7 @@ impl Part {
         Self::Review,
     ];
 
-    /// The part in words.
+    /// A description for loss reports.
     pub const fn words(self) -> &'static str {
         match self {
             Self::Pap => "permissible actions (PAP)",
@@ -71,7 +71,7 @@ impl Part {
         }
     }
 
-    /// Whether a marking says something in this part.
+    /// Whether `marking` uses this part.
     fn is_in(self, marking: &Marking) -> bool {
         match self {
             Self::Pap => true,
@@ -93,15 +93,15 @@ impl Part {
     }
 }
 
-/// What a marking says and a language that can say only the `sayable` parts does not.
+/// The parts of a marking that are lost in a format that supports only `sayable`.
 pub(crate) fn losses(marking: &Marking, sayable: &[Part]) -> Vec<Loss> {
     let lost = Part::ALL.into_iter().filter(|part| part.is_in(marking) && !can_say(marking, sayable, *part));
     lost.map(|part| Loss { what: part.words().to_owned() }).collect()
 }
 
-/// The TLP to write: the marking's own, or a stricter one for limits of recipients that the language cannot say.
+/// The TLP to write: the marking's own, or a stricter one if the format cannot express its recipient limits.
 ///
-/// Held and limited to nobody: RED. Limited to some: AMBER+STRICT, so that it ends with whoever gets it.
+/// A marking that is held or has no recipients becomes RED. Other limits become AMBER+STRICT, which forbids passing it on.
 pub(crate) fn narrowest_tlp(marking: &Marking, sayable: &[Part]) -> Tlp {
     let nobody = |set: Option<usize>| set == Some(0);
     let withheld = Part::Review.is_in(marking)
@@ -118,13 +118,13 @@ pub(crate) fn narrowest_tlp(marking: &Marking, sayable: &[Part]) -> Tlp {
     }
 }
 
-/// Languages with sharing groups name one, and a marking means any of several.
+/// Whether the format can express this part. Formats can name one sharing group, but a marking may have several.
 fn can_say(marking: &Marking, sayable: &[Part], part: Part) -> bool {
     let several = part == Part::Group && marking.groups.as_ref().is_some_and(|groups| groups.len() != 1);
     sayable.contains(&part) && !several
 }
 
-/// TLP for languages of four colours: AMBER+STRICT becomes RED, never AMBER.
+/// The TLP for formats with only four levels: AMBER+STRICT becomes RED, never AMBER.
 pub(crate) const fn four_colours(tlp: Tlp) -> &'static str {
     match tlp {
         Tlp::Red | Tlp::AmberStrict => "RED",
@@ -134,7 +134,7 @@ pub(crate) const fn four_colours(tlp: Tlp) -> &'static str {
     }
 }
 
-/// What [`four_colours`] changes in meaning.
+/// The loss caused by [`four_colours`], if any.
 pub(crate) fn colour_loss(tlp: Tlp) -> Option<Loss> {
     (tlp == Tlp::AmberStrict).then(|| Loss { what: "TLP:AMBER+STRICT is written as RED".to_owned() })
 }

@@ -1,4 +1,4 @@
-//! What the publisher decides about a list after it has become an event.
+//! Applies the publisher's options to the MISP event made from a list.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -11,7 +11,7 @@ use super::labels::HELD;
 use crate::intake::IntakeError;
 use crate::labelling::printable;
 
-/// Members stay text, because a list can have half a million of them.
+/// A JSON object whose members stay unparsed, because a list can have half a million attributes.
 type Object = BTreeMap<String, Box<RawValue>>;
 
 /// When the values of a list were seen, as its publisher states it.

@@ -1,11 +1,11 @@
-//! Whose hosts a row lists, by its category.
+//! Decides from a row's category whether its hosts are victims or attackers.
 
 use super::hint::{has_any, is_in, words};
 use crate::classification::Source;
 
 /// Longer cells are not categories.
 const CATEGORY_BYTES_MAX: usize = 60;
-/// In an abuse report these are the state of a victim. Vendors use them for kinds of malware, and for sites that serve it.
+/// Words that indicate a victim in an abuse report, but that vendors use for malware or for sites that serve it.
 pub(super) const AMBIGUOUS: &str = "backdoor bot compromised hacked leak ransomware";
 const VICTIM_WORDS: &str = "accessible amplification amplifier amplifiers bots defaced drone drones exposed infected \
                             infections misconfigured unpatched victim victims vulnerable infiziert infizierte verwundbar \
@@ -16,7 +16,7 @@ const SERVICES: &str = "chargen dns elasticsearch ftp ipmi ldap mdns memcached m
 const ATTACKER_WORDS: &str = "attacker attackers attacking bruteforce c2 c2s cnc controller controllers ioc iocs indicators \
                               malicious payload phishing scanners";
 
-/// What a category says, also as several words: `Accessible RDP`, `Emotet C2`.
+/// Parses a category, including phrases such as `Accessible RDP` or `Emotet C2`.
 pub(super) fn read(cell: &str) -> Option<Source> {
     if cell.len() > CATEGORY_BYTES_MAX || !cell.starts_with(char::is_alphabetic) || cell.contains(['/', '@']) {
         return None;
@@ -46,7 +46,7 @@ pub(super) fn heads_victims(words: &[String]) -> bool {
     is_category || has_any(words, "your ihrem") && of_words(words) == Some(Source::Victim)
 }
 
-/// Whether a text is the name of a category that means a victim wherever it stands.
+/// Whether a text is a category that always indicates a victim.
 pub(super) fn is_of_victims(text: &str) -> bool {
     text.len() <= CATEGORY_BYTES_MAX
         && Source::of_category(text) == Some(Source::Victim)

@@ -5,7 +5,7 @@ use super::hint::Hint;
 use super::range;
 use crate::observable::refanged;
 
-/// Values of one cell or line. With more, it is not understood.
+/// Maximum values in a cell or line. Longer ones are treated as unreadable.
 const VALUES_MAX: usize = 100_000;
 const REGISTRY_ROOTS: [&str; 6] = ["HKEY_", "HKCU\\", "HKLM\\", "HKCR\\", "HKU\\", "HKCC\\"];
 
@@ -16,12 +16,11 @@ pub(super) struct Values<'t> {
     pub(super) rest: &'t str,
 }
 
-/// Whether a cell says nothing.
+/// Whether a cell is empty or a placeholder such as `n/a`.
 pub(super) fn is_blank(cell: &str) -> bool {
     ["", "-", "--", "–", "—", "n/a", "na", "null", "none"].iter().any(|blank| cell.eq_ignore_ascii_case(blank))
 }
 
-/// Whether a cell consists of values.
 pub(super) fn is_values(cell: &str) -> bool {
     let Values { entries, rest } = leading(cell, Hint::Any);
     !entries.is_empty() && rest.is_empty()
@@ -59,7 +58,7 @@ pub(super) fn leading(text: &str, hint: Hint) -> Values<'_> {
         return Values { entries: vec![entry], rest: "" };
     }
     while let Some((entries, rest)) = next(values.rest, hint) {
-        // A name after a hash is that of its file, and a file name after any value describes it.
+        // A name after a hash, or a file name after any value, is a description and not a further indicator.
         let describes = |first: &Entry, entry: &Entry| {
             let is_name = !entry.is_for_detection() || entry.is_host() && first.is_digest() && !entry.is_defanged;
             is_name && first.is_for_detection()

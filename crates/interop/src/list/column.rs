@@ -27,7 +27,7 @@ pub(super) enum Meaning {
     Distribution,
     /// Whether the row is for detection.
     Detection,
-    /// Whether it is harmless.
+    /// Whether the row is marked as harmless.
     Benign,
     Victim,
     /// The kind of incident, which says whose hosts the row lists.
@@ -41,7 +41,7 @@ pub(super) enum Meaning {
     Ignore,
 }
 
-/// The name of each meaning in `--column`, and its headers in small letters without spaces and punctuation.
+/// Each meaning, its `--column` name, and its headers in lower case without spaces or punctuation.
 const MEANINGS: [(Meaning, &str, &str); 14] = [
     (Meaning::Type, "type", "type typ tipo indicatortype ioctype entitytype observabletype valuetype attributetype"),
     (
@@ -94,7 +94,7 @@ impl Meaning {
         }
     }
 
-    /// What a header says by itself.
+    /// Infers a column's meaning from its header alone.
     pub(super) fn of(header: &str) -> Option<Self> {
         let mut words = words(header);
         words.retain(|word| word != "utc");
@@ -111,7 +111,7 @@ impl Meaning {
         }
         match signs::field_kind(header) {
             Some(FieldKind::Victim) => return Some(Self::Victim),
-            // `Notes (TLP:AMBER)` has a label and holds none.
+            // A header such as `Notes (TLP:AMBER)` labels its column; it does not mean that the cells are labels.
             Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
             None if handling::is_header(&words) => return Some(Self::Label),
             _ => {}
@@ -121,7 +121,7 @@ impl Meaning {
             return Some(Self::Victim);
         }
         let known = MEANINGS.iter().find(|(.., headers)| is_in(headers, &joined)).map(|(meaning, ..)| *meaning);
-        // The values of these describe an indicator, or link to a ticket.
+        // Such columns only describe an indicator, or link to a ticket.
         let describes = |hint: &Hint| matches!(hint, Hint::Name | Hint::Reference | Hint::Type("AS"));
         let is_about_values =
             has_any(&words, "id status type size count country malware") && Hint::topic(&words) == Some(Hint::Any);
@@ -147,9 +147,9 @@ impl Meaning {
     }
 }
 
-/// What the operator says that a column means: `NAME=MEANING`, where the name can also be the column's number.
+/// An operator's override of a column's meaning: `NAME=MEANING`, where `NAME` is the header or column number.
 ///
-/// Signs of restriction in a column count whatever it is said to mean.
+/// Signs of restriction in the column still apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ColumnChoice {
     pub(super) name: String,
@@ -183,9 +183,9 @@ pub(super) struct Column {
     pub(super) is_hostile: bool,
     /// Whether its header says how to read the signs in its cells.
     pub(super) is_label_field: bool,
-    /// Whether its cells are categories, whatever else it is said to mean.
+    /// Whether the cells are categories, even if `meaning` is overridden.
     pub(super) is_category: bool,
-    /// Whether its cells are the words of a lure.
+    /// Whether the cells quote an attacker's lure.
     pub(super) is_quotation: bool,
     pub(super) decided_by: &'static str,
     words: Vec<String>,
@@ -254,10 +254,10 @@ fn cells(sample: &[Vec<String>], at: usize) -> impl Iterator<Item = &String> {
     sample.iter().filter_map(move |row| row.get(at)).filter(|cell| !is_blank(cell))
 }
 
-/// The columns of a table with these headers, which are empty if it has none, and these first rows.
+/// Infers a table's columns from its headers (empty strings if it has none), a sample of rows and the operator's choices.
 ///
 /// # Errors
-/// A choice that would share a column of victims.
+/// Fails if a choice would override a column whose header names victims.
 pub(super) fn columns(
     headers: &[String],
     sample: &[Vec<String>],
@@ -321,7 +321,8 @@ fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     }
 }
 
-/// Takes the columns of hashes and defanged values, and one of plain values. Of several with headers, any may be the victims'.
+/// Selects all columns of hashes or defanged values, and one of plain values. If several plain columns have headers, none is
+/// selected, since any could list victims.
 fn by_content(columns: &mut [Column], sample: &[Vec<String>]) {
     let begins = |cell: &str, is: fn(&Entry) -> bool| cell::leading(cell, Hint::Any).entries.first().is_some_and(is);
     let is_open =

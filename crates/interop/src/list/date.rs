@@ -16,11 +16,11 @@ const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "au
 /// Digits of POSIX seconds in this century.
 const EPOCH_DIGITS: usize = 10;
 
-/// A spreadsheet's day numbers, which a cell shows if it has lost its format: 1982 to 2064, and 1970-01-01.
+/// Plausible spreadsheet day numbers (1982 to 2064), as shown by a date cell that has lost its format.
 const SERIALS: std::ops::Range<f64> = 30_000.0..60_000.0;
 const EPOCH_SERIAL: f64 = 25_569.0;
 
-/// A time, in UTC unless it has an offset. `None` also for `01/02/2026`, which has two meanings.
+/// Parses a time, in UTC unless it has an offset. Returns `None` for ambiguous dates such as `01/02/2026`.
 pub(super) fn read(cell: &str) -> Option<Timestamp> {
     let cell = cell.trim_end_matches("UTC").trim();
     if cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit()) {
@@ -36,7 +36,7 @@ pub(super) fn read(cell: &str) -> Option<Timestamp> {
     time.filter(|time: &Timestamp| *time >= Timestamp::UNIX_EPOCH)
 }
 
-/// As [`read`], where nothing says that the text is a date, so that a bare number is none.
+/// Like [`read`], but rejects bare numbers. Used when the text is not known to be a date.
 pub(super) fn recognise(text: &str) -> Option<Timestamp> {
     text.parse::<f64>().is_err().then(|| read(text)).flatten()
 }
@@ -55,7 +55,7 @@ pub(super) fn leading(text: &str) -> Option<Timestamp> {
     None
 }
 
-/// The last moment that a cell with this time covers: a day without a time of day is meant whole.
+/// The end of the period that a cell covers: a date without a time means the whole day.
 pub(super) fn end(cell: &str, time: Timestamp) -> Timestamp {
     const DAY_S: i64 = 86_400;
     let is_epoch = cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit());

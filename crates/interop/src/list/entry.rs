@@ -4,20 +4,19 @@ use super::hint::{Hint, is_in};
 use crate::misp::server::indicator;
 use crate::observable::{DomainName, plain_value, refanged, unwrapped};
 
-/// Longest value.
 const VALUE_BYTES_MAX: usize = 8 << 10;
 /// A time of day has the shape of an ssdeep hash.
 const SSDEEP_BYTES_MIN: usize = 20;
-/// Endings of files that are not top-level domains.
+/// File extensions that are not top-level domains.
 const FILE_ENDINGS: &str = "7z a3x apk appx arm arm5 arm6 arm7 ashx asp aspx au3 bak bat bin cer cfg chm class cmd conf cpl \
                             crt crx csv dat db deb dex dll dmg doc docm docx dot dotm drv dylib elf eml exe gif gz hta htm \
                             html hwp ico img inf ini ipa iso jar jpeg jpg js jse json jsp ko lnk log lua m68k mips mpsl \
                             msc msg msi msix ocx odt pdb pdf pem php pif pkg plist png ppam ppc ppt pptm pptx ps1 psm1 pyc \
                             pyd rar rb reg rpm rtf scr sct sh4 sql svg swf sys tar tgz tmp txt url vba vbe vbs vhd vhdx war \
                             wsf x64 x86 x86_64 xla xlam xll xls xlsb xlsm xlsx xml xsl xz yaml yml";
-/// Endings of files that are top-level domains too.
+/// File extensions that are also top-level domains.
 const AMBIGUOUS_ENDINGS: &str = "cab java md mov one py sh so zip";
-/// Top-level domains that are read as endings of files only among file names.
+/// Top-level domains that are read as file extensions only among other file names.
 const RARE_ENDINGS: &str =
     "ac ai am app as bz cat cc data do in inc la map mk ml mm mo ms pf pl pm ps pub rs run sc tf ws";
 /// Top-level names that the public suffix list does not have.
@@ -25,11 +24,11 @@ const SPECIAL_DOMAINS: &str = "bazar bit example i2p invalid onion test";
 /// How antivirus products begin their names for malware.
 const MALWARE_CLASSES: &str = "adware backdoor downloader dropper exploit hacktool heur mal msil osx ransom riskware rootkit \
                                spyware troj trojan virus w32 win win32 win64 worm";
-/// Types that describe, or that ordinary systems have too.
+/// Types that only give context, or whose values also occur on clean systems.
 const NOT_FOR_DETECTION: [&str; 9] =
     ["AS", "vulnerability", "link", "comment", "text", "other", "filename", "datetime", "port"];
 
-/// Why a value may be something other than what it was read as.
+/// Why a value's inferred type is uncertain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Doubt {
     FileOrDomain,
@@ -54,7 +53,7 @@ impl Doubt {
         }
     }
 
-    /// What makes the value an indicator.
+    /// How the publisher can mark the value as an indicator.
     pub(super) const fn remedy(self) -> &'static str {
         match self {
             Self::InSignature => "put it under a heading such as `Indicators:`",
@@ -73,9 +72,9 @@ pub(super) struct Entry {
     /// Whether a header, a heading or a prefix says that it is an indicator.
     pub(super) is_announced: bool,
     pub(super) doubt: Option<Doubt>,
-    /// Whether only its form says that it is a host or an app, and a file can have that name too.
+    /// Whether the type (host or app id) was inferred from syntax alone, so that it could also be a file name.
     pub(super) could_be_file: bool,
-    /// Whether it stands under a heading such as `C2 servers`, which names no type.
+    /// Whether a heading such as `C2 servers` attributes the value to the attacker without naming a type.
     pub(super) has_hostile_heading: bool,
     /// Whether a reviewer has to say if it is an attacker's or a victim's.
     pub(super) has_unknown_role: bool,
@@ -95,7 +94,7 @@ impl Entry {
         }
     }
 
-    /// What a word is by how it is written. The hint chooses among the types that it can have.
+    /// Infers a word's type from its syntax. `hint` chooses among the possible types.
     pub(super) fn of(word: &str, hint: Hint) -> Option<Self> {
         let word = unwrapped(word);
         if word.len() < 3 || word.len() > VALUE_BYTES_MAX {
@@ -118,7 +117,7 @@ impl Entry {
         Some(Self { is_defanged, ..entry })
     }
 
-    /// A text that is not recognisable by itself, and whose type is stated: a mutex, a path, a malware name.
+    /// Reads text whose type only `hint` can supply, such as a mutex, a path or a malware name.
     pub(super) fn of_text(text: &str, hint: Hint) -> Option<Self> {
         let text = text.trim().trim_matches('`').trim();
         let (type_name, value) = match hint {
@@ -173,7 +172,7 @@ impl Entry {
         let titled = titled.filter(|(url, title)| hint != Hint::Url && !url.contains('?') && is_title(title));
         let found = indicator(titled.map_or(text, |(url, _)| url))?;
         let type_name = match (found.type_name, hint) {
-            // Only `of_name` judges names.
+            // Host and file names are classified only by `of_name`.
             ("filename" | "domain" | "hostname", _) => return None,
             ("ssdeep", _) if text.len() < SSDEEP_BYTES_MIN => return None,
             ("ip-dst", _) if found.value.parse().is_ok_and(is_sink) => return None,
@@ -194,7 +193,7 @@ impl Entry {
         Some(Self::new(type_name, found.value))
     }
 
-    /// Whether it is an indicator wherever it stands: a hash, or a value that its author defanged.
+    /// Whether the value is an indicator in any context: a hash, or a value that its author defanged.
     pub(super) fn is_evident(&self) -> bool {
         self.is_defanged || self.is_digest()
     }
@@ -224,7 +223,7 @@ impl Entry {
         self.type_name.starts_with("target-")
     }
 
-    /// The same value as a victim's. A hash identifies nobody, and stays what it is.
+    /// Retypes the value as victim data. Hashes identify nobody, and are unchanged.
     pub(super) fn of_victim(self) -> Self {
         let type_name = match self.type_name {
             _ if self.is_victim() || self.is_digest() => return self,
@@ -238,7 +237,7 @@ impl Entry {
     }
 }
 
-/// Addresses that a hosts file sends names to.
+/// Whether a hosts file would use this address to block a name.
 pub(super) fn is_sink(address: std::net::IpAddr) -> bool {
     address.is_unspecified()
         || address.is_loopback()
@@ -259,7 +258,7 @@ fn begins_with_host(text: &str, is_defanged: bool) -> bool {
     DomainName::read(host).is_none_or(|name| Entry::of_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
 }
 
-/// Values that are one run of letters and digits, and registry keys.
+/// Recognises single-token values: JARM fingerprints, wallet addresses and browser extension ids.
 fn token_type(word: &str, hint: Hint) -> Option<&'static str> {
     let all = |is: fn(u8) -> bool| word.bytes().all(is);
     let is_base58 = || all(|c| c.is_ascii_alphanumeric() && !b"0OIl".contains(&c));

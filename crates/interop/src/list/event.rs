@@ -1,4 +1,4 @@
-//! Collects the values of a list, decides how far each label reaches, and writes a MISP event.
+//! Collects the values of a list, determines the scope of each label, and writes a MISP event.
 
 use std::collections::HashMap;
 use std::mem::take;
@@ -16,22 +16,21 @@ use crate::intake::IntakeError;
 use crate::misp::UNKNOWN_ROLE_TAG;
 use crate::signs::{self, Signs};
 
-/// Indicators of one list: each has up to eight of the values that an object may have.
+/// Maximum indicators per list. Each uses up to eight of an object's limited number of JSON values.
 const ENTRIES_MAX: usize = 500_000;
-/// Values and comments together. The comment of a row is repeated for each of its values.
+/// Maximum total size of values and comments. A row's comment is repeated for each of its values.
 const TEXT_BYTES_MAX: usize = 128 << 20;
-/// Addresses and links in a signature block.
+/// Maximum addresses and links expected in a mail signature.
 const CONTACTS_MAX: usize = 3;
 const BENIGN: &str = "marked as harmless in the source";
 
-/// One line or row.
 #[derive(Default)]
 pub(super) struct Row {
     pub(super) entries: Vec<Entry>,
     pub(super) comment: String,
-    /// The signs in the comment.
+    /// The signs of restriction in the comment.
     pub(super) comment_signs: Signs,
-    /// The signs in all that is not shared.
+    /// The signs of restriction in the row's unshared text.
     pub(super) signs: Signs,
     pub(super) distribution: Option<u8>,
     pub(super) to_ids: Option<bool>,
@@ -51,14 +50,14 @@ impl Row {
     }
 }
 
-/// What a label between values applies to, apart from all values below it.
+/// The scope of a label that appears between values. It always covers the values below it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// Nothing else: it is in the title of a section.
+    /// Only the values below: the label is in a section title.
     Section,
-    /// The values above too, unless the list begins with a label and so puts its labels first.
+    /// Also the values above, unless the list starts with a label, which shows that its labels precede their values.
     Open,
-    /// As `Open`, and in any case the values of its paragraph.
+    /// Like `Open`, but always includes the values of its own paragraph.
     Paragraph,
     /// The whole list.
     List,
@@ -71,20 +70,20 @@ struct Attribute {
     labels: Labels,
     seen: [Option<Timestamp>; 2],
     valid_until: Option<Timestamp>,
-    /// Where the report has its line.
+    /// The index of its line in the report.
     reported: usize,
 }
 
 #[derive(Default)]
 pub(super) struct Event {
     pub(super) report: Report,
-    /// What the current text or sheet has besides values.
+    /// The kind of text that surrounds the values of the current sheet.
     pub(super) kind: TextKind,
     /// The attributes of each earlier text or sheet.
     sheets: Vec<(std::ops::Range<usize>, TextKind)>,
     /// The date above the current line, and the number of attributes before it.
     date: Option<(Timestamp, usize)>,
-    /// The first attribute that a date below a value can be about.
+    /// The first attribute to which a trailing date line can apply.
     record_start: usize,
     has_values: bool,
     /// Whether a later sheet has begun and had no value yet.
@@ -92,13 +91,13 @@ pub(super) struct Event {
     repeated: usize,
     text_bytes: usize,
     whole: Labels,
-    /// Whether a TLP label stands above the first value.
+    /// Whether a TLP label precedes the first value.
     begins_with_label: bool,
     /// The strictest of the labels between the values so far.
     section: Labels,
     /// The labels since the last value. If none follows, they are a footer.
     pending: Labels,
-    /// The restrictions that only contact data has followed so far, and how much of that.
+    /// Restrictions followed only by contact data so far, which may be a footer, and the number of those contacts.
     footer: (Labels, usize),
     /// The values since the last blank line, and the restrictions below them.
     paragraph: (Vec<usize>, Labels),
@@ -108,7 +107,7 @@ pub(super) struct Event {
     hidden: HashMap<(&'static str, String), Labels>,
 }
 
-/// The state of an event before a file inside the file.
+/// The state saved while a nested file is read.
 pub(super) struct OuterFile {
     whole: Labels,
     has_values: bool,
@@ -116,12 +115,11 @@ pub(super) struct OuterFile {
 }
 
 impl Event {
-    /// Whether no line has had a value yet.
     pub(super) fn is_empty(&self) -> bool {
         !self.has_values
     }
 
-    /// Whether it has a value that ordinary prose does not have by itself on a line, unlike a link or a name.
+    /// Whether any value is clearly an indicator, unlike a link or name, which ordinary prose can also have on its own line.
     pub(super) fn has_evident_value(&self) -> bool {
         let is_evident = |entry: &Entry| {
             entry.is_evident() || entry.type_name.starts_with("ip-") || entry.is_announced && entry.type_name != "link"
@@ -129,12 +127,12 @@ impl Event {
         self.attributes.iter().any(|attribute| is_evident(&attribute.entry))
     }
 
-    /// Takes in labels from outside the lines, such as a page footer.
+    /// Applies labels to the whole list, such as those of a page footer.
     pub(super) fn label_all(&mut self, labels: Labels) {
         self.whole.add(labels);
     }
 
-    /// Begins an attachment or a member of an archive, which is read as if it stood alone.
+    /// Begins an attachment or archive member, which is read like a separate list.
     pub(super) fn begin_file(&mut self) -> OuterFile {
         self.begins_with_label = false;
         OuterFile {
@@ -144,7 +142,7 @@ impl Event {
         }
     }
 
-    /// Ends it. Its label releases only its own values, but restricts all: it may be the cover letter of the other files.
+    /// Ends a nested file. Its label releases only its own values, but restricts all, since it may be a cover letter.
     pub(super) fn end_file(&mut self, outer: OuterFile) {
         let own = std::mem::replace(&mut self.whole, outer.whole);
         self.whole.add(own.restrictions());
@@ -152,7 +150,7 @@ impl Event {
         self.attributes.iter_mut().skip(outer.attributes).for_each(|attribute| attribute.labels.add(own.permissions()));
     }
 
-    /// Takes in the labels of a line without values.
+    /// Applies the labels of a line without values.
     pub(super) fn heading(&mut self, labels: Labels, reach: Reach) {
         if self.is_empty() {
             self.begins_with_label |= labels.label().is_some();
@@ -173,7 +171,7 @@ impl Event {
         }
     }
 
-    /// Takes in a line with a date. Directly below values it is theirs, unless the text puts its dates first.
+    /// Handles a date line. Directly below values it applies to them, unless this text puts dates above their values.
     pub(super) fn date(&mut self, time: Timestamp, follows_value: bool) {
         if follows_value && self.date.is_none() {
             self.date_from(self.record_start, time);
@@ -189,7 +187,6 @@ impl Event {
         }
     }
 
-    /// Takes in a line with values.
     pub(super) fn add(&mut self, line: Line, row: Row) -> Result<(), IntakeError> {
         (self.has_values, self.is_above_sheet) = (true, false);
         self.section.add(take(&mut self.pending));
@@ -212,12 +209,12 @@ impl Event {
         self.insert(Row { to_ids, ..row }, labels, reported)
     }
 
-    /// Takes in victims that a line of text names, so that the hub finds them where a comment repeats them.
+    /// Adds victims named in prose, so that the detectors also find them in comments.
     pub(super) fn add_victims(&mut self, entries: Vec<Entry>) -> Result<(), IntakeError> {
         self.insert(Row { entries, ..Row::default() }, self.section, usize::MAX)
     }
 
-    /// Takes in a hidden row. Its values are not shared, and its labels count where a visible row repeats them.
+    /// Handles a hidden row. Its values are not shared, but its labels apply if a visible row repeats them.
     pub(super) fn add_hidden(&mut self, row: Row) -> Result<(), IntakeError> {
         let mut labels = self.labels_of(&row);
         labels.add(row.comment_signs);
@@ -231,7 +228,7 @@ impl Event {
     fn labels_of(&mut self, row: &Row) -> Labels {
         let mut labels = self.section;
         labels.add(row.signs);
-        // The hub looks for unclear signs in every comment of an event, and asks there about those that it finds.
+        // The hub scans every comment again for ambiguous signs, so keep only those that it would miss.
         let suspected = row.comment_signs.suspected.filter(|tlp| signs::in_text(&row.comment).suspected < Some(*tlp));
         labels.add(Signs { suspected, ..row.comment_signs });
         labels.distribution = row.distribution;
@@ -245,7 +242,7 @@ impl Event {
         let to_ids = row.to_ids;
         let comment = if row.is_benign && row.comment.is_empty() { BENIGN } else { &row.comment };
         let valid_until = row.valid_until;
-        // A value's age counts from here. MISP has no field for the end of validity, and its own import from STIX puts it here too.
+        // A value ages from `last_seen`. MISP has no expiry field, and its own STIX import also stores the expiry there.
         let stated = row.last_seen.or(row.date.and(row.date.max(row.first_seen))).or(valid_until);
         let last_seen = stated.or(row.first_seen).or(self.date.map(|(time, _)| time));
         let is_in_order = row.first_seen.zip(last_seen).is_none_or(|(first, last)| first <= last);
@@ -279,7 +276,7 @@ impl Event {
         Ok(())
     }
 
-    /// A description below a hash calls that file harmless.
+    /// Marks the most recent hash as not for detection, because a description below it says that the file is harmless.
     pub(super) fn mark_last_digest_benign(&mut self) {
         let is_digest = |at: &&usize| self.attributes.get(**at).is_some_and(|it| it.entry.is_digest());
         let digest = self.paragraph.0.iter().rev().take(CONTACTS_MAX + 2).find(is_digest).copied();
@@ -315,7 +312,7 @@ impl Event {
         (self.section, self.is_above_sheet) = (Labels::default(), true);
     }
 
-    /// The event. It has no UUID and no timestamp: the hub derives both from its content.
+    /// Serialises the event, without UUID or timestamp: the hub derives both from its content.
     pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, Report) {
         for (key, labels) in &self.hidden {
             let attribute = self.positions.get(key).and_then(|at| self.attributes.get_mut(*at));
@@ -324,7 +321,7 @@ impl Event {
         self.settle_doubts();
         let is_undated = |it: &&Attribute| it.seen[1].is_none() && it.to_ids.unwrap_or(it.entry.is_for_detection());
         self.report.undated = self.attributes.iter().filter(is_undated).count();
-        // A list in which every value has a label is as wide as the widest of them.
+        // If every value has a label, the list gets the least restrictive one.
         let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
         self.whole.add(Signs { label: widest, tlp: widest, ..Signs::default() });
         let whole = self.whole;
@@ -351,7 +348,7 @@ impl Event {
         (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
     }
 
-    /// Decides on links and contacts, and reports every value that has two readings.
+    /// Separates links and contacts from indicators, and reports every ambiguous value.
     fn settle_doubts(&mut self) {
         let survey = Survey::of(self.attributes.iter().map(|attribute| &attribute.entry));
         for (position, Attribute { entry, .. }) in self.attributes.iter_mut().enumerate() {

@@ -1,4 +1,4 @@
-//! Columns and fields about handling. What the hub does not understand in one of them holds the values.
+//! Reads columns and fields with handling instructions. Unrecognised instructions hold the values for review.
 
 use cresset_protocol::object::marking::Tlp;
 
@@ -15,10 +15,10 @@ const QUALIFIERS: &str = "allowed an caveat caveats conditions erlaubt group gui
 /// Headers under which "no" and "none" allow sharing, and "yes" does not.
 const LIMITS: &str = "caveat caveats classification confidentiality einstufung embargo handling marking markings need \
                       restriction restrictions sensitivity vertraulichkeit";
-/// Cells that limit nothing, without their spaces.
+/// Cell values that impose no restriction, with spaces removed.
 const UNLIMITED: &str = "all alle anyone everyone frei na norestriction norestrictions offen open openbaar public publiczne \
                          publique pubblico público shareable unclassified unlimited unrestricted öffentlich";
-/// What `Classification` says if it is about the threat.
+/// Values that show a `Classification` column to be about the threat and not about confidentiality.
 const VERDICTS: &str = "adware apt botnet loader rat spyware stealer suspicious trojan worm";
 
 /// Whether a header is about handling although [`signs::field_kind`] does not know it.

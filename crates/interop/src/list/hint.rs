@@ -1,15 +1,15 @@
-//! What the words of a header, a heading or a prefix say about the values that follow. Words of restriction are in `signs`.
+//! Infers value types and roles from the words of a header, heading or prefix. Restrictions are handled in `signs`.
 
 use unicode_normalization::UnicodeNormalization;
 
 use crate::misp::known_type;
 
-/// Longer texts name nothing.
+/// Only this much of a text is examined.
 const NAME_BYTES_MAX: usize = 300;
 /// In a longer remark, "legitimate" describes something other than the value.
 const VERDICT_WORDS_MAX: usize = 12;
 
-/// What a value is said to be.
+/// The expected type of a value, inferred from its context.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Hint {
     /// An indicator of any type.
@@ -30,7 +30,7 @@ pub(super) enum Hint {
     Type(&'static str),
 }
 
-/// The first line with a word of the text decides.
+/// The keywords for each hint. The first matching entry wins.
 const TYPES: [(Hint, &str); 23] = [
     (Hint::Type("ja3-fingerprint-md5"), "ja3 ja3s ja3hash"),
     (Hint::Type("jarm-fingerprint"), "jarm"),
@@ -79,7 +79,7 @@ const OWNERS: &str = "our customer customers constituent constituents internal i
 const BENIGN: &str = "benign legitimate legit harmless clean goodware whitelist whitelisted allowlist allowlisted \
                       allowed falsepositive falsepositives fp knowngood nonmalicious notmalicious donotblock \
                       harmlos gutartig legitim unbedenklich fehlalarm légitime bénin legítimo legittimo";
-/// Words that are a verdict only by themselves: not in "Safe Surfing".
+/// Words that mean harmless only on their own, and not in "Safe Surfing".
 const BENIGN_ALONE: &str = "allow safe trusted";
 /// Words that turn a word of [`BENIGN`] into a description of the attack.
 const DECEPTIVE: &str = "not no non fake impersonating impersonates mimics mimicking masquerading masquerades posing \
@@ -110,12 +110,12 @@ const COMPOUNDS: [&str; 22] = [
     "command line",
 ];
 
-/// The words of a name, in small letters: `FileHash-SHA256` has three.
+/// Splits a name into lower-case words: `FileHash-SHA256` has three.
 pub(super) fn words(text: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut small_letters = 0;
     for c in text.nfkc().take(NAME_BYTES_MAX) {
-        // One small letter is not enough: `IoCs`.
+        // Split camel case only after two lower-case letters, so that `IoCs` stays one word.
         if !c.is_alphanumeric() || c.is_uppercase() && small_letters > 1 {
             spaced.push(' ');
         }
@@ -154,7 +154,7 @@ pub(super) fn is_hostile(words: &[String]) -> bool {
     has_any(words, HOSTILE)
 }
 
-/// Whether a word says what values are, or whose.
+/// Whether a word indicates the type or owner of values.
 pub(super) fn is_topic(word: &str) -> bool {
     [HOSTILE, BENIGN, MACHINES].into_iter().chain(TYPES.map(|(_, list)| list)).any(|list| is_in(list, word))
 }
@@ -167,8 +167,8 @@ pub(super) fn is_third_party(words: &[String]) -> bool {
     has_any(words, THIRD_PARTY)
 }
 
-/// Whether a heading or a header names machines that are somebody else's: `Infected hosts`, `Systems of our customer`.
-/// Compromised sites and servers are not among them: vendors list those as the attacker's infrastructure.
+/// Whether a heading names victims' machines: `Infected hosts`, `Systems of our customer`. Compromised sites and servers do not
+/// count, because vendors list them as attacker infrastructure.
 pub(super) fn names_others_machines(words: &[String]) -> bool {
     let is_state = words.first().is_some_and(|first| is_in(STATES, first)) && has_any(words, MACHINES);
     let is_owned = has_any(words, OWNERS) && (has_any(words, MACHINES) || has_any(words, "ip ips addresses servers"));
@@ -190,7 +190,7 @@ impl Hint {
     pub(super) fn topic(words: &[String]) -> Option<Self> {
         let has = |list: &str| has_any(words, list);
         let fits = |hint: Self| match hint {
-            // "Samples signed with a stolen certificate".
+            // "Samples signed with a stolen certificate" lists files, not certificates.
             Self::Certificate => !has("file files sample samples signed"),
             Self::Reference | Self::Name => !is_hostile(words),
             _ => true,
@@ -206,7 +206,7 @@ impl Hint {
         })
     }
 
-    /// The type that a header or a prefix names. With an unknown word, as in `Branch IP`, the values may be anybody's.
+    /// The type that a header or prefix names. `None` if it has an unknown word (`Branch IP`), since the owner is then unclear.
     pub(super) fn named(words: &[String]) -> Option<Self> {
         let is_known = |word: &String| is_in(NEUTRAL, word) || TYPES.iter().any(|(_, list)| is_in(list, word));
         let hint = Self::topic(words).filter(|_| !is_third_party(words))?;

@@ -7,7 +7,7 @@ use super::cell::short;
 use crate::extract::{CodePage, LegacyText};
 use crate::signs::{self, Signs};
 
-/// Not a label of TLP, so what has it is held until a reviewer gives one.
+/// A deliberately invalid TLP tag, which holds its element until a reviewer assigns a label.
 pub(super) const HELD: &str = "tlp:unreadable";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(super) struct Tag {
 
 impl From<Signs> for Labels {
     fn from(signs: Signs) -> Self {
-        // Victims are a matter of single values, and the reach of a sign is decided where it is read.
+        // Victims are tracked per value, and the caller decides a sign's scope.
         Self { signs: Signs { victim: false, is_about_document: false, ..signs }, distribution: None }
     }
 }
@@ -45,7 +45,7 @@ impl Labels {
         self.signs.tlp.filter(|tlp| self.signs.label.is_some() || *tlp == Tlp::Red)
     }
 
-    /// Only what restricts, for values that the labels may or may not be meant for.
+    /// Keeps only the restrictions, for values to which the labels may or may not apply.
     pub(super) fn restrictions(self) -> Self {
         let tlp = self.signs.tlp.filter(|tlp| *tlp > Tlp::Clear);
         let pap = self.signs.pap.filter(|pap| matches!(pap, Pap::Amber | Pap::Red));
@@ -57,17 +57,17 @@ impl Labels {
         Signs { label: self.label(), tlp: self.label(), pap: self.signs.pap, ..Signs::default() }.into()
     }
 
-    /// Whether it keeps values from some members.
+    /// Whether the stated or suspected level is TLP:AMBER or stricter.
     pub(super) fn is_strict(self) -> bool {
         self.signs.tlp.max(self.signs.suspected) >= Some(Tlp::Amber)
     }
 
-    /// Whether a person has to say what a sign means, inside something with the labels `outer`.
+    /// Whether an ambiguous sign needs review, given the enclosing labels `outer`.
     pub(super) fn holds(self, outer: Self) -> bool {
         self.signs.suspected >= Some(Tlp::Amber) && self.signs.holds(outer.signs.tlp)
     }
 
-    /// The tags of an element inside one with the labels `outer`. A colour that is not a label is written so that it only restricts.
+    /// The MISP tags for an element within `outer`. A level that is only mentioned gets a tag that restricts but does not label.
     pub(super) fn tags(self, outer: Option<Self>) -> Vec<Tag> {
         let around = outer.unwrap_or_default();
         let is_strict_row = outer.is_some() && self.signs.tlp >= Some(Tlp::Amber);
@@ -85,7 +85,7 @@ impl Labels {
         names.into_iter().flatten().map(|name| Tag { name }).collect()
     }
 
-    /// For the plan.
+    /// A summary for the publish plan.
     pub(super) fn describe(self) -> Option<String> {
         let parts = [
             self.signs.tlp.map(|tlp| tlp.label().to_owned()),
@@ -97,7 +97,7 @@ impl Labels {
     }
 }
 
-/// Describes a restriction, or the header of a column of victims or labels, that a text has only in a code page other than the chosen one.
+/// Reports a restriction, or a victim or label header, that appears only when the text is decoded in another code page.
 pub(crate) fn sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: CodePage) -> Option<String> {
     let level = |text: &str| {
         let signs = signs::in_cell(text.trim_matches(['#', '/', '*', '-', ' '])).and(in_prose(text));
@@ -116,7 +116,7 @@ pub(super) fn in_prose(text: &str) -> Signs {
     signs::by_line_of_list(text).into_values().fold(Signs::default(), Signs::and)
 }
 
-/// Signs that restrict, and label nothing.
+/// Keeps only the restrictions, and drops any label.
 pub(super) fn restricting(signs: Signs) -> Signs {
     Signs { is_about_document: signs.is_about_document, ..Labels::from(signs).restrictions().signs }
 }

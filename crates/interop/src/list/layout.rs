@@ -1,8 +1,8 @@
-//! What became of each column and line of a list, for the plan.
+//! Reports how each column and line of a list was interpreted, for the publish plan.
 
 use serde::Serialize;
 
-/// Runs of lines that one row of [`Layout::line_rows`] names.
+/// Maximum line ranges shown in one row of [`Layout::line_rows`].
 const RUNS_SHOWN_MAX: usize = 40;
 
 /// How a list was read. Of its content, it has only the names of columns and sheets, and the text that was not understood.
@@ -15,23 +15,23 @@ pub struct Layout {
     pub lines: Vec<LineRun>,
     /// Text that was not understood, and so may restrict the list. A repeated text is listed once.
     pub unread: Vec<UnreadLine>,
-    /// Further such lines, beyond the thousand that are listed.
+    /// The number of unrecognised lines beyond the 1,000 listed.
     pub unread_omitted: usize,
-    /// Values for detection without a date, which count as seen when they are published.
+    /// The number of undated detection values. They count as seen at publication.
     pub undated: usize,
 }
 
-/// Text of a list that a person has to read.
+/// Unrecognised text in a list, which a person must check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct UnreadLine {
-    /// Where it stands, such as `line 4`.
+    /// The location, such as `line 4`.
     pub place: String,
     /// The text, with control characters escaped.
     pub text: String,
 }
 
-/// What became of a column.
+/// How a column was interpreted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 #[non_exhaustive]
 pub struct ColumnUse {
@@ -39,11 +39,11 @@ pub struct ColumnUse {
     pub number: usize,
     /// Its header; empty if it has none.
     pub name: String,
-    /// As `--column` takes it.
+    /// The meaning, by its `--column` name.
     pub meaning: &'static str,
     /// Whether its cells go into the event for other hubs.
     pub shared: bool,
-    /// What decided: `header`, `content`, `other columns`, `option` or `unknown`.
+    /// How the meaning was determined: `header`, `content`, `other columns`, `option` or `unknown`.
     pub decided_by: &'static str,
 }
 
@@ -54,18 +54,18 @@ pub struct LineRun {
     /// The sheet of a spreadsheet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sheet: Option<String>,
-    /// From 1.
+    /// The first line number, starting at 1.
     pub first: usize,
-    /// Inclusive.
+    /// The last line number, inclusive.
     pub last: usize,
-    /// What became of them.
+    /// How the lines were interpreted.
     pub outcome: LineOutcome,
-    /// The labels that they state or stand under, apart from those of the whole list.
+    /// The labels that apply to these lines, besides those of the whole list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub labels: Option<String>,
 }
 
-/// What became of a line.
+/// How a line was interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -74,7 +74,7 @@ pub enum LineOutcome {
     Indicator,
     /// Values that are not for detection: links, names, harmless values.
     Context,
-    /// A value that has two readings, and is therefore not for detection.
+    /// A value whose type is ambiguous, and which is therefore not for detection.
     Ambiguous,
     /// Victims' values, which stay national.
     Victim,
@@ -84,7 +84,7 @@ pub enum LineOutcome {
     Text,
     /// A hidden row. It is read for labels and not shared.
     Hidden,
-    /// Not shared.
+    /// An unrecognised line. It is not shared.
     NotUnderstood,
 }
 
@@ -104,7 +104,7 @@ impl LineOutcome {
 }
 
 impl Layout {
-    /// For people: each column, and what became of it.
+    /// Display rows: each column and how it was interpreted.
     pub fn column_rows(&self) -> Vec<(String, String)> {
         let row = |column: &ColumnUse| {
             let fate = match (column.shared, column.meaning) {
@@ -125,7 +125,7 @@ impl Layout {
         self.columns.iter().map(row).collect()
     }
 
-    /// For people: each outcome, and the lines that have it.
+    /// Display rows: each outcome and its lines.
     pub fn line_rows(&self) -> Vec<(String, String)> {
         let mut runs: Vec<&LineRun> = self.lines.iter().collect();
         runs.sort_by(|a, b| (a.outcome, &a.labels).cmp(&(b.outcome, &b.labels)));

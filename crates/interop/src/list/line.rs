@@ -11,11 +11,11 @@ use super::prose::{self, key_and_value};
 use super::{category, date};
 use crate::signs;
 
-/// Words before the value of `C2 server 203.0.113.7`.
+/// Maximum words before the value in `C2 server 203.0.113.7`.
 const BARE_PREFIX_WORDS_MAX: usize = 3;
 /// With more words after a plain name, the line is a sentence that happens to begin with it.
 const REMARK_WORDS_MAX: usize = 14;
-/// Words of a remark or a cell that can say whose or what the value is: `victim`, `TLS certificate`.
+/// Maximum words in a remark that states a value's role or type, such as `victim` or `TLS certificate`.
 pub(super) const ROLE_WORDS_MAX: usize = 4;
 /// Options of an ad-block rule with which it still blocks its host on every site.
 const UNCONDITIONAL_OPTIONS: [&str; 7] = ["3p", "all", "doc", "document", "important", "popup", "third-party"];
@@ -41,7 +41,7 @@ pub(super) fn respaced(text: &str) -> Cow<'_, str> {
     if text.contains("<br") { text.replace("<br>", " ").replace("<br/>", " ").into() } else { text }
 }
 
-/// The values of a line, if it has any that can be told from prose. The hint is that of its heading.
+/// Extracts the values of a line, unless it is prose. `hint` comes from the heading.
 pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
     let line = respaced(without_bullet(line));
     if let Some(row) = ad_block(&line) {
@@ -95,7 +95,7 @@ pub(super) fn read(line: &str, hint: Hint) -> Option<Row> {
 /// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
 pub(super) fn describe(row: &mut Row, remark: &str) {
     let words = words(remark);
-    // `clean.bat` is a name.
+    // Ignore file names such as `clean.bat`.
     let is_name = |word: &str| word.trim_end_matches('.').contains('.');
     let verdict = || remark.split_whitespace().filter(|word| !is_name(word)).collect::<Vec<_>>().join(" ");
     row.is_benign |= hint::is_benign(&words) && hint::is_benign(&hint::words(&verdict()));
@@ -145,7 +145,7 @@ fn ad_block(line: &str) -> Option<Row> {
     })
 }
 
-/// Whether a line is one of a hosts file. Those for `localhost` have no value.
+/// Whether this is a hosts file line, including one for `localhost`, which yields no value.
 pub(super) fn is_of_hosts_file(line: &str) -> bool {
     hosts(line).is_some()
 }
@@ -181,7 +181,7 @@ fn prefixed<'t>(text: &'t str, outer: Hint, row: &mut Row) -> Option<Values<'t>>
         let is_victim = signs::names_victim(prefix);
         let is_source = has_colon && words.iter().all(|word| hint::is_in("source blog report link see ref", word));
         let named = if is_source { Some(Hint::Reference) } else { Hint::named(&words) };
-        // `JA3` above `MD5: …` is the more exact of the two.
+        // A heading such as `JA3` is more specific than the prefix `MD5:`.
         let hint = match named.or_else(|| Hint::topic(&words)) {
             None | Some(Hint::Any) => outer,
             Some(Hint::Digest) if matches!(outer, Hint::Certificate | Hint::Type(_)) => outer,

@@ -1,9 +1,9 @@
-//! Tells links to reports and contact addresses from indicators, where nothing in the list says which they are.
+//! Distinguishes report links and contact addresses from indicators when the list does not label them.
 
 use super::entry::{Doubt, Entry};
 use super::hint::{has_any, is_in, words};
 
-/// A list has few links and contacts. With more plain URLs or mailboxes than this, they are what it lists.
+/// With more plain URLs or mailboxes than this, they are taken to be indicators and not links or contacts.
 const FEW: usize = 3;
 /// Sites that only describe threats.
 const RESEARCH_SITES: &str = "abuse.ch alienvault.com any.run cisa.gov cve.org first.org fraunhofer.de hybrid-analysis.com \
@@ -24,14 +24,14 @@ pub(super) fn is_abuse_contact(mailbox: &str) -> bool {
     mailbox.split_once('@').is_some_and(|(name, _)| has_any(&words(name), "abuse hostmaster ipadmin noc"))
 }
 
-/// The host and the whole of a plain web address.
+/// The host and the text after the scheme, for a URL that is not defanged.
 fn plain_url(entry: &Entry) -> Option<(&str, &str)> {
     let rest = entry.value.strip_prefix("https://").or_else(|| entry.value.strip_prefix("http://"))?;
     let host = rest.split('/').next().filter(|host| host.ends_with(|c: char| c.is_ascii_alphabetic()))?;
     (entry.type_name == "url" && !entry.is_defanged).then_some((host, rest))
 }
 
-/// What the values of a list say about those that nothing announces.
+/// Statistics over a list's values, used to classify unlabelled URLs and mailboxes.
 pub(super) struct Survey {
     /// Whether the list has so few plain URLs, or defangs so many values, that a plain URL stands out.
     are_urls_rare: bool,

@@ -1,7 +1,6 @@
-//! Lists of indicators: text, tables, mail and reports. A list becomes a MISP event at intake, so everything that holds for
-//! events holds for it.
+//! Imports indicator lists from text, tables, mail and reports. A list becomes a MISP event, and is then handled like any other.
 //!
-//! Only values, their comments and their dates go into the event. Everything else stays at home and is read for signs of restriction.
+//! Only values, their comments and their dates enter the event. The rest is scanned for signs of restriction, and not shared.
 
 mod amend;
 mod category;
@@ -49,42 +48,37 @@ use reader::Reader;
 
 /// Largest list, and all text of a spreadsheet.
 const LIST_BYTES_MAX: usize = 64 << 20;
-/// Notes of each kind from the decoder that are shown.
 const DECODER_NOTES_MAX: usize = 20;
 
-/// What the publisher says about a list.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Options<'a> {
     pub(crate) title: &'a str,
-    /// It can carry a label although it is not the title.
+    /// The file name, which is scanned for labels even if it is not the title.
     pub(crate) file_name: &'a str,
     pub(crate) columns: &'a [ColumnChoice],
     pub(crate) encoding: Option<CodePage>,
 }
 
-/// A list as an event.
 #[derive(Clone, Debug)]
 pub(crate) struct List {
     pub(crate) kind: Kind,
-    /// The MISP event.
     pub(crate) event: Vec<u8>,
-    /// Lines that gave a value.
+    /// The number of lines with a value.
     pub(crate) understood: usize,
-    /// Lines that did not, and are neither blank, nor comments, nor headings.
+    /// The number of lines without a value, excluding blank lines, comments and headings.
     pub(crate) other_lines: usize,
     /// Whether it has a hash, a defanged value, or one whose type it states.
     pub(crate) has_evident_value: bool,
-    /// What of the file is not in the event, for the publisher.
+    /// Notes for the publisher on what was left out.
     pub(crate) notes: Vec<String>,
     pub(crate) layout: Layout,
-    /// All text of the file.
     pub(crate) text: String,
 }
 
 /// Decodes a file and reads it as a list.
 ///
 /// # Errors
-/// A file beyond the limits, a stray quotation mark, a damaged or encrypted file, an unclear encoding, and a choice of column that cannot be followed.
+/// Fails for an oversized, damaged or encrypted file, a stray quotation mark, an unclear encoding or an invalid column choice.
 pub(crate) fn read(file: &[u8], options: Options<'_>) -> Result<List, IntakeError> {
     if file.len() > LIST_BYTES_MAX {
         return Err(IntakeError::new(format!("it has more than {} MiB", LIST_BYTES_MAX >> 20), "publish it in parts"));
@@ -114,7 +108,7 @@ pub(crate) fn read(file: &[u8], options: Options<'_>) -> Result<List, IntakeErro
     Ok(List { kind: document.kind, event, understood, other_lines, has_evident_value, notes, layout, text })
 }
 
-/// Holds the list for what the decoder could not read. Without any value, that is the error.
+/// Holds the list for review if a part was undecodable, or fails if no value was found either.
 fn report_decoding(decoder: &mut Decoder, kind: Kind, reader: &mut Reader<'_>) -> Result<(), IntakeError> {
     let event = &mut reader.event;
     if event.is_empty() && kind == Kind::Records {

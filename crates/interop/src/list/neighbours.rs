@@ -1,4 +1,4 @@
-//! Values that the values around them make doubtful: a plain name in a defanged text, and a domain among file names.
+//! Uses neighbouring values to spot doubtful ones: a plain name in defanged text, or a domain among file names.
 
 use super::entry::Entry;
 use super::links::could_be_contact;
@@ -6,7 +6,7 @@ use super::links::could_be_contact;
 /// Plain values that a mail can mention in passing.
 const MENTIONS_MAX: usize = 3;
 
-/// What stands around the values of a text.
+/// The kind of text that surrounds the values.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum TextKind {
     /// Only headings. Such lists are often joined from several sources, of which only some defang.
@@ -22,7 +22,7 @@ struct Counts {
     plain: usize,
 }
 
-/// How far the author of a text defangs. Many defang names and no addresses.
+/// Counts defanged and plain values. Many authors defang names but not addresses.
 #[derive(Default)]
 pub(super) struct Defanging {
     names: Counts,

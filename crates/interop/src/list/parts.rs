@@ -1,4 +1,4 @@
-//! Hands the texts of a decoded file to the line reader, and applies the labels that stand outside them.
+//! Feeds a decoded file's texts to the line reader, and applies the labels in its metadata.
 
 use std::collections::HashSet;
 
@@ -13,10 +13,10 @@ use crate::intake::IntakeError;
 use crate::labelling::printable;
 use crate::signs::{self, Signs};
 
-/// A name that makes the line reader take all values for victims.
+/// A sheet name that makes the line reader treat all values as victims.
 const VICTIMS: &str = "victims";
 
-/// Reads a document with the files in it, and gives all their text.
+/// Reads a document and its nested files, and returns all their text.
 pub(super) fn read(document: &Document, file_name: &str, reader: &mut Reader<'_>) -> Result<String, IntakeError> {
     let mut walk = Walk { reader, text: String::new(), has_named_restriction: false };
     walk.document(document, file_name, false)?;

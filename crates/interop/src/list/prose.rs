@@ -1,4 +1,4 @@
-//! Tells titles, usual headings and the formulas of a mail from prose, which a person has to read.
+//! Distinguishes titles, common headings and mail greetings from prose, which needs human review.
 //!
 //! No word list knows every way to restrict a list. A line therefore passes only if it is recognised as harmless.
 
@@ -33,7 +33,7 @@ const LIMITING: &str = "alleen ask behörden bitte cleared closed donot draft em
 /// Beginnings of adjectives that would otherwise pass as a name: "Vertrauliche Domains".
 const LIMITING_STEMS: [&str; 10] =
     ["classifi", "confiden", "fortrol", "geheim", "intern", "konfiden", "poufn", "riserv", "vertrau", "vertrouw"];
-/// Without their spaces.
+/// Greetings, with spaces removed.
 const GREETINGS: &str = "bonjour dearall dearcolleagues dearteam goodafternoon goodmorning gutentag hallo hallozusammen hello \
                          helloall helloteam hi hiall hiteam hola sehrgeehrtedamenundherren dzieńdobry dobrýden buongiorno";
 const CLOSINGS: &str = "allthebest best bestwishes cheers manythanks sincerely sincerelyyours thanks thanksinadvance \
@@ -80,7 +80,7 @@ pub(super) fn is_sentence(text: &str) -> bool {
         && text.split_whitespace().skip(1).filter(|word| word.starts_with(char::is_lowercase)).count() >= 2
 }
 
-/// Whether a cell or a remark that is not shared has to be shown. Most hold names and codes, which would bury the question.
+/// Whether an unshared cell or remark needs review. Most are only names and codes, which would swamp the reviewer.
 pub(super) fn is_unread_remark(text: &str) -> bool {
     text.contains(' ')
         && text.contains(char::is_lowercase)
@@ -112,7 +112,7 @@ pub(super) fn is_understood(line: &str, name: &str) -> bool {
 
 /// Whether a phrase has only known words, or a topic and a name.
 fn is_heading(phrase: &str, has_topic: bool) -> bool {
-    // Without a sign, words such as "secret" have not been acted on.
+    // Strip words such as "secret" only if they were recognised as a sign of restriction.
     let has_sign = !signs::in_cell(phrase).is_empty();
     let has_other_script = phrase.chars().any(|c| c > '\u{52f}' && c.is_alphabetic() || c == '\u{fffd}');
     let text = if has_sign { signs::without_signs(phrase) } else { phrase.to_owned() };
@@ -128,7 +128,7 @@ fn is_heading(phrase: &str, has_topic: bool) -> bool {
             || is_topic(word)
     };
     let unknown: Vec<&str> = text.split([' ', '_']).filter(|token| !words(token).iter().all(is_known)).collect();
-    // "Indicators for Austria" may say who is to get them.
+    // "Indicators for Austria" may be limiting the recipients.
     let all = words(&text);
     let names_audience = has_any(&all, "for") && !has_any(&all, "ioc iocs");
     let is_stamp = |token: &str| {
@@ -146,7 +146,7 @@ fn is_heading(phrase: &str, has_topic: bool) -> bool {
             && !phrase.trim_end().ends_with(['.', '!', '?'])
 }
 
-/// Words before the colon of `Command and control IP address: …`.
+/// Maximum words before the colon in `Command and control IP address: …`.
 const PREFIX_WORDS_MAX: usize = 8;
 
 /// `Key: value`, where the key is a few words.

@@ -12,7 +12,7 @@ use crate::observable::{refanged, unwrapped};
 const ADDRESS_BYTES_MAX: usize = 64;
 const DASHES: [char; 3] = ['-', '–', '—'];
 
-/// The range that some words begin with, and how many of them it takes.
+/// Parses a range at the start of `words`, and returns it with the number of words consumed.
 pub(super) fn read(words: &[&str], hint: Hint) -> Option<(Vec<Entry>, usize)> {
     let first = words.first().filter(|word| word.len() <= 2 * ADDRESS_BYTES_MAX && word.contains(['.', ':']))?;
     let (networks, taken) = if let Some((from, to)) = first.split_once(DASHES) {

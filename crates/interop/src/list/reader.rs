@@ -1,4 +1,4 @@
-//! Goes through the lines of a text or a sheet, and hands each to the table that it belongs to, or reads it by itself.
+//! Reads a text or sheet line by line, as table rows or as standalone lines.
 
 use std::collections::BTreeSet;
 
@@ -20,9 +20,9 @@ use crate::intake::IntakeError;
 use crate::labelling::printable;
 use crate::signs::{self, Signs};
 
-/// Lines of a list, or rows of all sheets, blank ones included.
+/// Maximum lines in a list, or rows in all sheets, including blank ones.
 pub(super) const LINES_MAX: usize = 2_000_000;
-/// Tables of one list. Finding the columns of each costs as much as reading some hundred rows.
+/// Maximum tables per list. Inferring a table's columns costs as much as reading a few hundred rows.
 const TABLES_MAX: usize = 10_000;
 /// A line with more words is a sentence.
 const PHRASE_WORDS_MAX: usize = 6;
@@ -35,18 +35,16 @@ pub(super) struct Reader<'c> {
     unused_choices: BTreeSet<usize>,
     lines_left: usize,
     searches_left: usize,
-    /// The name of the text or sheet.
     name: String,
     section: Section,
     table: Option<Table>,
     /// Whether a heading has ended the table, so that only lines with all of its cells continue it.
     is_interrupted: bool,
     previous: Previous,
-    /// Columns of a table without values that could hold some.
+    /// Columns to suggest in the error if a table has no recognised indicator column.
     pub(super) candidates: Vec<String>,
 }
 
-/// The line above.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Previous {
     Blank,
@@ -111,7 +109,7 @@ impl<'c> Reader<'c> {
         Ok(())
     }
 
-    /// Fails if a choice named no column: the operator expects an effect that there is not.
+    /// Fails if a `--column` option matched no column, so that it is not silently ignored.
     pub(super) fn check_choices(&self) -> Result<(), IntakeError> {
         match self.unused_choices.first().and_then(|at| self.choices.get(*at)) {
             Some(choice) => Err(IntakeError::new(
@@ -122,7 +120,7 @@ impl<'c> Reader<'c> {
         }
     }
 
-    /// Reads a line, and gives the number of lines that it takes.
+    /// Reads a line or multi-line row, and returns the number of lines consumed.
     fn line(&mut self, cursor: Cursor<'_>, is_hidden: bool) -> Result<usize, IntakeError> {
         if cursor.line.chars().all(|c| c.is_whitespace() || ",;\"".contains(c)) {
             self.event.end_paragraph();
@@ -130,7 +128,7 @@ impl<'c> Reader<'c> {
             return Ok(1);
         }
         if is_decoration(cursor.line) || cursor.line.starts_with("sep=") && cursor.number == 1 {
-            // Without its space, it also opens a block in AsciiDoc.
+            // `-- ` starts a mail signature. A bare `--` counts only in mail, since it also opens an AsciiDoc block.
             if cursor.lines.first() == Some(&"-- ") || cursor.line == "--" && self.event.kind == TextKind::Mail {
                 self.begin_signature();
             }
@@ -169,7 +167,6 @@ impl<'c> Reader<'c> {
         self.event.kind = TextKind::Mail;
     }
 
-    /// Adds the values of a line or a row.
     fn add(&mut self, cursor: Cursor<'_>, mut row: Row) -> Result<(), IntakeError> {
         if self.section.is_signature {
             for entry in row.entries.iter_mut().filter(|entry| entry.is_for_detection()) {
@@ -194,7 +191,7 @@ impl<'c> Reader<'c> {
     fn is_row(&self, cursor: Cursor<'_>) -> bool {
         let (Some(table), Some(line)) = (&self.table, cursor.lines.first()) else { return false };
         if !table.separator.divides(line) {
-            // A short row, unless it is a heading or the table has no header that it could contradict.
+            // A line without separators is still a row if it continues a CSV table with a header, and starts with a value or quote.
             let begins_with_value = || !cell::leading(cursor.line, Hint::Any).entries.is_empty();
             let is_csv = matches!(table.separator, Separator::Character(_));
             return is_csv
@@ -226,7 +223,7 @@ impl<'c> Reader<'c> {
         }
         let line = self.event.report.at(cursor.number);
         let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
-        // A heading or a footer in a column of names is not one of them.
+        // Do not mistake a heading or footer for an entry in a column of names.
         let is_text = || !Labels::from(signs).is_empty() || filled.iter().any(|cell| prose::is_sentence(cell));
         let is_heading = has_only_names && filled.len() == 1 && is_text();
         if row.entries.is_empty() || is_heading {
@@ -276,7 +273,7 @@ impl<'c> Reader<'c> {
         Ok(record.lines)
     }
 
-    /// Begins a table if the line is a header. Inside a table that is not `is_fresh`, a header has to be the better one.
+    /// Starts a table if the line is a header. Unless `is_fresh`, it must be a better header than the current table's.
     fn begin_table(&mut self, cursor: Cursor<'_>, is_fresh: bool) -> Result<bool, IntakeError> {
         let Some(header) = Header::of(cursor.lines) else { return Ok(false) };
         if let Some(table) = self.table.as_ref().filter(|_| !self.is_interrupted) {
@@ -297,7 +294,7 @@ impl<'c> Reader<'c> {
         Ok(true)
     }
 
-    /// Tries the first line of each block.
+    /// Tries to start a table without a header at the first line of a block.
     fn begin_table_without_header(&mut self, cursor: Cursor<'_>) -> Result<bool, IntakeError> {
         let is_first =
             matches!(self.previous, Previous::Blank | Previous::Text) || Separator::Bars.divides(cursor.line);
@@ -393,7 +390,7 @@ impl<'c> Reader<'c> {
             () if is_lost_value && !is_marked && !is_known && signs.is_empty() => LineOutcome::NotUnderstood,
             () => self.outcome_of_text(line, signs),
         };
-        // A sentence that begins with a date tells of some event, unless it is the title.
+        // A date at the start of a sentence refers to some event and not to the list, unless the sentence is the title.
         if let Some(time) = time.filter(|_| outcome == LineOutcome::Text || cursor.number == 1) {
             self.event.date(time, follows_value);
         }
@@ -423,7 +420,7 @@ impl<'c> Reader<'c> {
     }
 
     fn outcome_of_text(&self, line: &str, signs: Signs) -> LineOutcome {
-        // A stamp by itself has had its effect.
+        // A line that is only a restriction stamp has already been applied.
         let is_stamp = signs.suspected.is_some() && signs::is_only_signs(line);
         if is_stamp || prose::is_understood(line, &self.name) { LineOutcome::Text } else { LineOutcome::NotUnderstood }
     }
@@ -437,7 +434,7 @@ impl<'c> Reader<'c> {
         match () {
             () if signs.is_about_document => Reach::List,
             () if is_section => Reach::Section,
-            // A sentence can speak of anything.
+            // A restriction in a sentence could refer to any part of the list.
             () if signs.label.is_none() && word_count > PHRASE_WORDS_MAX => Reach::List,
             () if is_attached && (is_last || is_indented || self.previous == Previous::Field) => Reach::Paragraph,
             () => Reach::Open,

@@ -5,12 +5,10 @@
 use super::cell::is_values;
 use crate::intake::IntakeError;
 
-/// Cells of one row. What follows them stays in the last one.
+/// Maximum cells per row. Any further text stays in the last cell.
 pub(super) const COLUMNS_MAX: usize = 256;
-/// Lines of one row of an AsciiDoc table.
 const ROW_LINES_MAX: usize = 64;
 
-/// What stands between the cells of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Separator {
     /// CSV.
@@ -30,7 +28,6 @@ pub(super) const SEPARATORS: [Separator; 6] = [
     Separator::Spaces,
 ];
 
-/// A row.
 pub(super) struct Record {
     pub(super) cells: Vec<String>,
     pub(super) lines: usize,
@@ -74,7 +71,7 @@ impl Separator {
         }
     }
 
-    /// The row that begins at the first of these lines, which has this number, in a table of this width.
+    /// Parses the row at the start of `lines`. `number` is its line number, and `width` the table's column count.
     ///
     /// # Errors
     /// A quotation mark that makes other rows part of a cell.

@@ -1,4 +1,4 @@
-//! Collects what becomes of columns and lines, and words it for the publisher.
+//! Collects the outcome of each column and line, and formats it for the publisher.
 
 use std::collections::HashSet;
 
@@ -7,17 +7,13 @@ use super::labels::Labels;
 use super::layout::{ColumnUse, Layout, LineOutcome, LineRun, UnreadLine};
 use super::prose;
 
-/// Notes of one kind that quote a line. Further lines are listed by number, or only in the layout.
+/// Maximum notes of one kind that quote a line. Further lines are listed by number, or only in the layout.
 const QUOTED_MAX: usize = 20;
-/// Characters of a line that a note quotes.
 const QUOTED_CHARS_MAX: usize = 300;
-/// Unread lines that are kept for the publisher, and the characters of each.
 const UNREAD_LINES_MAX: usize = 1_000;
 const UNREAD_CHARS_MAX: usize = 4_000;
-/// Columns of all tables together that are reported.
 const COLUMNS_MAX: usize = 2_000;
 
-/// A line of the file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Line {
     sheet: Option<usize>,
@@ -49,7 +45,7 @@ pub(super) struct Report {
     pub(super) notes: Vec<String>,
 }
 
-/// A text as people can read it in any script, without the characters that control a terminal or reorder a line.
+/// Truncates text and escapes control and bidirectional characters, keeping letters of any script.
 fn legible(text: &str, chars_max: usize) -> String {
     let mut shown = String::new();
     let mut chars = text.trim().chars();
@@ -81,7 +77,7 @@ impl Report {
         }
     }
 
-    /// Records an outcome, and gives its position for [`Self::correct`].
+    /// Records an outcome, and returns its index for [`Self::correct`].
     pub(super) fn line(&mut self, line: Line, outcome: LineOutcome, labels: Labels) -> usize {
         self.lines.push((line, outcome, labels));
         self.lines.len() - 1
@@ -113,7 +109,7 @@ impl Report {
         }
     }
 
-    /// Takes in text such as a page footer, and records what of it a person has to read.
+    /// Records the unrecognised lines of text such as a page footer.
     pub(super) fn text_outside_lines(&mut self, place: &str, text: &str) {
         for line in text.split(['\n', '\t']).filter(|line| !prose::is_understood(line, "")) {
             if self.add_unread(place.to_owned(), line) {

@@ -6,10 +6,10 @@ use super::entry::Entry;
 use super::hint::is_in;
 use crate::classification::Source;
 
-/// Those of them that say nothing about an address either.
+/// The ambiguous words that do not indicate a victim even next to an address.
 const MALWARE_KINDS: &str = "backdoor ransomware";
 
-/// What the cells of a row say about its hosts. In an abuse report, a row that says nothing is [`Source::Unknown`].
+/// The role of a row's hosts. In an abuse report, the default is [`Source::Unknown`].
 pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool) -> Option<Source> {
     let all = || columns.iter().zip(cells).map(|(column, cell)| (column, cell.as_str()));
     let categories = || all().filter(|(column, _)| column.is_category).map(|(_, cell)| cell);
@@ -40,7 +40,7 @@ pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool
 pub(super) fn apply(source: Source, column: &Column, entry: Entry, is_abuse_report: bool) -> Entry {
     match source {
         _ if column.is_hostile => entry,
-        // It would take the row's comment abroad, and the hash of a certificate identifies its host.
+        // Treat the hash as victim data: sharing it would export the row's comment, and a certificate hash identifies its host.
         Source::Victim if is_abuse_report && entry.is_digest() => Entry { type_name: "target-external", ..entry },
         Source::Victim => entry.of_victim(),
         Source::Attacker if entry.type_name == "ip-dst" && column.header == "source.ip" => {

@@ -8,9 +8,8 @@ use crate::extract::{CodePage, LegacyText};
 use crate::intake::{IntakeError, decode};
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
-/// Lines with text among which the header is looked for: a title may stand above it.
+/// How many non-blank lines are searched for the header, since a title may precede it.
 const HEADER_LINES_MAX: usize = 10;
-/// Lines of a file.
 const LINES_MAX: usize = 2_000_000;
 
 /// A table, or the lines of a file without a header.
@@ -18,7 +17,7 @@ const LINES_MAX: usize = 2_000_000;
 pub struct Rows {
     /// The headings. Without them, each row has its whole line as one cell.
     pub header: Option<Row>,
-    /// The rows that are not empty, a comment that begins with `# `, or the fence of a Markdown block. None has more cells than the header.
+    /// The data rows, without empty lines, `# ` comments and Markdown fences. No row is wider than the header.
     pub rows: Vec<Row>,
 }
 
@@ -95,8 +94,7 @@ fn text_of(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-/// The first line with the most known headings. One heading alone makes only the first line a header, so that no entry of a plain
-/// list is taken for a title.
+/// Finds the line with the most known headings. After the first line two are needed, so that list entries are not skipped.
 fn find_header<'t>(
     lines: impl Iterator<Item = (usize, &'t str)>,
     is_heading: impl Fn(&str) -> bool,

@@ -18,9 +18,9 @@ pub(super) struct Section {
     victims: Option<Victims>,
     /// Whether the heading calls the values the attacker's.
     pub(super) is_of_attackers: bool,
-    /// Whether a closing formula or `-- ` stands above.
+    /// Whether the line follows a mail's closing phrase or `-- `.
     pub(super) is_signature: bool,
-    /// Whether anything but headings stands below the last heading.
+    /// Whether any content has followed the last heading.
     has_content: bool,
     /// Whether the last line is a sentence that a link completes.
     expects_link: bool,
@@ -59,7 +59,7 @@ impl Section {
         self.victims.is_some()
     }
 
-    /// Takes in a heading, and says whether it understood a word of it.
+    /// Processes a heading, and returns whether any word was recognised.
     pub(super) fn title(&mut self, line: &str) -> bool {
         let words = words(line);
         let depth = depth(line);
@@ -89,7 +89,7 @@ impl Section {
                 self.victims = None;
             }
         }
-        // "These are the URLs that receive data about the", and in the next line "compromised system:".
+        // A wrapped sentence is not a victim heading: "These are the URLs that receive data about the" / "compromised system:".
         let continues = std::mem::take(&mut self.announces_urls) && line.starts_with(char::is_lowercase);
         let names_victims = signs::names_victim(line)
             || category::heads_victims(&words)
@@ -102,12 +102,11 @@ impl Section {
         topic.is_some() || names_victims || self.is_benign
     }
 
-    /// Takes in a line such as `Victim: Example Ltd`, below which that victim's hosts may follow.
+    /// Processes a line such as `Victim: Example Ltd`, which that victim's hosts may follow.
     pub(super) fn victim(&mut self) {
         self.victims.get_or_insert(Victims { depth: 0, has_subheadings: Some(false) });
     }
 
-    /// Takes in a sentence.
     pub(super) fn prose(&mut self, line: &str) {
         self.content();
         let words = words(line);
@@ -115,7 +114,7 @@ impl Section {
         self.announces_urls = Hint::topic(&words) == Some(Hint::Url) && line.ends_with(char::is_alphabetic);
     }
 
-    /// Takes in the name of a file or a sheet, of which the last word counts as a heading: `wave_targets`, `c2-certificates`.
+    /// Processes a file or sheet name, whose last word counts as a heading: `wave_targets`, `c2-certificates`.
     pub(super) fn name(&mut self, name: &str) {
         let words = words(name);
         let Some(last) = words.last() else { return };
@@ -128,7 +127,6 @@ impl Section {
         }
     }
 
-    /// Takes in a line with values.
     pub(super) fn content(&mut self) {
         (self.has_content, self.expects_link, self.announces_urls) = (true, false, false);
         self.victims.iter_mut().for_each(|victims| _ = victims.has_subheadings.get_or_insert(false));

@@ -17,15 +17,15 @@ use crate::intake::IntakeError;
 use crate::intelmq::is_dotted_field;
 use crate::signs::{self, Signs};
 
-/// Rows whose content decides on columns, and the lines among which they are looked for.
+/// How many rows are sampled to infer the columns.
 const SAMPLED_ROWS: usize = 20;
 const SAMPLED_LINES: usize = 60;
 /// Longer lines are not sampled, so that no line is split many times.
 const SAMPLED_BYTES_MAX: usize = 16 << 10;
 const HEADER_BYTES_MAX: usize = 100;
-/// Words of a header that the hub does not know.
+/// Maximum words in an unrecognised column header.
 const UNKNOWN_HEADER_WORDS_MAX: usize = 6;
-/// The name of a victim. Shorter cells are codes, and longer ones are prose.
+/// Plausible lengths of a victim's name. Shorter cells are codes, and longer ones are prose.
 const VICTIM_BYTES: std::ops::RangeInclusive<usize> = 4..=200;
 const UNLIMITED_DISTRIBUTIONS: [&str; 4] = ["3", "5", "all communities", "inherit event"];
 const YES: &str = "1 1.0 true yes y x ja j oui sí si wahr vrai tak";
@@ -35,7 +35,7 @@ const NO: &str = "0 0.0 false no n nein non nee nie falsch faux";
 pub(super) struct Header {
     separator: Separator,
     pub(super) cells: Vec<String>,
-    /// Cells whose meaning is known.
+    /// The number of recognised cells.
     pub(super) known: usize,
     pub(super) names_victims: bool,
 }
@@ -43,7 +43,7 @@ pub(super) struct Header {
 pub(super) struct Table {
     pub(super) separator: Separator,
     pub(super) columns: Vec<Column>,
-    /// Cells of its header whose meaning is known.
+    /// The number of recognised header cells.
     pub(super) known: usize,
     /// Which columns have had a filled cell.
     pub(super) filled: Vec<bool>,
@@ -104,7 +104,7 @@ impl Header {
         let names_victims = meanings.contains(&Meaning::Victim);
         let next = rows(below, separator).next()?;
         let fits = next.len() == cells.len();
-        // "During the infection, victims are asked for their password." heads no table.
+        // A sentence such as "During the infection, victims are asked for their password." is not a header.
         if is_sentence(text)
             && !has_bars
             && !rows(below, separator).take(3).flatten().any(|cell| cell::is_values(&cell))
@@ -136,7 +136,7 @@ impl Header {
         self.cells.iter().filter(move |cell| is_prose(cell) && !prose::is_understood(cell, ""))
     }
 
-    /// What it says about the whole table, as in `Notes (TLP:AMBER)`. The name of a label column says nothing.
+    /// Signs of restriction for the whole table, as in `Notes (TLP:AMBER)`. The names of label columns are ignored.
     pub(super) fn signs(&self) -> Signs {
         let is_field = |cell: &&String| matches!(Meaning::of(cell), Some(Meaning::Label | Meaning::Distribution));
         self.cells
@@ -148,7 +148,6 @@ impl Header {
 }
 
 impl Table {
-    /// The table below a header.
     pub(super) fn new(header: &Header, below: &[&str], choices: &[ColumnChoice]) -> Result<Self, IntakeError> {
         let sample: Vec<_> = rows(below, header.separator)
             .filter(|row| row.len() > 1 || header.cells.len() == 1)
@@ -163,7 +162,7 @@ impl Table {
         Self { separator, filled: vec![false; columns.len()], columns, known, is_abuse_report }
     }
 
-    /// The table that begins with the first of these lines and has no header: most lines have its separator, and not only values.
+    /// Detects a headerless table at the start of `lines`: most lines must have the separator, and more than just values.
     pub(super) fn without_header(lines: &[&str], choices: &[ColumnChoice]) -> Result<Option<Self>, IntakeError> {
         let Some(first) = lines.first().filter(|first| first.len() <= SAMPLED_BYTES_MAX) else { return Ok(None) };
         let (first, _) = line::without_remark(first);
@@ -207,7 +206,7 @@ impl Table {
         let width = self.columns.iter().rposition(|column| !column.header.is_empty()).map_or(COLUMNS_MAX, |at| at + 1);
         // With an unquoted separator in a cell, every later cell is in the wrong column.
         let is_shifted = cells.iter().skip(width.max(self.columns.len())).any(|cell| !cell.is_empty());
-        // "None" under `Sharing` says something.
+        // In a label column such as `Sharing`, "None" is an instruction and not a blank.
         let is_label = |at: usize| self.columns.get(at).is_some_and(|column| column.is_label_field);
         let filled = || {
             cells
@@ -338,7 +337,7 @@ impl Table {
         TableRow { row, unread }
     }
 
-    /// What a row without values says about other rows. The label of a mistyped indicator is its own.
+    /// The signs that a row without values imposes on other rows. The label of a mistyped indicator applies only to that row.
     pub(super) fn heading_signs(&self, cells: &[String]) -> Signs {
         let filled: Vec<(usize, &String)> = cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()).collect();
         let is_words = !cells.iter().any(|cell| cell.contains(|c: char| c == '.' || c.is_ascii_digit()));
@@ -398,7 +397,7 @@ fn values(cell: &str, end: Option<&String>, column: Hint, stated: Stated, outer:
     let text = line::respaced(cell);
     let values = match (hint, stated.topic.unwrap_or(outer)) {
         (Hint::Digest, exact @ (Hint::Certificate | Hint::Type(_))) => cell::leading(&text, exact),
-        // A link in the column of indicators is one, whatever the heading says.
+        // A URL in the indicator column is an indicator, whatever the heading says.
         (Hint::Any, Hint::Reference) => cell::leading(&text, Hint::Any),
         (Hint::Any, topic) => cell::leading(&text, topic),
         (hint, _) => cell::stated(&text, hint),
@@ -409,7 +408,7 @@ fn values(cell: &str, end: Option<&String>, column: Hint, stated: Stated, outer:
     (announced.collect(), values.rest.to_owned())
 }
 
-/// A victim goes into the event, so that the hub finds it where a comment repeats it.
+/// Reads a victim cell. Victims are added to the event, so that the detectors also find them in comments.
 pub(super) fn victim(cell: &str) -> Vec<Entry> {
     let mut entries = cell::leading(cell, Hint::Any).entries;
     entries.retain(|entry| !entry.is_digest());
@@ -435,7 +434,7 @@ fn is_group_id(header: &str) -> bool {
     header.eq_ignore_ascii_case("sharing_group_id")
 }
 
-/// MISP's level, if it limits. The number of a sharing group means nothing outside its server.
+/// The MISP distribution level, if it restricts. A sharing group id is meaningless outside its server, so it maps to 0.
 fn distribution(cell: &str, is_group_id: bool) -> Option<u8> {
     match cell.to_lowercase().trim_end_matches(".0") {
         "0" | "none" if is_group_id => None,

@@ -1,4 +1,4 @@
-//! Messages as objects. Documents and views are read by the same code, from the fields of their one unit.
+//! The object format of private matching messages. Documents and views are both read from the fields of their single unit.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ use crate::json::{self, Part};
 /// Media type of the messages of private matching.
 pub const MATCH_MEDIA_TYPE: &str = "application/vnd.cresset.match+json";
 
-/// Bytes of a document: more than the largest offer.
+/// Maximum document size. It exceeds the largest offer.
 const DOCUMENT_BYTES_MAX: usize = 17 << 20;
-/// Fields of a message: more than the longest list and all that stands beside it.
+/// Maximum fields in a message: enough for the longest list and the scalar fields.
 const FIELDS_MAX: usize = TAGS_MAX / TAGS_MIN + 8;
 const NAME: &str = "match";
 
@@ -32,20 +32,20 @@ impl MatchMessage {
     /// The message in a view.
     ///
     /// # Errors
-    /// Another format, an invalid message, and one whose share would tell an auditor another identity, kind, size or lifetime.
+    /// Fails for another format, an invalid message, or a share whose UUID, kind, size or lifetime differs from the message's.
     pub fn from_view(view: &VerifiedView) -> Result<Self, RebuildError> {
         check_media_type(view, MATCH_MEDIA_TYPE)?;
         let share = view.share();
         let units = view.units();
         let unit = units.first().filter(|_| units.len() == 1).ok_or(RebuildError::Match("it is not one unit"))?;
         let message = read(&unit).map_err(RebuildError::Match)?;
-        // The system leaves take as much room as the one region.
+        // The tree has twice the leaves of the unit's region, because the system leaves are padded to the same size.
         let leaves = 2 * (unit.attributes.len() as u64 + 1).next_power_of_two();
         if (share.uuid, share.version, share.padded_count) != (message.id, ObjectVersion(1), leaves) {
             return Err(RebuildError::Match("its share states another UUID, version or size"));
         }
         if !message.marking().is_ok_and(|marking| marking == share.marking && marking == unit.marking) {
-            return Err(RebuildError::Match("its marking is not that of its kind and time"));
+            return Err(RebuildError::Match("its marking does not match its kind and time"));
         }
         Ok(message)
     }
@@ -60,7 +60,7 @@ impl Format for MatchFormat {
         Category::Internal
     }
 
-    /// A file would bypass quotas and the roster's roles.
+    /// Always fails: publishing from a file would bypass quotas and the roster's roles.
     fn normalise(&self, _: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
         Err(IntakeError::new("messages of private matching are not published from files", "use `cresset match ask`"))
     }
@@ -106,7 +106,7 @@ impl Format for MatchFormat {
     }
 }
 
-/// No field is a value, names anybody or has words, so nothing is indexed and no obligation removes anything.
+/// All fields are structural, so nothing is indexed and obligations remove nothing.
 struct MatchSchema;
 
 impl Schema for MatchSchema {
@@ -119,7 +119,7 @@ impl Schema for MatchSchema {
     }
 }
 
-/// The JSON tokens of a unit, by key. Reading a field takes it out, so that what is left is unknown.
+/// A unit's JSON tokens by key. Reading a field removes it, so any that remain are unknown.
 #[derive(Default)]
 struct Fields<'u> {
     scalars: BTreeMap<&'u str, &'u str>,
@@ -128,25 +128,25 @@ struct Fields<'u> {
 
 fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
     let mut fields = Fields::of(unit)?;
-    let id = fields.uuid("id").ok_or("`id` is no UUID")?;
-    let at = fields.number("at").ok_or("`at` is no time in seconds")?;
-    let no_query = "`query` is no UUID";
+    let id = fields.uuid("id").ok_or("`id` is not a UUID")?;
+    let at = fields.number("at").ok_or("`at` is not a time in seconds")?;
+    let no_query = "`query` is not a UUID";
     let no_elements = "`elements` are not 64 hexadecimal digits each";
     let body = match fields.text("kind") {
         Some("offer") => Body::Offer {
-            per_day: fields.number("per_day").ok_or("`per_day` is no number")?,
+            per_day: fields.number("per_day").ok_or("`per_day` is not a number")?,
             needs_approval: fields.flag("needs_approval").ok_or("`needs_approval` is not true or false")?,
             tags: fields.tags().ok_or("`tags` are not 16,384 hexadecimal digits each")?,
         },
         Some("query") => Body::Query { elements: fields.elements().ok_or(no_elements)? },
         Some("answer") => Body::Answer {
             query: fields.uuid("query").ok_or(no_query)?,
-            offer: fields.uuid("offer").ok_or("`offer` is no UUID")?,
+            offer: fields.uuid("offer").ok_or("`offer` is not a UUID")?,
             elements: fields.elements().ok_or(no_elements)?,
         },
         Some("refusal") => Body::Refusal {
             query: fields.uuid("query").ok_or(no_query)?,
-            cause: Cause::from_name(fields.text("cause").ok_or("`cause` is no text")?),
+            cause: Cause::from_name(fields.text("cause").ok_or("`cause` is not a string")?),
         },
         _ => return Err("`kind` is not offer, query, answer or refusal"),
     };

@@ -1,4 +1,4 @@
-//! What a message says, and how it is written.
+//! Private matching messages and their JSON encoding.
 
 use std::ops::RangeInclusive;
 
@@ -6,23 +6,23 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::{Handling, Marking, MarkingError, Tlp};
 use data_encoding::HEXLOWER;
 
-/// The purpose that lets a hub's own values into its offer.
+/// The marking purpose that allows a hub to include its own values in its offer.
 pub const MATCHABLE_PURPOSE: &str = "private-matching";
 /// Seconds after which every holder destroys a message.
 pub const LIFETIME_S: u64 = 2 * 86_400;
 /// The numbers of elements that a query or an answer can have.
 pub const QUERY_SIZES: [usize; 3] = [16, 128, 1_024];
-/// Tags of the smallest offer, and of each of the strings that tags are packed into.
+/// Minimum number of tags in an offer, and the number packed into each JSON string.
 pub const TAGS_MIN: usize = 1_024;
-/// Tags of the largest offer.
+/// Maximum number of tags in an offer.
 pub const TAGS_MAX: usize = 1 << 20;
 /// Bytes that the UUID of an answer or a refusal shares with that of its query.
 const SHARED_BYTES: usize = 8;
 
-/// The encoding of an element of ristretto255. Whoever computes with it checks that it is one.
+/// An encoded ristretto255 element. It must be validated before use.
 pub type Element = [u8; 32];
 
-/// One message.
+/// A private matching message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MatchMessage {
@@ -30,41 +30,41 @@ pub struct MatchMessage {
     pub id: ObjectUuid,
     /// When it was written, by its sender's clock.
     pub at: UnixSeconds,
-    /// What it says.
+    /// The content.
     pub body: Body,
 }
 
 /// The four kinds of message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// What a hub holds, under a key that only it knows.
+    /// The tags of a hub's values, computed with a key that only that hub knows.
     Offer {
-        /// Elements that it answers for each hub in a day, unless it has agreed otherwise with that hub.
+        /// The default daily quota of elements for each querying hub.
         per_day: u64,
         /// Whether a person approves each query.
         needs_approval: bool,
-        /// Ascending. Their number is a power of two from [`TAGS_MIN`] to [`TAGS_MAX`].
+        /// The sorted tags. Their number is a power of two from [`TAGS_MIN`] to [`TAGS_MAX`].
         tags: Vec<u64>,
     },
     /// Blinded values.
     Query {
-        /// As many as one of [`QUERY_SIZES`].
+        /// The blinded elements. Their number is one of [`QUERY_SIZES`].
         elements: Vec<Element>,
     },
-    /// The elements of a query under the key of an offer.
+    /// A query's elements, evaluated with an offer's key.
     Answer {
         /// The query.
         query: ObjectUuid,
         /// The offer.
         offer: ObjectUuid,
-        /// In the order of the query.
+        /// The evaluated elements, in query order.
         elements: Vec<Element>,
     },
     /// Why a query gets no answer.
     Refusal {
         /// The query.
         query: ObjectUuid,
-        /// Why.
+        /// The reason for refusing.
         cause: Cause,
     },
 }
@@ -75,11 +75,11 @@ pub enum Body {
 pub enum Cause {
     /// The asker has used up its quota for the day.
     Quota,
-    /// A person said no.
+    /// An operator declined the query.
     Declined,
     /// The hub makes no offer to the asker.
     NoOffer,
-    /// The query has something that is no element of the group.
+    /// The query contains an invalid group element.
     Invalid,
     /// A cause that this release does not know.
     Other,
@@ -97,7 +97,7 @@ impl Cause {
         }
     }
 
-    /// The cause with a name.
+    /// Looks up a cause by name; unknown names give `Other`.
     pub fn from_name(name: &str) -> Self {
         let known = [Self::Quota, Self::Declined, Self::NoOffer, Self::Invalid];
         known.into_iter().find(|cause| cause.name() == name).unwrap_or(Self::Other)
@@ -127,12 +127,12 @@ pub fn answer_ids(query: &ObjectUuid) -> RangeInclusive<ObjectUuid> {
 }
 
 impl MatchMessage {
-    /// A message. It is checked when its document is parsed.
+    /// Creates a message. It is validated only when its document is parsed.
     pub const fn new(id: ObjectUuid, at: UnixSeconds, body: Body) -> Self {
         Self { id, at, body }
     }
 
-    /// Its document.
+    /// Serialises the message.
     pub fn to_json(&self) -> Vec<u8> {
         let mut text = format!(r#"{{"id":"{}","kind":"{}","at":{}"#, self.id.hyphenated(), self.body.kind(), self.at.0);
         match &self.body {
@@ -155,7 +155,7 @@ impl MatchMessage {
         text.into_bytes()
     }
 
-    /// The one marking that it may have.
+    /// The only valid marking for this message.
     pub(super) fn marking(&self) -> Result<Marking, MarkingError> {
         Marking::stated(Handling {
             purposes: [format!("match-{}", self.body.kind())].into(),
@@ -164,7 +164,7 @@ impl MatchMessage {
         })
     }
 
-    /// The first rule of its kind that it breaks.
+    /// The first validation error, if any.
     pub(super) fn fault(&self) -> Option<&'static str> {
         match &self.body {
             Body::Offer { tags, .. }
@@ -172,8 +172,8 @@ impl MatchMessage {
             {
                 Some("the number of `tags` is not a power of two from 1,024 to 1,048,576")
             }
-            // A search in them would miss tags.
-            Body::Offer { tags, .. } if !tags.is_sorted() => Some("`tags` do not ascend"),
+            // Searching unsorted tags would miss matches.
+            Body::Offer { tags, .. } if !tags.is_sorted() => Some("`tags` are not sorted"),
             Body::Query { elements } | Body::Answer { elements, .. } if !QUERY_SIZES.contains(&elements.len()) => {
                 Some("the number of `elements` is not 16, 128 or 1,024")
             }

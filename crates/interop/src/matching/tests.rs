@@ -63,7 +63,7 @@ fn an_invalid_document_is_refused_with_its_cause() {
         (text(query(16)).replace("\"at\"", "\"reason\":\"x\",\"at\""), "unknown field"),
         (text(query(16)).replace("\"query\"", "\"hint\""), "`kind`"),
         (text(offer((0..3_072).collect())), "power of two"),
-        (text(offer((0..1_024).rev().collect())), "ascend"),
+        (text(offer((0..1_024).rev().collect())), "not sorted"),
         (text(foreign), "begin like"),
         ("[1]".to_owned(), "nested"),
     ] {

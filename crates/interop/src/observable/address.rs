@@ -9,7 +9,7 @@ use super::Observable;
 /// Bits of an IPv6 address before the IPv4 address that it holds (RFC 4291 2.5.5.2).
 const MAPPED_BITS: u8 = 96;
 
-/// An address, or a network. Numbers with leading zeros are none: some programs read them as octal.
+/// Parses an address or network. Leading zeros are rejected, because some programs read them as octal.
 pub(super) fn read(text: &str) -> Option<Observable> {
     address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonical))
 }
@@ -20,7 +20,7 @@ pub(super) fn address(text: &str) -> Option<IpAddr> {
     bare.unwrap_or(text).parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
-/// A network without the bits behind its length; of one address, that address.
+/// Clears a network's host bits. A single-address network becomes an address.
 fn canonical(written: IpNet) -> Observable {
     let network = match (written.addr().to_canonical(), written.prefix_len().checked_sub(MAPPED_BITS)) {
         (IpAddr::V4(inner), Some(length)) if written.addr().is_ipv6() => {

@@ -2,12 +2,12 @@
 
 use std::fmt::{self, Display, Formatter};
 
-/// A digest in small hexadecimal digits. Digests of different algorithms that have the same digits are the same text.
+/// A digest in lower-case hexadecimal. The algorithm is not stored.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(String);
 
 impl Digest {
-    /// Reads hexadecimal digits of a length that an algorithm has.
+    /// Parses a hexadecimal digest whose length matches a known algorithm.
     pub fn read(text: &str) -> Option<Self> {
         let is_digest = algorithm(text.len()).is_some() && text.bytes().all(|c| c.is_ascii_hexdigit());
         is_digest.then(|| Self(text.to_ascii_lowercase()))
@@ -43,7 +43,7 @@ fn algorithm(digits: usize) -> Option<(&'static str, &'static str)> {
     })
 }
 
-/// The smallest block of ssdeep; others are this one doubled.
+/// The smallest ssdeep block size. The others are powers of two times this.
 const SSDEEP_BLOCK_MIN: u64 = 3;
 
 /// An ssdeep hash: block size and two hashes in base64.

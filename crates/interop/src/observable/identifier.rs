@@ -1,4 +1,4 @@
-//! Numbers that somebody assigns: vulnerabilities and autonomous systems.
+//! CVE IDs and autonomous system numbers.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -6,7 +6,7 @@ use std::fmt::{self, Display, Formatter};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CveId {
     year: u16,
-    /// With its leading zeros: `0001` is how the first ones are written.
+    /// The sequence number, with leading zeros, as in `0001`.
     number: String,
 }
 
@@ -45,7 +45,7 @@ pub(super) fn autonomous_system(text: &str) -> Option<u32> {
     as_number(rest.strip_prefix(['n', 'N']).unwrap_or(rest).trim_start())
 }
 
-/// The number alone, where the type says what it is.
+/// Parses an AS number without its prefix.
 pub(super) fn as_number(text: &str) -> Option<u32> {
     text.bytes().all(|c| c.is_ascii_digit()).then(|| text.parse().ok()).flatten()
 }

@@ -7,10 +7,10 @@ use ipnet::IpNet;
 
 use super::{DomainName, Observable};
 
-/// Bytes of hash that a complete key has.
+/// The total hash bytes in a complete key.
 pub const INDEX_KEY_BYTES: usize = 7;
 
-/// What a key stands for. Stored, so the numbers never change.
+/// The kind of value that a key indexes. The numbers are stored, and must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum IndexKind {
@@ -28,10 +28,10 @@ pub enum IndexKind {
     Ipv6Network = 5,
 }
 
-/// A key, or the start of several if its levels have fewer than [`INDEX_KEY_BYTES`].
+/// An index key, or a key prefix if its levels total fewer than [`INDEX_KEY_BYTES`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IndexKey {
-    /// What it stands for.
+    /// The kind of value.
     pub kind: IndexKind,
     /// What to hash, and how many bytes of the hash to use.
     pub levels: Vec<(Vec<u8>, usize)>,
@@ -79,8 +79,7 @@ impl Family {
         if network.addr().is_ipv4() { &IPV4 } else { &IPV6 }
     }
 
-    /// A network is indexed under its supernet of the next of these lengths, so that an address needs four lookups and not one for
-    /// each length.
+    /// Networks are indexed under their nearest supernet with one of these lengths, so an address needs only four lookups.
     const fn anchors(&self) -> [u8; 4] {
         [self.inner, self.outer, self.outer - OUTER_SPLIT_BITS, 0]
     }
@@ -91,7 +90,7 @@ impl Family {
     }
 }
 
-/// The first `length` bits of a network, after that length. Every length used here is a whole number of bytes.
+/// The byte `length`, followed by the network's first `length` bits. `length` is always a multiple of 8.
 fn prefix(network: &IpNet, length: u8) -> Vec<u8> {
     let bytes = usize::from(length / 8);
     match network {
@@ -107,7 +106,7 @@ fn last_labels(name: &DomainName, count: usize) -> Vec<u8> {
 }
 
 impl Observable {
-    /// The key under which a hashed index has it. Different observables can share one.
+    /// The observable's key in a hashed index. Different observables can share a key.
     pub fn index_key(&self) -> IndexKey {
         match self {
             Self::Address(address) => {
@@ -125,7 +124,7 @@ impl Observable {
                 let levels = [2, 3, usize::MAX].map(|count| last_labels(name, count));
                 IndexKey::new(IndexKind::Domain, levels, &DOMAIN_WIDTHS)
             }
-            // Any value that is searched for may be a file name. This way that costs no second lookup.
+            // Any search value may be a file name, so sharing the key saves a second lookup.
             Self::FileName(name) => Self::read_value(name).index_key(),
             other => IndexKey::new(IndexKind::Value, [other.key().to_lowercase().into_bytes()], &[INDEX_KEY_BYTES]),
         }
@@ -139,7 +138,7 @@ pub(super) fn around(network: &IpNet) -> Vec<IndexKey> {
     anchors.map(|anchor| family.anchor_key(network, anchor)).collect()
 }
 
-/// Starts of the keys of the addresses and networks in a network, except for the networks that [`around`] has.
+/// Key prefixes of the addresses and networks in a network, except those covered by [`around`].
 pub(super) fn inside(network: &IpNet) -> Vec<IndexKey> {
     let family = Family::of(network);
     let length = network.prefix_len();
@@ -156,7 +155,7 @@ pub(super) fn inside(network: &IpNet) -> Vec<IndexKey> {
     network.subnets(split).into_iter().flatten().flat_map(keys).collect()
 }
 
-/// The start of the keys of the names below a domain.
+/// The key prefix of a domain's subdomains.
 pub(super) fn below(domain: &DomainName) -> IndexKey {
     let labels = domain.as_str().split('.').count().min(3);
     IndexKey::new(IndexKind::Domain, (2..=labels).map(|count| last_labels(domain, count)), &DOMAIN_WIDTHS)

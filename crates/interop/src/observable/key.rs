@@ -1,4 +1,4 @@
-//! Keys of an ordered index: equal for the same thing, and near each other for what belongs together.
+//! Keys for an ordered index, in which related values share a prefix.
 
 use std::net::IpAddr;
 
@@ -7,14 +7,13 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Host, Observable};
 
-/// Longest key. Of longer ones the beginning stays, and a digest of the whole in lower case, so that an index can ignore case.
+/// Longer keys are truncated, and end in a digest of the whole key in lower case, so that an index can ignore case.
 const KEY_BYTES_MAX: usize = 300;
 
 impl Observable {
-    /// The key under which an index has it.
+    /// The observable's key in an ordered index.
     ///
-    /// Addresses are hexadecimal, so that a network is a range of them; names begin with their top-level domain, so that a domain and
-    /// all below it are one.
+    /// Addresses are hexadecimal and names are reversed, so that a network, or a domain with its subdomains, is one key range.
     pub fn key(&self) -> String {
         let key = match self {
             Self::Address(address) => address_prefix(*address, "ip") + &digits(*address),
@@ -41,8 +40,7 @@ pub(super) fn network_key(network: &IpNet) -> String {
     format!("{}{}/{}", address_prefix(network.addr(), "net"), digits(network.addr()), network.prefix_len())
 }
 
-/// Beginnings of the keys of all addresses and networks that begin in a network: one, or up to eight where its length is no multiple of
-/// a digit's four bits.
+/// Key prefixes of the addresses and networks in a network: up to eight each if its length is not a multiple of four.
 pub(super) fn inside(network: &IpNet) -> impl Iterator<Item = String> {
     let length = usize::from(network.prefix_len());
     let whole = length / DIGIT_BITS;

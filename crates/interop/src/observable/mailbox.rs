@@ -18,7 +18,7 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    /// Reads an address, also one of a `mailto:` link. Quoted local parts are none: nobody has such a mailbox.
+    /// Parses an address or `mailto:` link. Quoted local parts are rejected, since they do not occur in practice.
     pub fn read(text: &str) -> Option<Self> {
         let is_link = text.get(..MAILTO.len()).is_some_and(|start| start.eq_ignore_ascii_case(MAILTO));
         let text = if is_link { text.get(MAILTO.len()..)? } else { text };
@@ -26,18 +26,19 @@ impl Mailbox {
         if local.contains(is_no_part_of_mailbox) {
             return None;
         }
-        // A domain in another script is no reason for joiners between Latin letters, and is written in ASCII from here on.
+        // Strip invisible characters from the local part separately: a non-Latin domain must not keep joiners between Latin
+        // letters.
         let local = visible(&local.to_lowercase());
         let is_local = (1..=LOCAL_BYTES_MAX).contains(&local.len());
         if is_local { Some(Self { local, domain: DomainName::read(domain)? }) } else { None }
     }
 
-    /// Reads an address as it stands in the query of a URL: `a%2Bb%40evil.example`.
+    /// Parses a percent-encoded address from a URL query: `a%2Bb%40evil.example`.
     pub(super) fn read_encoded(text: &str) -> Option<Self> {
         text.contains("%40").then(|| Self::read(&percent_decode_str(text).decode_utf8().ok()?))?
     }
 
-    /// Where it is.
+    /// The domain part.
     pub fn domain(&self) -> &DomainName {
         &self.domain
     }
@@ -45,7 +46,7 @@ impl Mailbox {
 
 const MAILTO: &str = "mailto:";
 
-/// Specials of RFC 5322 3.2.3 but the dot, space, and the slash, which would make a path of it.
+/// White space, the specials of RFC 5322 3.2.3 except the dot, and characters that suggest a path or composite value.
 fn is_no_part_of_mailbox(c: char) -> bool {
     c.is_whitespace() || c.is_control() || "()<>[]{}:;@\\,\"/|".contains(c)
 }

@@ -1,18 +1,18 @@
-//! Observables: what analysts search for, in one form however it was written.
+//! Observables: searchable values in a canonical form that is independent of their spelling.
 //!
-//! `hxxps://EVIL[.]example:443/a` and `https://evil.example/a` are one thing, and so are `бук.example` and its A-label. Two things
-//! that only look alike stay two: letters of other alphabets are letters of their own.
+//! `hxxps://EVIL[.]example:443/a` equals `https://evil.example/a`, and `бук.example` equals its A-label. Values that only look
+//! alike, such as Cyrillic and Latin letters, stay distinct.
 //!
-//! | kind | one form | after |
+//! | kind | canonical form | standard |
 //! |---|---|---|
 //! | address, network | shortest text; IPv4 in IPv6 as IPv4; a network of one address is that address | RFC 5952, RFC 4291 2.5.5.2, RFC 4632 |
-//! | domain | A-labels, small letters, no dot at the end | UTS 46 (not transitional), RFC 5890 |
+//! | domain | A-labels, lower case, no dot at the end | UTS 46 (not transitional), RFC 5890 |
 //! | URL | as a browser reads it, without fragment; unreserved characters are not encoded | WHATWG URL, RFC 3986 6.2.2 |
-//! | mailbox | all in small letters: RFC 5321 lets only its host tell large ones apart, and none does | RFC 5321 |
-//! | digest | small hexadecimal digits | |
-//! | file name, other text | small letters | |
+//! | mailbox | lower case: RFC 5321 allows case-sensitive local parts, but hosts do not use them | RFC 5321 |
+//! | digest | lower-case hexadecimal | |
+//! | file name, other text | lower case | |
 //!
-//! Before anything is recognised, characters that nobody sees are dropped and defanging is undone (`refang`).
+//! Invisible characters and defanging are removed first (see `refang`).
 
 mod address;
 mod digest;
@@ -52,10 +52,10 @@ pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spelling
 pub(crate) use unit::{split_composite, stated};
 pub use web::WebAddress;
 
-/// Longer texts are texts and nothing else.
+/// Longer input is always treated as plain text.
 const RECOGNISED_BYTES_MAX: usize = 8 << 10;
 
-/// One observable. Equal values are the same thing.
+/// An observable in canonical form.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Observable {
     /// An IPv4 or IPv6 address.
@@ -70,11 +70,11 @@ pub enum Observable {
     Url(WebAddress),
     /// A digest of a file or certificate.
     Digest(Digest),
-    /// An ssdeep hash, whose letters are large and small.
+    /// An ssdeep hash, which is case-sensitive.
     FuzzyHash(String),
     /// An e-mail address.
     Mailbox(Mailbox),
-    /// A file name, with or without its folder.
+    /// A file name, with or without its directory.
     FileName(String),
     /// An autonomous system.
     AutonomousSystem(u32),
@@ -85,17 +85,17 @@ pub enum Observable {
 }
 
 impl Observable {
-    /// What a text says by itself. File names cannot be told from domains so: [`of_value`] knows them by their type.
+    /// Infers an observable from text alone. File names look like domains, so use [`of_value`] if the type is known.
     ///
-    /// What [`Display`] writes of the result is read as the same again.
+    /// The result round-trips through [`Display`].
     pub fn read(text: &str) -> Self {
         let text = refang::visible(text);
         let folded = text.to_lowercase();
-        // Making letters small can turn one of another alphabet into an ASCII one.
+        // Lower-casing can turn a non-ASCII letter into an ASCII one.
         recognise(&text).or_else(|| recognise(&folded)).unwrap_or(Self::Text(folded))
     }
 
-    /// As [`Self::read`], and reads the two parts of a composite value such as `evil[.]example|198.51.100.7` each by itself.
+    /// Like [`Self::read`], but also canonicalises each half of a composite value such as `evil[.]example|198.51.100.7`.
     pub(crate) fn read_value(text: &str) -> Self {
         match (Self::read(text), text.rsplit_once('|')) {
             (Self::Text(_), Some((first, second))) => {
@@ -110,8 +110,7 @@ impl Observable {
         Self::FileName(refang::visible(text).to_lowercase())
     }
 
-    /// What can be searched for by itself although it was part of something: the host of a URL, the domain of a mailbox, a file
-    /// without its folder.
+    /// The separately searchable parts: the host of a URL, the domain of a mailbox, or a file's base name.
     pub fn parts(&self) -> Vec<Self> {
         match self {
             Self::Service(host, _) => vec![host.clone().into()],
@@ -125,7 +124,7 @@ impl Observable {
         }
     }
 
-    /// What it is, in words.
+    /// A human-readable name for the kind of observable.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Address(IpAddr::V4(_)) => "IPv4 address",
@@ -172,7 +171,7 @@ impl Display for Observable {
     }
 }
 
-/// Everything but texts, also inside quotation marks or brackets, or before a comma.
+/// Recognises any kind but plain text, ignoring surrounding quotation marks, brackets and punctuation.
 fn recognise(text: &str) -> Option<Observable> {
     if text.len() > RECOGNISED_BYTES_MAX {
         return None;
@@ -180,7 +179,7 @@ fn recognise(text: &str) -> Option<Observable> {
     recognise_bare(text).or_else(|| recognise_bare(refang::inner(text)?))
 }
 
-/// Tries the most particular forms first.
+/// Tries the most specific forms first.
 fn recognise_bare(text: &str) -> Option<Observable> {
     let text = refang::refang(text);
     address::read(&text)

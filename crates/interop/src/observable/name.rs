@@ -12,7 +12,7 @@ use super::address;
 const NAME_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;
 
-/// A domain or host name of at least two labels, as the DNS has it.
+/// A domain or host name of at least two labels, in lower-case ASCII form.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DomainName(String);
 
@@ -28,7 +28,7 @@ impl DomainName {
             (1..=LABEL_BYTES_MAX).contains(&label.len())
                 && label.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, b'-' | b'_'))
         };
-        // The last label of an address in some odd notation is a number; no top-level domain begins with a digit.
+        // No top-level domain begins with a digit, so this rejects IP addresses in unusual notations.
         let (_, top) = name.rsplit_once('.')?;
         let is_name = name.len() <= NAME_BYTES_MAX
             && top.starts_with(|c: char| c.is_ascii_alphabetic())
@@ -41,12 +41,12 @@ impl DomainName {
         &self.0
     }
 
-    /// Whether this name is below another one.
+    /// Whether this name is a subdomain of `other`.
     pub fn is_below(&self, other: &Self) -> bool {
         self.0.strip_suffix(&other.0).is_some_and(|below| below.ends_with('.'))
     }
 
-    /// Labels from the top down, so that all names below one stand together.
+    /// The labels in reverse order, so that a domain's subdomains sort together.
     pub(super) fn reversed(&self) -> String {
         self.0.rsplit('.').collect::<Vec<_>>().join(".")
     }
@@ -58,12 +58,12 @@ impl Display for DomainName {
     }
 }
 
-/// Who answers at a place in the network.
+/// A network host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Host {
-    /// By address.
+    /// An IP address.
     Address(IpAddr),
-    /// By name.
+    /// A domain name.
     Domain(DomainName),
 }
 
@@ -73,7 +73,7 @@ impl Host {
         if let Some(address) = address::address(text) {
             return Some(Self::Address(address));
         }
-        // Digits of other forms are digits after the mapping.
+        // The UTS 46 mapping turns full-width and similar digits into ASCII, so try parsing an address again.
         let ascii = dns_form(text)?;
         let address = address::address(&ascii).map(Self::Address);
         address.or_else(|| DomainName::new(&ascii).map(Self::Domain))
@@ -98,7 +98,7 @@ pub(super) fn service(text: &str) -> Option<(Host, u16)> {
     Some((Host::read(host)?, port.parse().ok()?))
 }
 
-/// ASCII form after UTS 46. Labels that claim to be A-labels and are none still resolve: they are only made small.
+/// Converts to ASCII by UTS 46. Invalid A-labels still resolve in the DNS, so they are only lower-cased.
 fn dns_form(text: &str) -> Option<String> {
     if text.is_empty() || text.len() > 4 * NAME_BYTES_MAX {
         return None;

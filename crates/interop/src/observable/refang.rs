@@ -1,11 +1,10 @@
-//! What people and programs do to a value so that nobody clicks on it, undone; and what nobody sees in it, dropped.
+//! Undoes defanging (rewriting a value so that it cannot be clicked), and removes invisible characters.
 //!
-//! These are the only rules for spellings, so that a value which can be published can also be found, guarded and erased.
+//! All spelling rules are here, so that any value that can be published can also be found, guarded and erased.
 
 use std::borrow::Cow;
 
-/// How dots, colons and at signs are written in reports, by their last character. Square and curly brackets stand nowhere in a URL
-/// but around an IPv6 address (RFC 3986 3.2.2).
+/// Defanged symbols and their plain forms. In a real URL, such brackets occur only around an IPv6 address (RFC 3986 3.2.2).
 const BRACKETED: [(&str, &str); 13] = [
     ("[.]", "."),
     (r"\[.\]", "."),
@@ -22,13 +21,13 @@ const BRACKETED: [(&str, &str); 13] = [
     ("{at}", "@"),
 ];
 
-/// Round ones may stand in a path, and are left there.
+/// Forms with round brackets. These are valid in a URL path, so they are not replaced there.
 const ROUND: [(&str, &str); 5] = [("(.)", "."), ("(dot)", "."), ("(:)", ":"), ("(@)", "@"), ("(at)", "@")];
 
 /// The characters with which a defanged symbol can start.
 const SYMBOL_STARTS: [char; 6] = ['[', '{', '(', '\\', '.', ' '];
 
-/// Schemes that stand for others, in any letters.
+/// Defanged schemes and their plain forms. Case is ignored.
 const SCHEMES: [(&str, &str); 8] = [
     ("hxxp", "http"),
     ("hxxps", "https"),
@@ -66,7 +65,7 @@ pub(crate) fn join_value(text: &str) -> Cow<'_, str> {
 }
 
 fn without_partial_forms(text: &str) -> String {
-    // In `?file=..\.env` the backslash is meant, unless the host shows that the URL is a regular expression.
+    // Keep the backslash in `?file=..\.env`, unless the host shows that the URL is a regular expression.
     let host = text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', '?', '#']).next().unwrap_or_default();
     let is_escaped = host.contains("\\.");
     replace_all(text, |rest| partial(rest).filter(|_| is_escaped || !rest.starts_with('\\'))).into_owned()
@@ -89,7 +88,7 @@ fn replace_all<'t>(text: &'t str, find: impl Fn(&'t str) -> Option<(&'t str, usi
 
 fn without_brackets(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    // Noted on the way: looking back for every bracket would take the square of the length. Replacements keep their slashes.
+    // Track these while scanning, since looking back at each bracket would be quadratic. Replacements keep their slashes.
     let mut has_scheme = false;
     let mut has_path = false;
     for c in text.chars() {
@@ -99,7 +98,7 @@ fn without_brackets(text: &str) -> String {
         } else if matches!(c, '/' | '?' | '#') {
             has_path = true;
         }
-        // Looked for at the end only: what a replacement completes is found when its last bracket comes.
+        // Matching at the end of the output also handles nested forms, when their closing bracket arrives.
         let replaced = match c {
             ']' | '}' => at_end(&out, &BRACKETED),
             ')' if !has_path => at_end(&out, &ROUND),
@@ -113,7 +112,7 @@ fn without_brackets(text: &str) -> String {
     out
 }
 
-/// Where the text ends with one of these, and what it stands for.
+/// If the text ends with one of `forms`, returns its offset and replacement.
 fn at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static str)> {
     forms.iter().find_map(|(fanged, plain)| {
         let start = text.len().checked_sub(fanged.len())?;
@@ -121,7 +120,7 @@ fn at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static
     })
 }
 
-/// What the defanged symbol at the start of a text stands for, and its length.
+/// The plain form and length of a defanged symbol at the start of the text.
 pub(super) fn at_start(text: &str) -> Option<(&'static str, usize)> {
     text.starts_with(SYMBOL_STARTS).then(|| bracketed(text).or_else(|| partial(text)))?
 }
@@ -162,20 +161,19 @@ pub(crate) fn unwrapped(word: &str) -> &str {
     word.strip_prefix('\\').filter(|rest| rest.starts_with("http")).unwrap_or(word)
 }
 
-/// As [`unwrapped`], where an asterisk is a wildcard and not emphasis. `None` if nothing is around the value.
+/// Like [`unwrapped`], but treats an asterisk as a wildcard. `None` if there is nothing to strip.
 pub(super) fn inner(text: &str) -> Option<&str> {
     // A quotation mark that remains ends the value earlier, as in a row of CSV.
     Some(unwrapped(text)).filter(|inner| inner.len() < text.len() && !inner.contains('"') && !text.contains('*'))
 }
 
-/// The scheme that a defanged one stands for.
 pub(super) fn scheme(word: &str) -> Option<&'static str> {
     SCHEMES.iter().find(|(fanged, _)| word.eq_ignore_ascii_case(fanged)).map(|(_, plain)| *plain)
 }
 
-/// A text without characters that nobody sees, and without space around it. Control characters count as space.
+/// Removes invisible characters and surrounding white space. Control characters count as white space.
 ///
-/// Joiners stay where they can mean something: between letters of scripts that join (RFC 5892 A.1 and A.2).
+/// Zero-width joiners are kept in non-ASCII text, where they can be significant (RFC 5892 A.1 and A.2).
 pub(super) fn visible(text: &str) -> String {
     let joins = text.chars().any(|c| !is_plain(c) && !is_unseen(c) && !is_joiner(c));
     let seen = text.chars().filter(|c| !is_unseen(*c) && (joins || !is_joiner(*c)));
@@ -183,7 +181,7 @@ pub(super) fn visible(text: &str) -> String {
     seen.trim().to_owned()
 }
 
-/// ASCII, or the Kelvin sign, whose small letter is ASCII.
+/// ASCII, or the Kelvin sign, whose lower case is ASCII.
 fn is_plain(c: char) -> bool {
     c.is_ascii() || c == '\u{212a}'
 }
@@ -198,7 +196,6 @@ pub(super) fn is_unseen(c: char) -> bool {
         '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// Whether a character takes no room on the screen.
 pub(crate) fn is_invisible(c: char) -> bool {
     is_unseen(c) || is_joiner(c)
 }
@@ -232,7 +229,7 @@ mod tests {
         check("hxxp and [dot", "hxxp and [dot");
     }
 
-    /// Whoever looks back for each of them needs minutes.
+    /// Looking back at each bracket would take minutes.
     #[test]
     fn a_megabyte_of_brackets_takes_linear_time() {
         for bracket in [")", "]", "}", "(.)", "/(.)", "[://]"] {
@@ -247,7 +244,7 @@ mod tests {
         check("198.51\u{200d}.100.7", "198.51.100.7");
         check("\u{202e}elpmaxe.live", "elpmaxe.live");
         check("a\tb", "a b");
-        // A Persian name is another one without its joiner.
+        // Removing the joiner would change this Persian name.
         check("نامه\u{200c}ای", "نامه\u{200c}ای");
     }
 }

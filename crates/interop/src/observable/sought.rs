@@ -1,4 +1,4 @@
-//! What somebody looks for: in an index by keys, in an object by observables.
+//! Search values: their index keys, and the observables that they match.
 
 use ipnet::IpNet;
 
@@ -7,35 +7,34 @@ use super::key::{DOMAIN, inside, network_key};
 use super::unit::as_written;
 use super::{DomainName, Observable, RECOGNISED_BYTES_MAX, identifier, refang};
 
-/// A value that is looked for, in every sense that it can have.
+/// A search value with all its possible interpretations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sought {
     first: Aim,
-    /// `evil.exe` is a host name and a file name; `64500` is a text and an autonomous system.
+    /// Further interpretations: `evil.exe` is a host name and a file name; `64500` is a text and an autonomous system.
     others: Vec<Observable>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Aim {
-    /// This, and for an address the networks that hold it.
+    /// This observable and, for an address, the networks that contain it.
     Exactly(Observable),
-    /// Addresses and networks in it, and networks around it.
+    /// Addresses and networks that overlap this network.
     Network(IpNet),
-    /// Names below a domain.
     Below(DomainName),
 }
 
-/// Keys of an index that may hold what is sought.
+/// A range of index keys to search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyRange {
-    /// This one.
+    /// Exactly this key.
     Exactly(String),
-    /// All that begin so.
+    /// All keys with this prefix.
     Prefix(String),
 }
 
 impl Sought {
-    /// Reads a value as somebody types or pastes it. `*.evil.example` stands for all names below a domain.
+    /// Parses a value as a user types or pastes it. `*.evil.example` matches all subdomains.
     pub fn read(text: &str) -> Self {
         if let Some(domain) = names_below(&refang::visible(text)) {
             return Self { first: Aim::Below(domain), others: Vec::new() };
@@ -47,13 +46,13 @@ impl Sought {
         }
         others.extend(identifier::as_number(text.trim()).map(Observable::AutonomousSystem));
         others.push(Observable::file_name(text));
-        // A URL can end with a comma or a full stop, but more often the sentence around it does.
+        // A trailing comma or full stop can be part of a URL, but usually belongs to the surrounding sentence.
         let bare = Some(refang::unwrapped(text.trim())).filter(|bare| *bare != text.trim()).map(Observable::read);
         others.extend(bare.filter(|bare| *bare != value && !matches!(bare, Observable::Text(_))));
         Self { first: Aim::Exactly(value), others }
     }
 
-    /// What the value was read as, in words.
+    /// A human-readable name for the value's main interpretation.
     pub fn kind(&self) -> &'static str {
         match &self.first {
             Aim::Exactly(observable) => observable.kind(),
@@ -62,7 +61,7 @@ impl Sought {
         }
     }
 
-    /// Where an index may have it. Whatever is found there counts only if [`Self::accepts`] says so.
+    /// The ranges to search in an ordered index. Check each result with [`Self::accepts`].
     pub fn keys(&self) -> Vec<KeyRange> {
         let others = self.others.iter().map(|other| KeyRange::Exactly(other.key()));
         let first: Vec<KeyRange> = match &self.first {
@@ -77,7 +76,7 @@ impl Sought {
         first.into_iter().chain(others).collect()
     }
 
-    /// Where a hashed index may have it. As with [`Self::keys`], [`Self::accepts`] decides.
+    /// The keys to search in a hashed index. Check each result with [`Self::accepts`].
     pub fn index_keys(&self) -> Vec<IndexKey> {
         let mut keys = match &self.first {
             Aim::Exactly(observable @ Observable::Address(address)) => {
@@ -91,7 +90,7 @@ impl Sought {
         keys
     }
 
-    /// Whether an observable is what is sought.
+    /// Whether an observable matches this search value.
     pub fn accepts(&self, observable: &Observable) -> bool {
         let is_first = match (&self.first, observable) {
             (Aim::Exactly(Observable::Address(address)), Observable::Network(network)) => network.contains(address),
@@ -113,7 +112,7 @@ fn names_below(text: &str) -> Option<DomainName> {
     plain.strip_prefix("*.").or_else(|| plain.strip_prefix('.')).and_then(DomainName::read)
 }
 
-/// Keys of the networks that hold all of one. Nobody means the whole Internet.
+/// Keys of all networks that contain `network`, except /0.
 fn around(network: &IpNet) -> Vec<KeyRange> {
     let wider = (1..network.prefix_len()).filter_map(|length| IpNet::new(network.addr(), length).ok());
     wider.map(|network| KeyRange::Exactly(network_key(&network.trunc()))).collect()

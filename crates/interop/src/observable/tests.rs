@@ -1,4 +1,4 @@
-//! One thing has one form, and two things have two.
+//! Tests that equivalent spellings have one canonical form, and that different values stay different.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::{KeyRange, Observable, Sought, in_text, of_value, plain_value, tokens};
 
-/// The first text is the one form of all others.
+/// Asserts that the first text is the canonical form of all the others.
 fn same(kind: &str, texts: &[&str]) {
     for text in texts {
         let read = Observable::read(text);
@@ -117,7 +117,7 @@ fn things_that_look_alike_are_two() {
     other("evil.example", "evil.example.org");
     other("198.51.100.7", "198.51.100.70");
     other("CVE-2026-0001", "CVE-2026-00001");
-    // Some programs read this as 198.41.100.7: it is no address that anybody could mean.
+    // Some programs read `051` as octal, so this address is ambiguous.
     assert_eq!(Observable::read("198.051.100.7").kind(), "text");
     for text in ["999.1.1.1", "a..example", "-", "", "@evil.example", "CVE-26-1", "AS", "http://", "evil"] {
         assert_eq!(Observable::read(text).kind(), "text", "{text}");
@@ -148,7 +148,7 @@ fn types_say_what_a_value_is() {
     check("ssdeep", "3:AbC:dE", &["ssdeep hash: 3:AbC:dE"]);
 }
 
-/// Whether a search for one value finds another, by the keys of an ordered index and by itself.
+/// Whether a search for `sought` finds `value`, both by index key and by direct matching.
 fn finds(sought: &str, type_name: &str, value: &str) -> bool {
     let search = Sought::read(sought);
     let held = of_value(type_name, value);
@@ -203,7 +203,7 @@ fn long_values_have_short_keys_of_their_own() {
     assert_eq!(Observable::read(&"(".repeat(100_000)).key().len(), 300);
 }
 
-/// Texts that are likely to be something, in any mixture.
+/// Random mixtures of fragments that occur in observables.
 fn pieces() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         Just("http://"),

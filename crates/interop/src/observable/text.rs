@@ -48,7 +48,7 @@ fn trimmed(word: &str) -> &str {
     if word.ends_with("::") { word } else { word.trim_end_matches(':') }
 }
 
-/// Spares ordinary words the parsers.
+/// A cheap filter that avoids parsing ordinary words.
 fn may_be_indicator(word: &str) -> bool {
     let starts_with = |start: &str| word.get(..start.len()).is_some_and(|head| head.eq_ignore_ascii_case(start));
     let is_identifier = (starts_with("cve") || starts_with("as")) && word.ends_with(|c: char| c.is_ascii_digit());

@@ -1,4 +1,4 @@
-//! Running text as tokens that are equal for every spelling of a name or an address, each with its place in the text.
+//! Splits text into normalised tokens with source ranges. All spellings of a name or address give the same tokens.
 
 use std::net::IpAddr;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use unicode_normalization::char::is_combining_mark;
 
 use super::{address, refang};
 
-/// From here on come scripts that are written without spaces, in which each character is a token.
+/// The first code point of scripts written without spaces, in which each character is a token.
 const UNSPACED_SCRIPTS: char = '\u{2e80}';
 /// The longest IPv6 address, which ends with an IPv4 address.
 const ADDRESS_CHARS_MAX: usize = 45;
@@ -22,11 +22,11 @@ const EXTENSIONS: [&str; 3] = ["md", "mov", "zip"];
 /// A word, an IPv6 address, a symbol or a run of white space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// In lower case and composed (NFKC). White space and underscores are one space.
+    /// The text in lower case and NFKC. White space and underscores become one space.
     pub text: String,
-    /// What it does to its neighbours.
+    /// The kind of token.
     pub kind: TokenKind,
-    /// Where it stands. The tokens of one encoded word share its range.
+    /// The byte range in the source. Tokens decoded from one word share its range.
     pub range: Range<usize>,
 }
 
@@ -78,7 +78,7 @@ impl<'t> Tokens<'t> {
 
     /// The IPv6 address that starts at a position, and its end.
     fn address(&self, start: usize) -> Option<(IpAddr, usize)> {
-        // Spares ordinary words the parser: the first group has at most four digits.
+        // Skip ordinary words cheaply: an IPv6 address has a colon within its first five characters.
         self.characters(start).take(5).find(|(character, _)| *character == ':')?;
         let mut written = String::new();
         let mut ends = Vec::new();
@@ -102,7 +102,7 @@ impl<'t> Tokens<'t> {
         })
     }
 
-    /// What an A-label or a defanged `://` at a position stands for, and its end.
+    /// Decodes an A-label or a defanged `://` at `start`, and returns it with its end offset.
     fn encoded(&self, start: usize) -> Option<(String, usize)> {
         let rest = self.text.get(start..)?;
         if rest.starts_with('[') {
@@ -116,7 +116,7 @@ impl<'t> Tokens<'t> {
         Some((decoded.filter(|decoded| !decoded.is_empty())?, start + length))
     }
 
-    /// The first token of the text that a range stands for. The others follow.
+    /// Tokenises the decoded `text` of `range`. Returns the first token and queues the rest.
     fn expand(&mut self, text: &str, range: Range<usize>) -> Option<Token> {
         let folded = text.nfkc().flat_map(char::to_lowercase).map(|character| match character {
             'ς' => 'σ',

@@ -1,4 +1,4 @@
-//! The observables of a unit: what its value says, read by its type.
+//! Extracts the observables of a unit, according to its value type.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,10 +14,9 @@ use crate::fields::text;
 const GENERALISED: [CoarserForm; 4] =
     [CoarserForm::Network, CoarserForm::AutonomousSystem, CoarserForm::Country, CoarserForm::MailDomain];
 
-/// Everything that a search finds a unit by: its value, the parts of it, and the pseudonym or generalised form that stands for it elsewhere. Units
-/// that hold no indicator have none.
+/// The observables under which a unit is indexed: its value, the value's parts, and any pseudonym or generalised form.
 ///
-/// Whoever is shown only the network of an address finds it by every address in it. If the exact one alone led there, it could be guessed.
+/// A reader who sees only an address's network finds the unit by any address in it. Otherwise search would reveal the address.
 pub fn of_unit_in(schema: &dyn Schema, unit: &Unit) -> BTreeSet<Observable> {
     if schema.unit_role(unit) != UnitRole::Indicator {
         return BTreeSet::new();
@@ -27,7 +26,7 @@ pub fn of_unit_in(schema: &dyn Schema, unit: &Unit) -> BTreeSet<Observable> {
     values_in(schema, unit).flat_map(|value| of_typed_value(value_type, &value)).chain(generalised).collect()
 }
 
-/// The values of an indicator as they were written: one, and with it the pseudonym that it has elsewhere.
+/// An indicator's value as written, followed by its pseudonym if it has one.
 pub fn values_in<'u>(schema: &dyn Schema, unit: &'u Unit) -> impl Iterator<Item = String> + use<'u> {
     let values = (schema.unit_role(unit) == UnitRole::Indicator).then(|| {
         let value = schema.value(unit).filter(|value| value.coarser_of().is_none()).and_then(text);
@@ -81,7 +80,7 @@ pub fn readings(text: &str) -> impl Iterator<Item = Observable> + use<> {
     [value, Observable::file_name(text)].into_iter().chain(system).chain(written)
 }
 
-/// An unusual spelling of `value` as a text. That is its key in the index of a release which did not know the spelling.
+/// `text` as a plain text observable, if it is an unusual spelling of `value`. Older releases indexed such spellings as text.
 pub(super) fn as_written(text: &str, value: &Observable) -> Option<Observable> {
     let written = refang::visible(text).to_lowercase();
     (!written.eq_ignore_ascii_case(&value.to_string())).then_some(Observable::Text(written))
@@ -100,7 +99,7 @@ fn split_pair(first: ValueKind, value: &str) -> Option<(&str, &str)> {
     if first == ValueKind::FileName { value.rsplit_once('|') } else { value.split_once('|') }
 }
 
-/// What a value states, without what is merely inside it, such as the host of a URL.
+/// The observables of a value, without their parts, such as the host of a URL.
 pub(crate) fn stated(ValueType { kind, second, .. }: ValueType, value: &str) -> Vec<Observable> {
     match second.map(|second| (second, split_pair(kind, value))) {
         None => vec![of_kind(kind, value)],

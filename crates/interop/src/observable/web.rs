@@ -13,10 +13,10 @@ use super::refang::refang;
 pub struct WebAddress(String);
 
 impl WebAddress {
-    /// Reads a URL. Without a scheme, a host and a path count as one of `http`.
+    /// Parses a URL. A host and path without a scheme are treated as `http`.
     pub fn read(text: &str) -> Option<Self> {
         let url = canonical(text)?;
-        // What a browser takes away can leave something that looks defanged. Nobody meant that to be a URL.
+        // Normalising can produce text that looks defanged. Reject that, so that the canonical form is stable.
         (canonical(&refang(&url))? == url).then_some(Self(url))
     }
 
@@ -41,7 +41,7 @@ fn canonical(text: &str) -> Option<String> {
     let mut url = Url::parse(&without_needless_escapes(&with_scheme(text)?)).ok()?;
     url.set_fragment(None);
     let written = url.host_str().filter(|host| !host.is_empty())?;
-    // Of schemes that browsers do not know the host is left as somebody wrote it, and of all a dot at the end.
+    // The `url` crate keeps a trailing dot, and does not normalise the host of an unknown scheme.
     let host = match Host::read(written) {
         Some(Host::Address(IpAddr::V6(address))) => format!("[{address}]"),
         Some(host) => host.to_string(),
@@ -66,12 +66,12 @@ fn with_scheme(text: &str) -> Option<String> {
     is_host.then(|| format!("http://{text}"))
 }
 
-/// RFC 3986 6.2.2: digits of escapes are large, and unreserved characters need none.
+/// RFC 3986 6.2.2: upper-cases percent escapes, and decodes unreserved characters.
 fn without_needless_escapes(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         out.push(c);
-        // Looked for at the end only, so that what becomes an escape by this is one.
+        // Matching at the end of the output also catches escapes that decoding creates.
         while let Some((start, byte)) = escape_at_end(&out) {
             out.truncate(start);
             if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {

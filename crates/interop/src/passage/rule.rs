@@ -1,11 +1,9 @@
 //! The descriptions, tags and names in the text of a Sigma or YARA rule.
 //!
-//! Rules were checked when they came in, and a parser would cost as much again. This reads only their metadata, and skips what it
-//! does not understand.
+//! Rules were validated at intake, so this avoids a full parse: it reads only metadata, and skips anything unexpected.
 
 use super::{Passage, Place, TopicKind};
 
-/// The passages of a unit with the text of one rule.
 pub(super) fn passages(type_name: &str, source: &str) -> Vec<Passage<'static>> {
     let found = match type_name {
         "sigma" => of_sigma(source),

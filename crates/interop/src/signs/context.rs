@@ -1,4 +1,4 @@
-//! What stands around a term. Every question here reads a bounded number of bytes.
+//! The text around a term. Every method reads a bounded number of bytes.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use super::words::{has_identifier, is_letter, slice, words};
 
 /// Bytes that are read on each side.
 const REACH: usize = 160;
-/// Words between a subject and what is said about it.
+/// Maximum linking words between a subject and the term.
 const LINKS_MAX: usize = 5;
 
 /// What a statement is about.
@@ -66,7 +66,7 @@ impl<'t> Context<'t> {
         self.next_word().is_none()
     }
 
-    /// Whether it has its line to itself, or shares it with an indicator. No definition of a label looks like that.
+    /// Whether the term is alone on its line or next to an indicator, which rules out that it is being defined.
     pub(super) fn stands_out(self) -> bool {
         let sides = [self.before, self.after];
         !sides.iter().any(|side| side.contains(is_letter)) || sides.into_iter().any(has_identifier)
@@ -89,7 +89,7 @@ impl<'t> Context<'t> {
             .is_some_and(|it| it.contains("://"))
     }
 
-    /// What it is said about: "this document is marked", "keep it".
+    /// What the term refers to, judging by preceding words such as "this document is marked" or "keep it".
     pub(super) fn subject(self) -> Option<Subject> {
         let mut words = words(self.sentence_before()).rev().peekable();
         let is_link = |word: &&str| is(word, Cue::Link) || is(word, Cue::Filler);

@@ -1,4 +1,4 @@
-//! The signs in one unit of any format, and the element that each could govern.
+//! Finds the signs of restriction in a unit, and the element to which each applies.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -18,47 +18,45 @@ use crate::fields;
 use crate::format::Format;
 use crate::json::is_derived;
 
-/// Keys whose meaning is remembered. A document has few, unless its author makes them up.
+/// Maximum number of cached key classifications. Ordinary documents have few distinct keys.
 const KEYS_MAX: usize = 4096;
-/// The next object reuses the meanings, unless there are more keys than this, or longer ones.
+/// The cache is reused for the next object only if it is within these limits.
 const REUSED_KEYS_MAX: usize = 256;
 const REUSED_KEY_BYTES_MAX: usize = 64;
-/// Longest value that may be the name of a sibling, or belong to such a name.
+/// Maximum length of each half of a name/value pair held in sibling fields.
 const PAIR_BYTES_MAX: usize = 64;
 
-/// The shortest label in Base64.
+/// The length of the shortest label in Base64.
 const FILE_BYTES_MIN: usize = 8;
 
-/// The signs in one field.
 pub(super) struct Finding {
     pub(super) signs: Signs,
-    /// The field is a label and nothing else, so there is nothing to ask.
+    /// Whether the field is only a label, and so needs no review.
     pub(super) is_label: bool,
-    /// The path of the element that it could govern; empty for the whole object.
+    /// The path of the element to which the signs apply; empty for the whole object.
     pub(super) element: Vec<PathStep>,
-    /// Its position in the unit, and its key.
+    /// The field's index in its unit.
     pub(super) field: usize,
     pub(super) key: String,
 }
 
-/// What a key says by itself.
+/// The classification of a field's key.
 #[derive(Clone, Copy, Default)]
 struct Key {
     kind: Option<FieldKind>,
-    /// As in `x_tlp_red`.
+    /// Signs in the key itself, as in `x_tlp_red`.
     signs: Signs,
-    /// The key before it names the field, as in `tlp.label`.
+    /// Whether the parent key determines the meaning, as in `tlp.label`.
     is_filler: bool,
-    /// As in `shareable`: true or false restricts.
+    /// Whether a boolean value can restrict sharing, as for `shareable`.
     is_flag: bool,
 }
 
 thread_local! {
-    /// The keys of the objects that this thread read last. The events of a feed all have the same.
+    /// Key classifications cached per thread, since all events of a feed have the same keys.
     static KEYS: Cell<HashMap<String, Key>> = Cell::default();
 }
 
-/// Reads the units of one object.
 pub(super) struct Reader<'f> {
     format: &'f dyn Format,
     schema: &'f dyn Schema,
@@ -112,7 +110,7 @@ impl<'f> Reader<'f> {
             if is_under_victim && is_custom && !roles.has(FieldRoles::PUBLIC) && !value.is_empty() && text.is_some() {
                 victims.push(at);
             }
-            // The document's own label fields are the format's to read: one may be only a default for its elements.
+            // Leave top-level label fields to the format's parser: such a field may be only a default for the elements.
             let by_key =
                 if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 { Signs::default() } else { by_key };
             let by_text = self.of_content(unit, roles, value, by_text.and(by_sibling));
@@ -121,7 +119,7 @@ impl<'f> Reader<'f> {
                 continue;
             }
             let is_bare = !by_sibling.is_empty() || is_only_signs(value);
-            // A unit that holds nothing but the sign is there for the sake of what surrounds it.
+            // A unit that contains only the sign is meant to label its parent.
             let is_for_parent = is_bare && roles.has(FieldRoles::VALUE | FieldRoles::BODY);
             let governed = match element {
                 _ if signs.is_about_document
@@ -138,7 +136,7 @@ impl<'f> Reader<'f> {
         (findings, victims)
     }
 
-    /// The last of a field's own keys, what they say together, and whether any of them names a victim.
+    /// Returns the last key of `path`, the combined classification of all its keys, and whether any names a victim.
     fn key_of<'p>(&mut self, path: &'p [PathStep]) -> (&'p str, Key, bool) {
         let mut name = "";
         let mut last = Key::default();
@@ -168,7 +166,7 @@ impl<'f> Reader<'f> {
             && (is_public || is_of_group && unit.uuid.is_none())
     }
 
-    /// The signs in what a field holds, beyond those that the marking of its unit has already.
+    /// The signs in a field's content that its unit's marking does not already cover.
     fn of_content(&mut self, unit: &Unit, roles: FieldRoles, value: &str, mut signs: Signs) -> Signs {
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
@@ -190,7 +188,7 @@ impl<'f> Reader<'f> {
     }
 }
 
-/// Without what a marking states already.
+/// Removes the signs that `marking` already covers.
 fn beyond(signs: Signs, marking: &Marking) -> Signs {
     let known = Some(if marking.tlp_is_default { Tlp::Clear } else { marking.tlp });
     let tlp = signs.tlp.filter(|_| signs.tlp > known);
@@ -206,7 +204,7 @@ fn beyond(signs: Signs, marking: &Marking) -> Signs {
     }
 }
 
-/// What a value says whose name stands beside it: `{ "name": "TLP", "value": "RED" }`.
+/// The signs in a value that is named by a sibling field: `{ "name": "TLP", "value": "RED" }`.
 fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> Signs {
     if !matches!(key, "value" | "text" | "content") || value.len() > PAIR_BYTES_MAX {
         return Signs::default();
@@ -229,7 +227,7 @@ fn element_of(unit: &Unit) -> &[PathStep] {
     let shared = others.iter().map(shared).min().unwrap_or(first.path.len());
     let element = innermost_member(first.path.get(..shared).unwrap_or_default());
     match element {
-        // A bare value in a list belongs to the element that has the list. Tags get there by their kind.
+        // A bare value in a list belongs to the list's parent. The caller handles tags.
         [outer @ .., _] if element.len() == first.path.len() && unit.kind != UnitKind::Tag => innermost_member(outer),
         _ => element,
     }

@@ -1,4 +1,4 @@
-//! Labels of TLP and PAP in text: which are markings, and which are only talked about.
+//! Finds TLP and PAP labels in text, and distinguishes markings from mere mentions.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,15 +10,14 @@ use super::context::{Context, Subject};
 use super::vocabulary::{Cue, Term, colour_at, is, term};
 use super::words::{has_identifier, is_letter, next_word, slice, words};
 
-/// Words, and bytes, between the name of a scheme and its colour.
+/// Maximum filler words between a scheme's name and its colour.
 const FILLERS_MAX: usize = 4;
 const COLOUR_REACH: usize = 96;
 /// Bytes after a label in which its definition is looked for.
 const DEFINITION_REACH: usize = 300;
-/// Colours that make an enumeration or a legend.
+/// The number of distinct colours from which a text counts as an enumeration or legend.
 pub(super) const LEGEND_COLOURS_MIN: usize = 3;
 
-/// A label that was found.
 pub(super) struct Found {
     pub(super) signs: Signs,
     pub(super) end: usize,
@@ -46,7 +45,7 @@ pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: b
         _ if context.is_in_url() || is_denied(context) || is_enumerated(context, colour) => Signs::default(),
         _ if !is_marking && !ends_line && is_discussed(context) => Signs::default(),
         _ if context.next_word().is_some_and(|word| is(word, Cue::Name)) => Signs::default(),
-        // The wider colours of PAP allow more than its default, so only a label can state them.
+        // PAP:GREEN and PAP:CLEAR relax the default, so they count only as a standalone label.
         _ if is_pap && (is_alone || colour >= Tlp::Amber) => Signs::of_pap(colour),
         _ if is_pap => Signs::default(),
         _ if is_alone => Signs::labelled(colour),
@@ -66,7 +65,7 @@ fn colour_after(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
         if [". ", ", ", "\n\n"].iter().any(|end| slice(near, at..word.start).contains(end)) {
             return None;
         }
-        // A wide colour in the next line does not replace an illegible one.
+        // A permissive colour on the next line must not replace an illegible one.
         let gap = slice(near, at..word.start);
         let skips_symbols = gap.split_once('\n').is_some_and(|(rest, _)| rest.contains(['?', '*']) && rest != ":**");
         match colour_at(near, &word) {
@@ -98,7 +97,7 @@ fn without_colour(context: Context<'_>) -> Option<Signs> {
     (is_label && !context.is_in_url()).then(|| Signs::suspecting(Tlp::Red))
 }
 
-/// `TLP:` before characters of another script or code page, and in a list before any words.
+/// Whether `TLP:` is followed by garbled text or, in a list, by any word that is not a colour.
 fn is_unreadable(context: Context<'_>, is_in_list: bool) -> bool {
     let Some(value) = context.after.trim_start_matches([' ', '*']).strip_prefix(':') else { return false };
     let Some(first) = value.split([' ', '\t', ',', ';', '"', '|']).find(|token| !token.is_empty()) else {
@@ -111,12 +110,12 @@ fn is_unreadable(context: Context<'_>, is_in_list: bool) -> bool {
     (is_in_list || is_garbled) && !is_blank && !is_explained && !context.is_in_url()
 }
 
-/// "This is not TLP:RED", "no longer TLP:AMBER".
+/// Whether the label is negated: "This is not TLP:RED", "no longer TLP:AMBER".
 fn is_denied(context: Context<'_>) -> bool {
     words(context.clause_before()).next_back().is_some_and(|word| is(word, Cue::Denial))
 }
 
-/// "TLP:RED, TLP:AMBER and TLP:GREEN".
+/// Whether the label is part of an enumeration: "TLP:RED, TLP:AMBER and TLP:GREEN".
 fn is_enumerated(context: Context<'_>, colour: Tlp) -> bool {
     let belongs =
         |word: &&str| is(word, Cue::Conjunction) || matches!(term(word), Some(Term::Tlp | Term::Pap | Term::Colour(_)));

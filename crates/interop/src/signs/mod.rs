@@ -30,23 +30,23 @@ pub(crate) use text::{by_line_of_list, in_list_cell, is_only_signs, without_sign
 
 use crate::labelling::Label;
 
-/// What a text or field says about handling.
+/// The signs of restriction found in a text or field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Signs {
     /// A TLP label that stands alone or fills a TLP field. It may label an element that has no label.
     pub label: Option<Tlp>,
-    /// The strictest colour that is clearly stated. It only restricts.
+    /// The strictest clearly stated TLP level. It can only tighten a marking.
     pub tlp: Option<Tlp>,
     /// What an unclear sign may mean: a colour in running text, "do not share" (TLP:AMBER), "not for publication" (TLP:GREEN),
     /// an unreadable label or a classification mark (TLP:RED).
     pub suspected: Option<Tlp>,
     /// The strictest PAP label.
     pub pap: Option<Pap>,
-    /// `tlp:ex:chr`.
+    /// Whether the Chatham House Rule (`tlp:ex:chr`) applies.
     pub chatham_house: bool,
-    /// It names a victim.
+    /// Whether the text names a victim.
     pub victim: bool,
-    /// A restriction speaks of the whole document.
+    /// Whether a restriction refers to the whole document.
     pub is_about_document: bool,
 }
 
@@ -56,7 +56,7 @@ impl Signs {
         self == Self::default()
     }
 
-    /// The signs of both.
+    /// Merges two results, keeping the stricter value of each field.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -70,7 +70,7 @@ impl Signs {
         }
     }
 
-    /// Whether an unclear sign may mean more than the `known` label and the clear signs say, so that a person has to decide.
+    /// Whether review is needed, because an ambiguous sign is stricter than the `known` label and all clear signs.
     pub fn holds(self, known: Option<Tlp>) -> bool {
         self.suspected > known.max(self.tlp).max(Some(Tlp::Clear))
     }

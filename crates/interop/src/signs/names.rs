@@ -13,17 +13,17 @@ const NAME_BYTES_MAX: usize = 200;
 /// What the name of a field or column says about its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldKind {
-    /// They are TLP labels: `tlp`, `TLP-Stufe`, `x_acme_tlp_level`.
+    /// TLP labels: `tlp`, `TLP-Stufe`, `x_acme_tlp_level`.
     Tlp,
-    /// They are PAP labels.
+    /// PAP labels.
     Pap,
-    /// They may be about handling: `Sharing`, `classification`, `Weitergabe`.
+    /// Possible handling instructions: `Sharing`, `classification`, `Weitergabe`.
     Handling,
-    /// They identify victims.
+    /// Identifiers of victims.
     Victim,
 }
 
-/// What a name says, in any case and with any separators.
+/// Classifies a field name, ignoring case and separators.
 pub fn field_kind(name: &str) -> Option<FieldKind> {
     let spaced = spaced(name)?;
     let mut kind = None;
@@ -82,7 +82,7 @@ fn leading_colour(value: &str) -> Option<(Tlp, usize)> {
     colour_at(value, &word)
 }
 
-/// What a folded value says because of the name of its field.
+/// The signs in a folded value, given the kind of its field.
 pub(super) fn of_value(kind: FieldKind, value: &str) -> Signs {
     let is_empty = words(value).all(|word| is(word, Cue::Nothing));
     // "Amber (members only)" is a colour, and "Red Hat" is not.
@@ -107,7 +107,7 @@ pub(super) fn of_value(kind: FieldKind, value: &str) -> Signs {
     }
 }
 
-/// What a flag says: `confidential = true`, `x_do_not_share: yes`, `shareable: false`.
+/// The signs in a boolean field: `confidential = true`, `x_do_not_share: yes`, `shareable: false`.
 pub(super) fn of_flag(name: &str, value: &str) -> Signs {
     let value = value.trim_matches(|c| !is_letter(c));
     let is_set = is(value, Cue::Yes);

@@ -1,5 +1,5 @@
-//! The pass over a parsed object of any format (`protocol-spec/06-policy.md`, section 10): signs tighten markings, and a field
-//! without a role stays at home. Only the origin runs it; recipients and auditors see the markings that it leaves.
+//! Applies signs of restriction to a parsed object (`protocol-spec/06-policy.md`, section 10): they tighten markings, and fields
+//! without a role are not shared. Only the origin runs this; recipients and auditors see the resulting markings.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -16,17 +16,17 @@ use crate::json::keys;
 use crate::labelling::printable;
 pub use crate::warning::Fingerprint;
 
-/// Signs, and fields that stay at home, that get a warning of their own.
+/// Maximum number of individual warnings about signs and withheld fields.
 const WARNINGS_MAX: usize = 20;
-/// The type of a unit that the pass cuts off.
+/// The type name of units that hold fields split off by this pass.
 pub(crate) const FIELD: &str = "field";
 
-/// A reviewer's answer about the signs in a field.
+/// A reviewer's decision about the signs of restriction in a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// They mean this label. A colour that they state clearly counts as well, and a victim that they name stays a victim.
+    /// The signs mean this label. Any clearly stated level and any named victim still apply.
     Label(Tlp),
-    /// They restrict nothing.
+    /// The signs do not restrict anything.
     FalseAlarm,
 }
 
@@ -57,14 +57,14 @@ fn sign_id(of_unit: Fingerprint, element: &[PathStep], text: &str) -> Fingerprin
     digest.chain_update(text).finalize().first_chunk().copied().unwrap_or_default()
 }
 
-/// The outermost element on a path that no UUID identifies; `None` if there is none. Its position says nothing about which one it is.
+/// The outermost list element on a path that has no UUID, if any. Its index is not a stable identity.
 fn unidentified(element: &[PathStep]) -> Option<&[PathStep]> {
     let start = element.iter().rposition(|step| matches!(step, PathStep::Uuid(_))).unwrap_or(0);
     let member = element.iter().skip(start).position(|step| matches!(step, PathStep::Ordinal(_)))?;
     element.get(..=start + member)
 }
 
-/// Applies the signs in an object, and says what they did in its warnings. It never widens a marking.
+/// Applies the signs of restriction in an object, and adds warnings about them. It never relaxes a marking.
 ///
 /// # Errors
 /// A marking beyond its limits.
@@ -107,7 +107,7 @@ pub fn restrict(
     Ok(())
 }
 
-/// Why a field leaves its unit.
+/// Why a field is split off into a separate unit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Apart {
     Victim,
@@ -117,16 +117,16 @@ enum Apart {
 /// The signs that govern one element.
 #[derive(Default)]
 struct Governing {
-    /// Each with its fingerprint and its place.
+    /// Each finding with its fingerprint and a description of its location.
     findings: Vec<(Finding, Fingerprint, String)>,
-    /// What they add up to, known from the element's first unit on.
+    /// The combined restriction, computed at the element's first unit.
     limit: Option<Marking>,
 }
 
 struct Pass<'v> {
     verdicts: &'v BTreeMap<Fingerprint, Verdict>,
     governing: HashMap<Vec<PathStep>, Governing>,
-    /// By the number of their unit and their position in it.
+    /// The fields to split off, by unit index and field index.
     apart: HashMap<usize, BTreeMap<usize, Apart>>,
     open: BTreeSet<Fingerprint>,
     answered: BTreeSet<Fingerprint>,
@@ -139,14 +139,14 @@ impl<'v> Pass<'v> {
         Self { verdicts, governing, apart, open, answered, warnings: Vec::new() }
     }
 
-    /// Adds all content of an element without a UUID to the ids of its signs, so that an answer covers no other element with that text.
+    /// Hashes the content of elements without a UUID into their sign ids, so that a verdict cannot apply to another element.
     fn bind_to_content(&mut self, schema: &dyn Schema, units: &Units) {
         let elements = self.governing.keys().filter_map(|element| unidentified(element));
         let mut contents: HashMap<Vec<PathStep>, Sha256> = elements.map(|it| (it.to_vec(), Sha256::new())).collect();
         if contents.is_empty() {
             return;
         }
-        // An answer may add a label.
+        // Skip tags, because a reviewer's correction may add one.
         for unit in units.iter().skip(1).filter(|unit| unit.kind != UnitKind::Tag) {
             let path = unit.attributes.first().map_or(&[][..], |first| first.path.as_slice());
             for element in (1..=path.len()).filter_map(|length| path.get(..length)) {
@@ -168,7 +168,7 @@ impl<'v> Pass<'v> {
         let mut restricted = Units::default();
         for (number, mut unit) in units.into_iter().enumerate() {
             let path = unit.attributes.first().filter(|_| number > 0).map_or(&[][..], |first| first.path.as_slice());
-            // Signs are compared with the marking that the format gave, so that an outer one hides no inner one.
+            // Compare signs with the format's original marking, so that an outer sign does not mask an inner one.
             let stated = unit.marking.clone();
             for element in (0..=path.len()).filter_map(|length| path.get(..length)) {
                 if let Some(limit) = self.limit(element, &stated)? {
@@ -216,10 +216,10 @@ impl<'v> Pass<'v> {
                 match verdict {
                     Verdict::Label(tlp) => {
                         limit.tlp = limit.tlp.max(*tlp);
-                        // A label does not say that nobody is a victim.
+                        // Assigning a label does not dismiss a named victim.
                         limit.identifier_role = signs.victim.then_some(IdentifierRole::Victim);
                     }
-                    // A colour that would bind without a question is not what the reviewer was asked about.
+                    // The reviewer was not asked about a clearly stated level, so it still applies.
                     Verdict::FalseAlarm if !contradicts => {}
                     Verdict::FalseAlarm => limit.tlp = Tlp::Clear,
                 }
@@ -235,7 +235,7 @@ impl<'v> Pass<'v> {
         (limit.tlp > stated.tlp || limit.pap > stated.pap || is_new_condition).then_some(limit)
     }
 
-    /// Moves the fields that stay at home into units of their own.
+    /// Moves victim fields and unknown fields into separate, restricted units.
     fn cut_off(&mut self, number: usize, unit: &mut Unit) -> Result<Vec<Unit>, MarkingError> {
         let Some(apart) = self.apart.remove(&number) else { return Ok(Vec::new()) };
         let mut victims = Vec::new();
@@ -268,7 +268,7 @@ impl<'v> Pass<'v> {
     }
 }
 
-/// Without the text itself, which may be restricted.
+/// Describes the signs without quoting the text, which may be restricted.
 fn describe(signs: Signs) -> String {
     match (signs.tlp, signs.pap) {
         _ if signs.holds(None) => "has words that may restrict sharing".to_owned(),

@@ -1,4 +1,4 @@
-//! Stamps and requests that are the attacker's words: the subject of a lure, the text of a fake page.
+//! Recognises restrictive wording that only quotes the attacker, such as a lure's subject or a fake page's text.
 
 use super::context::Context;
 use super::vocabulary::{Cue, is};
@@ -51,7 +51,7 @@ fn is_deceptive(word: &str) -> bool {
     is(word, Cue::Lure) || is(word, Cue::Fake)
 }
 
-/// Whether a quotation without quotation marks still runs. After a comma the author may be speaking, unless it addresses the target.
+/// Whether an unmarked quotation continues to the end of `text`. A comma ends it, unless the text addresses the target.
 fn is_unbroken(text: &str) -> bool {
     let addresses_target = words(text).any(|word| is(word, Cue::Your));
     !text.contains(['"', '(', '|', '\t', '#']) && !text.contains(" - ") && (addresses_target || !text.contains(','))

@@ -11,7 +11,7 @@ use super::words::{has_identifier, is_in_capitals, is_letter, words};
 /// Words after a request that may say whom it is about.
 const AUDIENCE_WORDS_MAX: usize = 5;
 
-/// Reads a request or a stamp. `is_whole` says that the text has nothing else. In a list, one counts anywhere in a sentence.
+/// Reads a request ("do not share") or stamp ("confidential"). `is_whole` means that the text has nothing else.
 pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool, is_in_list: bool) -> Option<Signs> {
     let is_phrase = words(context.term).nth(1).is_some();
     let is_quoted = context.before.ends_with(['"', '\'']) && context.after.starts_with(['"', '\'']);
@@ -56,7 +56,7 @@ pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool, is_in_list:
     (counts || is_statement || is_in_sentence).then(|| Signs { is_about_document, ..Signs::suspecting(tlp) })
 }
 
-/// Not "steals confidential data", and not "the families do not share code".
+/// Whether a term in a sentence is a restriction, unlike in "steals confidential data" or "the families do not share code".
 fn restricts_in_sentence(term: Term, context: Context<'_>, is_phrase: bool) -> bool {
     let previous = words(context.clause_before()).next_back();
     // "TLP:RED means named recipients only" explains a label.
@@ -82,7 +82,6 @@ fn is_searched_for(context: Context<'_>) -> bool {
     value.and_then(|value| value.trim_start().strip_prefix('"')).is_some_and(|inside| !inside.contains('"'))
 }
 
-/// Whether a colour stands in brackets by itself.
 pub(super) fn is_bracketed(context: Context<'_>) -> bool {
     [('(', ')'), ('[', ']')]
         .iter()

@@ -1,4 +1,4 @@
-//! One scan through a text, a cell or a field.
+//! Scans a text, cell or field for signs of restriction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,15 +14,14 @@ use super::{Signs, quotation, stamps};
 
 /// Bytes after a label that its entry in a legend may take.
 const ENTRY_BYTES_MAX: usize = 700;
-/// Signs that are set aside as part of a possible legend. Further ones count.
+/// Maximum signs deferred as part of a possible TLP legend. Further ones are reported at once.
 const LEGEND_SIGNS_MAX: usize = 4096;
 /// Bytes of the line below a heading that are read with it.
 const BELOW_BYTES_MAX: usize = 120;
 
-/// Where a text stands.
 #[derive(Clone, Copy, Default)]
 struct Setting {
-    /// A colour in brackets restricts by itself.
+    /// In a cell, a bracketed colour is enough to restrict.
     is_cell: bool,
     /// The prose of a list is about its values, unlike that of an advisory: "This API is for internal use only".
     is_in_list: bool,
@@ -51,7 +50,7 @@ fn lines_with_signs(text: &str, setting: Setting) -> BTreeMap<usize, Signs> {
     let mut position = 0;
     let mut line = 0;
     scan(&text, setting, &mut |at, signs| {
-        // What was set aside comes last, again from the start.
+        // Deferred legend signs are reported last, so restart the line count.
         if at < position {
             (position, line) = (0, 0);
         }
@@ -116,10 +115,10 @@ pub(crate) fn without_signs(text: &str) -> String {
     others.join(" ")
 }
 
-/// Signs that belong to a legend, if the text turns out to define enough colours.
+/// Deferred signs. They are discarded if the text turns out to be a legend that explains the TLP colours.
 #[derive(Default)]
 struct Legend {
-    /// With the colour whose entry each begins.
+    /// Each sign with its offset and, if it starts a legend entry, the colour defined.
     signs: Vec<(usize, Signs, Option<Tlp>)>,
     /// Where the last entry ends at the latest.
     until: usize,
@@ -207,7 +206,7 @@ fn without_label(text: &str, term: Term, range: Range<usize>, setting: Setting) 
         _ => {
             let context = Context::of(text, range.clone());
             let is_field = context.before.len() + range.len() + context.after.len() == text.len();
-            // A classification mark holds even in a lure, which may be a stolen document.
+            // A classification mark needs review even in a lure, which may be a stolen document.
             stamps::read(term, context, text.len() <= range.len() + 2, setting.is_in_list)
                 .filter(|_| term == Term::Stamp(Tlp::Red) || !quotation::is_quoted_lure(context, is_field))
         }
@@ -219,7 +218,7 @@ fn without_label(text: &str, term: Term, range: Range<usize>, setting: Setting) 
 fn assigned(name: Context<'_>) -> Option<&str> {
     let (rest_of_name, value) = name.after.split_once([':', '='])?;
     let is_name = rest_of_name.split([' ', '_', '-', '"', '\'']).all(|word| word.is_empty() || is(word, Cue::Filler));
-    // A label after the name is read by itself, so that it is not taken out of a legend or a denial.
+    // Leave a following TLP or PAP label to the label reader, which recognises legends and negations.
     let is_label = next_word(value, 0)
         .and_then(|word| term_at(value, &word))
         .is_some_and(|(it, _)| matches!(it, Term::Tlp | Term::Pap));

@@ -1,7 +1,6 @@
 //! The words that signs are made of. Case and accents do not matter.
 //!
-//! Lists follow the EU's order of languages by code (bg, cs, da, de, el, es, et, fi, fr, ga, hr, hu, it, lt, lv, mt, nl, pl,
-//! pt, ro, sk, sl, sv) after English. A word that several languages share stands once.
+//! Lists start with English, followed by the other EU languages ordered by code. A word shared by several appears once.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -18,11 +17,11 @@ pub(super) enum Term {
     /// `TLP` or `PAP` and a colour in one word.
     Joined,
     Colour(Tlp),
-    /// A request, with the label that it amounts to.
+    /// A request such as "do not share", with its equivalent TLP.
     Request(Tlp),
-    /// What people stamp on documents, with the label that it amounts to.
+    /// A document stamp such as "confidential", with its equivalent TLP.
     Stamp(Tlp),
-    /// A common word that is a stamp only where nothing stands beside it.
+    /// A common word such as "internal", which is a stamp only on its own.
     WeakStamp(Tlp),
     /// The name of a field about handling.
     Handling,
@@ -125,12 +124,12 @@ const TERMS: [(Term, &str); 16] = [
         poszkodowany, poszkodowani, vítima, vítimas, victimei, obeť, obete, drabbade, drabbad, brottsoffer"),
 ];
 
-/// What a word means beside a term.
+/// Classes of context words that affect how a nearby term is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cue {
-    /// Stands between `TLP` and its colour, or ends the name of a field.
+    /// Occurs between `TLP` and its colour, or ends a field name: "level".
     Filler,
-    /// Points at the text in hand.
+    /// Refers to the current text: "this", "following".
     This,
     Document,
     /// Something smaller than a document.
@@ -153,11 +152,11 @@ pub(super) enum Cue {
     Continuation,
     /// After a request: it forbids only what TLP:GREEN forbids.
     Public,
-    /// Names a victim if nothing but a `Subject` stands beside it.
+    /// Names a victim if only `Subject` words accompany it: "affected".
     Target,
-    /// What a victim has, or is.
+    /// A victim's asset or kind: "host", "customer".
     Subject,
-    /// After `red`: it is part of a name.
+    /// Makes a preceding `red` part of a name: "team", "hat".
     Name,
     Yes,
     No,
@@ -165,9 +164,9 @@ pub(super) enum Cue {
     Nothing,
     /// What an attacker sends or shows.
     Lure,
-    /// Makes a `Medium` the attacker's.
+    /// Attributes a `Medium` to the attacker: "fake".
     Fake,
-    /// What carries a text.
+    /// A carrier of text: "page", "mail".
     Medium,
     /// The text of a `Medium`.
     Wording,
@@ -176,7 +175,7 @@ pub(super) enum Cue {
     Your,
     /// A kind of victim, which identifies nobody.
     Generic,
-    /// After a request or before a stamp: it is about something other than the text in hand.
+    /// Shows that a request or stamp is not about the current text: "do not share code".
     Unrelated,
 }
 
@@ -241,15 +240,14 @@ const CUES: [(Cue, &str); 29] = [
     (Cue::Unrelated, "code infrastructure similarities password passwords credentials prawa práva"),
 ];
 
-/// Longer words are in no list.
 const WORD_BYTES_MAX: usize = 40;
 /// Bytes between two words of a phrase.
 const GAP_BYTES_MAX: usize = 3;
 
 struct Dictionary {
-    /// By their first word: the further words, longest phrase first.
+    /// Maps a phrase's first word to its remaining words, longest phrase first.
     terms: HashMap<Vec<u8>, Vec<(Vec<String>, Term)>>,
-    /// Whether any term begins with a word of some [`shape`]. It spares most words the look-up.
+    /// A filter on the [`shape`] of first words, which lets most words skip the hash map lookup.
     shapes: Vec<bool>,
     cues: HashMap<Vec<u8>, Vec<Cue>>,
 }
@@ -304,12 +302,11 @@ pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Term
     })
 }
 
-/// The term that a single folded word is.
 pub(super) fn term(word: &str) -> Option<Term> {
     term_at(word, &(0..word.len())).map(|(term, _)| term)
 }
 
-/// Whether a folded word has this meaning.
+/// Whether a folded word belongs to the class `cue`.
 pub(super) fn is(word: &str, cue: Cue) -> bool {
     look_up(&DICTIONARY.cues, word.as_bytes()).is_some_and(|cues| cues.contains(&cue))
 }

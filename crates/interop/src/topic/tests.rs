@@ -33,7 +33,7 @@ fn keys_of(objects: &[CtiObject]) -> Vec<String> {
     topics_of(objects).iter().map(|topic| topic.key().to_owned()).collect()
 }
 
-/// What the first passage with a phrase is.
+/// The kind of the first passage that contains `phrase`.
 fn place_of(objects: &[CtiObject], phrase: &str) -> Option<&'static str> {
     let formats = Formats::default();
     let phrase = Phrase::of(phrase).unwrap();

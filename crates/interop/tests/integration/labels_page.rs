@@ -1,6 +1,6 @@
-//! The tables of `docs/reference/labels.md` say what the program does.
+//! Checks the tables of `docs/reference/labels.md` against the code.
 //!
-//! `CRESSET_WRITE_DOCS=1` writes them anew.
+//! `CRESSET_WRITE_DOCS=1` regenerates them.
 
 use cresset_interop::labels::{Part, read_labels};
 use cresset_interop::{csaf, iep, intelmq, misp, stix};
@@ -71,7 +71,7 @@ fn event(fields: Value) -> Value {
     event
 }
 
-/// Its name, a document with one label, and labels to read.
+/// A format's name, a function that builds a document with one label, and the labels to test.
 type Language<'a> = (&'a str, &'a dyn Fn(&str) -> Value, &'a [&'a str]);
 
 fn read_table() -> String {

@@ -5,7 +5,7 @@ use std::path::Path;
 use cresset_interop::labels::{MarkedDocument, read_labels};
 use cresset_protocol::object::marking::Marking;
 
-/// File, marking of the document itself, its strictest element, why.
+/// A file, the document's marking, its strictest element's marking, and the reason.
 ///
 /// *default*: AMBER+STRICT because nobody said anything. *held*: RED until a person has looked. *own*: for the own
 /// organisation alone. *group*: for a sharing group. *none*: a bundle or list, which cannot have a marking.
@@ -103,7 +103,7 @@ fn documents_of_our_own_are_marked_as_a_reader_would() {
     assert_eq!(check(&cresset_test_support::repository().join("crates/interop/tests/fixtures/labels"), &OWN), 0);
 }
 
-/// Compares every row whose file is there; says how many are not.
+/// Checks every row whose file exists, and returns the number of missing files.
 fn check(folder: &Path, rows: &[Row]) -> usize {
     let mut absent = 0;
     let mut wrong = Vec::new();
@@ -131,7 +131,7 @@ fn of_elements(documents: &[MarkedDocument]) -> String {
     strictest(elements.chain(documents.iter().filter_map(|document| document.marking.as_ref())))
 }
 
-/// The strictest by its label, then by whom it is limited to.
+/// The strictest marking, by TLP and then by recipient limits.
 fn strictest<'m>(markings: impl Iterator<Item = &'m Marking>) -> String {
     let limit = |marking: &Marking| match &marking.groups {
         Some(groups) if groups.is_empty() => 2,

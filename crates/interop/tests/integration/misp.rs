@@ -13,7 +13,7 @@ use cresset_protocol::suite::Suite;
 use cresset_test_support::growth::assert_linear;
 use serde_json::Value;
 
-/// Everything a recipient does with a view of these units.
+/// Builds a view of the kept units, and verifies it as a recipient would.
 fn receive(object: &CtiObject, keep: &dyn Fn(&Unit) -> bool) -> VerifiedView {
     let tree = AttributeTree::build(object, AttributeSeed::new([1; 32])).unwrap();
     let strictest = object.units.iter().map(|unit| unit.marking.clone()).reduce(|a, b| a.merge(&b)).unwrap();
@@ -83,7 +83,7 @@ fn every_file_of_the_misp_corpus_rebuilds_equal_or_is_refused_precisely() {
                 for (parsed, original) in parsed.iter().zip(&originals) {
                     assert_eq!(&rebuilt(&parsed.object, &|_| true), original, "{name}");
                     assert!(MispFormat.losses(&receive(&parsed.object, &|_| true)).is_empty());
-                    // Real events have no field that stays at home for being unknown.
+                    // No field of a real event is withheld as unknown.
                     let is_kept_back = |warning: &&Warning| {
                         matches!(warning, Warning::UnknownField { .. } | Warning::OfOtherEvent | Warning::Detached)
                     };
@@ -245,18 +245,18 @@ fn documents_that_hold_no_single_event_are_refused_with_the_reason() {
     let check = |text: &str, expected: &str| {
         assert_eq!(MispFormat.parse(text.as_bytes()).unwrap_err().to_string(), expected, "{text}")
     };
-    check("{}", "no MISP document: neither an `Event` nor the fields of one");
-    check("[]", "no MISP document: the list is empty");
-    check("5", "no MISP document: it is a single value");
-    check("[5]", "no MISP document: a member of the list is not an object");
-    check(r#"{"Event":[]}"#, "no MISP document: `Event` is not an object");
-    check(r#"{"response":5}"#, "no MISP document: `response` is neither a list nor an event");
+    check("{}", "invalid MISP document: neither an `Event` nor the fields of one");
+    check("[]", "invalid MISP document: the list is empty");
+    check("5", "invalid MISP document: it is a single value");
+    check("[5]", "invalid MISP document: a member of the list is not an object");
+    check(r#"{"Event":[]}"#, "invalid MISP document: `Event` is not an object");
+    check(r#"{"response":5}"#, "invalid MISP document: `response` is neither a list nor an event");
     check(r#"{"Event":{"info":"x"}}"#, "event has no usable `uuid`");
     check(r#"{"Event":{"uuid":"not one"}}"#, "event has no usable `uuid`");
-    check("<xml/>", "no MISP document: it is XML");
-    check("{", "not acceptable as JSON");
-    check(r#"{"type":"bundle","objects":[]}"#, "no MISP document: it is a STIX bundle");
-    check(r#"{"Note":{"note":"x"}}"#, "no MISP document: it holds elements without their event");
+    check("<xml/>", "invalid MISP document: it is XML");
+    check("{", "invalid JSON");
+    check(r#"{"type":"bundle","objects":[]}"#, "invalid MISP document: it is a STIX bundle");
+    check(r#"{"Note":{"note":"x"}}"#, "invalid MISP document: it holds elements without their event");
     let two =
         serde_json::json!({ "response": [event(serde_json::json!({})), event(serde_json::json!({}))] }).to_string();
     check(&two, "document holds 2 objects where one is expected");

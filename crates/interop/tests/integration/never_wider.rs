@@ -1,4 +1,4 @@
-//! Whatever is written in another language and read back is at least as strict.
+//! A marking that is written in another format and read back is at least as strict.
 
 use cresset_interop::labels::read_labels;
 use cresset_interop::{csaf, iep, intelmq, misp, stix};
@@ -97,7 +97,7 @@ proptest! {
         for document in with_pap.iter().chain([&without]) {
             let back = read(document);
             prop_assert!(back.tlp >= marking.tlp && back.held.is_none(), "{document}");
-            // Limited to some, and no group said so: then it ends with whoever gets it.
+            // A recipient limit that is not written as a group must become at least TLP:AMBER+STRICT.
             let limited = marking.groups.is_some() || !marking.not_releasable_to.is_empty();
             prop_assert!(!limited || back.groups.is_some() || back.tlp >= Tlp::AmberStrict, "{document}");
         }

@@ -1,4 +1,4 @@
-//! The pass for signs of restriction, on documents as the intake leaves them.
+//! Tests the detection of signs of restriction in documents after intake.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ fn one(document: &Value) -> Parsed {
     read(document.to_string().as_bytes(), &BTreeMap::new()).unwrap().remove(0)
 }
 
-/// The widest marking of the units that have a text.
+/// The least restrictive marking among the units that contain `text`.
 fn marking_of(parsed: &Parsed, text: &str) -> Marking {
     let units =
         parsed.object.units.iter().filter(|unit| unit.attributes.iter().any(|field| field.value.contains(text)));
@@ -147,7 +147,7 @@ fn an_answer_holds_until_the_text_changes() {
     assert_eq!([tlp(with("do not share")), tlp(with("do not forward"))], [Tlp::Green, Tlp::Red]);
 }
 
-/// A document as it is marked when the one question of `asked` has this answer.
+/// Parses `document` with `verdict` applied to the one open sign of `asked`.
 fn answered(asked: &Value, verdict: Verdict, document: &Value) -> Parsed {
     let Some(Warning::OpenSigns(open)) = one(asked).warnings.pop() else { panic!("no question") };
     read(document.to_string().as_bytes(), &BTreeMap::from([(open[0], verdict)])).unwrap().remove(0)

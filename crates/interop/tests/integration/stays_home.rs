@@ -1,4 +1,4 @@
-//! What of a MISP event never leaves the hub: unknown fields, parts of other events, and what MISP itself does not synchronise.
+//! Parts of a MISP event that are never shared: unknown fields, parts of other events, and what MISP does not synchronise.
 
 use cresset_interop::misp::MispFormat;
 use cresset_interop::{Format, Warning};
@@ -28,7 +28,7 @@ fn event(fields: Value) -> Value {
     json!({ "Event": with(event, fields) })
 }
 
-/// Paths and values of all that may go to every hub, and the warnings.
+/// The paths and values that every hub may receive, and the warnings.
 fn leaving(document: &Value) -> (String, Vec<Warning>) {
     let parsed = MispFormat.parse_one(document.to_string().as_bytes()).unwrap();
     let leaves =

@@ -36,7 +36,7 @@ fn only_element(document: &MarkedDocument) -> &Marking {
     marking
 }
 
-/// The label on the event is looked at, and one attribute is stricter.
+/// The mistake: checking only the event's label when an attribute is stricter.
 #[test]
 fn a_stricter_element_keeps_its_own_label() {
     let misp = read(&event((&["tlp:green"], 3), (&["tlp:red"], 5)));
@@ -69,7 +69,7 @@ fn an_inner_value_never_widens_the_outer() {
     assert_eq!(only_element(&stix).tlp, Tlp::Red);
 }
 
-/// One sharing group inside another: whoever is in both groups was meant by neither author.
+/// With nested sharing groups, neither author chose the intersection of their members as the audience.
 #[test]
 fn a_group_inside_another_group_is_nobody() {
     let group = |digit: &str| json!({ "uuid": "11111111-1111-4111-8111-111111111111".replace('1', digit) });
@@ -109,7 +109,7 @@ fn a_reference_is_as_strict_as_what_it_refers_to() {
     assert_eq!(marking("Relationship", &event).groups, Some([].into()));
 }
 
-/// What a server found out for its own people: titles of other events, names of feeds.
+/// A server's correlations, such as titles of other events and feed names, are meant only for its own users.
 #[test]
 fn correlations_stay_at_home() {
     let mut event = event((&["tlp:clear"], 3), (&[], 5));
@@ -128,7 +128,7 @@ fn correlations_stay_at_home() {
     }
 }
 
-/// Something that is no element could have any label, and PHP writes a list with a gap as an object.
+/// A malformed element could have any label. PHP, for example, serialises a sparse list as an object.
 #[test]
 fn what_is_no_element_is_held() {
     let red = json!({ "uuid": "0b1c2d3e-0000-4000-8000-000000000005", "type": "text", "value": "secret", "Tag": [{ "name": "tlp:red" }] });
@@ -174,7 +174,7 @@ fn victims_in_objects_are_victims() {
 mod slow {
     use super::*;
 
-    /// Elements without UUIDs in a class of their own, each of which once looked for its place from the beginning.
+    /// Regression test: locating each element without a UUID once rescanned the list from the start.
     #[test]
     fn the_work_grows_with_the_document_alone() {
         let red = json!({ "type": "text", "value": "x", "Tag": [{ "name": "tlp:red" }] });

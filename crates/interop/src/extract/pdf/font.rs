@@ -1,4 +1,4 @@
-//! From the codes in a PDF's strings to characters and their widths (ISO 32000, 9.10).
+//! Maps the character codes in PDF strings to text and glyph widths (ISO 32000, 9.10).
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,10 @@ use super::objects::{Objects, decode};
 use super::syntax::{Lexer, Token, integer};
 use crate::extract::{Sink, Unread};
 
-/// What an entry of a font's tables takes of the file's budget.
+/// Budget charged for each entry in a font's tables.
 const ENTRY_COST: usize = 256;
-/// Values in the arrays of one character map.
 const MAP_VALUES_MAX: usize = 1 << 17;
-/// UTF-16 units that one code stands for: a ligature has three.
+/// Maximum UTF-16 units per character code. A ligature needs three.
 const UNITS_MAX: usize = 8;
 /// Entries of `/Differences`: a code and a name for each of 256 codes.
 const DIFFERENCES_MAX: usize = 512;
@@ -41,9 +40,9 @@ pub(super) struct Font {
     pub(super) code_bytes: usize,
     /// `/ToUnicode`.
     mapped: Ranges<Vec<u16>>,
-    /// `/Encoding` of a font with one byte a code.
+    /// The `/Encoding` of a single-byte font.
     encoded: Vec<String>,
-    /// As fractions of the font size.
+    /// Glyph widths as fractions of the font size.
     widths: Ranges<f32>,
     default_width: f32,
 }
@@ -65,7 +64,7 @@ impl Font {
         Ok(font)
     }
 
-    /// Appends the text of a code, and says whether it has one.
+    /// Appends the text for a character code. Returns false if the code is unmapped.
     pub(super) fn write(&self, code: u32, text: &mut String) -> bool {
         let before = text.len();
         match self.mapped.get(code).and_then(|(units, offset)| Some((units.split_last()?, offset))) {
@@ -154,7 +153,7 @@ impl Font {
     }
 }
 
-/// The characters of the first codes of an encoding. The library gets nothing else of a font, so it follows no reference.
+/// Decodes the codes `0..=last`. `lopdf` gets only the encoding, so that it cannot follow references.
 fn characters(encoding: Object, last: u8) -> Vec<String> {
     let mut font = Dictionary::new();
     let document = Document::new();

@@ -41,8 +41,7 @@ pub(super) fn read(sink: &mut Sink, file: &[u8]) -> Result<(), Unread> {
     page::read_all(sink, &objects)
 }
 
-/// Each string in an object that is text, as a property with its key. References are followed to strings only, so the depth is
-/// that of the object.
+/// Emits each text string in an object as a property. Only references to strings are followed, which bounds the recursion.
 fn strings(sink: &mut Sink, objects: &Objects, key: &[u8], object: &Object) -> Result<(), Unread> {
     let members = match object {
         Object::Dictionary(members) => members,

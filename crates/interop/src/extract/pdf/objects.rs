@@ -7,9 +7,9 @@ use lopdf::{DecompressError, Dictionary, Object, Stream};
 use super::syntax::{Lexer, Token, integer};
 use crate::extract::{Place, Sink, Unread, find};
 
-/// Objects and the values in them. A tagged report has about 2,000 a page.
+/// Maximum number of objects and nested values. A tagged report has about 2,000 per page.
 const VALUES_MAX: usize = 1_000_000;
-/// One stream, decompressed.
+/// Maximum decompressed size of a stream.
 const STREAM_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl Objects {
         self.all.push(object);
     }
 
-    /// Adds the objects of an object stream, and says how many values may follow.
+    /// Adds the objects of an object stream, and returns the remaining value budget.
     fn unpack(&mut self, bytes: &[u8], first: usize, values_left: usize) -> Result<usize, Unread> {
         let (index, body) = bytes.split_at_checked(first).ok_or(Unread::Damaged)?;
         let mut index = Lexer { rest: index, values_left: 0 };
@@ -137,7 +137,7 @@ fn scan(sink: &mut Sink, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>, Un
     Ok(objects)
 }
 
-/// The bytes after the keyword `stream`. A length that is wrong, or stated elsewhere, gives way to the next `endstream`.
+/// Reads the bytes after `stream`. If the length is wrong or indirect, reads up to the next `endstream`.
 fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'b [u8], Unread> {
     const END: &[u8] = b"endstream";
     for line_end in [b" ", b"\r", b"\n"] {

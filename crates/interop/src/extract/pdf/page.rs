@@ -10,22 +10,19 @@ use super::objects::{Objects, decode};
 use super::syntax::{Lexer, Token, is_space};
 use crate::extract::{Place, Sink, TEXT_BYTES_MAX, Unread};
 
-/// Forms inside forms, and levels of the page tree.
+/// Maximum depth of nested forms and of the page tree.
 const DEPTH_MAX: usize = 32;
 const SAVED_STATES_MAX: usize = 1_024;
-/// Operands of one operator, and the values in them.
 const OPERANDS_MAX: usize = 64;
 const OPERAND_VALUES_MAX: usize = 20_000;
-/// What looking up a stream takes of the file's budget.
+/// Budget charged for each stream lookup.
 const VISIT_COST: usize = 64;
-/// So many glyphs in a row without a character could be a label. Bullets and icons come alone.
+/// This many consecutive unmapped glyphs could hide a label. Bullets and icons occur singly.
 const UNKNOWN_GLYPHS_MAX: usize = 6;
 
-/// `[a b c d e f]`.
 type Matrix = [f32; 6];
 const IDENTITY: Matrix = [1.0, 0.0, 0.0, 1.0, 0.0, 0.0];
 
-/// What a stream draws.
 #[derive(Clone, Copy, Default)]
 struct Drawn {
     text: bool,
@@ -80,7 +77,7 @@ struct Reader<'r> {
     /// Each font and stream is read once, however often it is used.
     fonts: HashMap<*const Dictionary, Rc<Font>>,
     streams: HashMap<*const Stream, Drawn>,
-    /// Of the current page.
+    /// The text of the current page.
     text: String,
     /// Where the last glyph ended.
     end: (f32, f32),
@@ -96,7 +93,7 @@ pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread>
     let mut resources = None;
     let current = objects.current_pages();
     let first_piece = reader.sink.found.pieces.len();
-    // A page that comes again adds no text, because each stream is read once.
+    // Visiting a page twice adds no text, because each stream is read once.
     let all = objects.iter().filter_map(|object| object.as_dict().ok()).filter(|page| page.has_type(b"Page"));
     for (position, page) in current.iter().copied().chain(all).enumerate() {
         let ancestors = std::iter::successors(Some(page), |node| objects.dictionary(node, b"Parent"));
@@ -119,7 +116,7 @@ pub(super) fn read_all(sink: &mut Sink, objects: &Objects) -> Result<(), Unread>
         if dict.has(b"BBox") {
             reader.page(std::slice::from_ref(object), objects.dictionary(dict, b"Resources").or(resources))?;
         } else if dict.iter().all(|(key, _)| key == b"Length" || key == b"Filter") {
-            // It may be a table of colours, or anything else that is not content.
+            // The stream may not be page content (a colour table, say), so only size errors count.
             let before = reader.sink.found.unread;
             match reader.page(std::slice::from_ref(object), resources) {
                 Err(Unread::TooLarge) if reader.sink.inflated_left == 0 => return Err(Unread::TooLarge),
@@ -267,7 +264,7 @@ impl<'r> Reader<'r> {
     }
 }
 
-/// What a reader sees between the end of one glyph and the start of the next, from their distance in font sizes.
+/// Infers a space, tab or line break from the distance between two glyphs, relative to the font size.
 fn separator(end: (f32, f32), [a, b, _, _, x, y]: Matrix, size: f32) -> Option<char> {
     let dx = x - end.0;
     let dy = y - end.1;

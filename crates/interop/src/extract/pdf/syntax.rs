@@ -4,7 +4,7 @@ use lopdf::Object;
 
 use crate::extract::Unread;
 
-/// Arrays and dictionaries inside each other.
+/// Maximum nesting of arrays and dictionaries.
 const DEPTH_MAX: usize = 32;
 
 pub(super) enum Token<'b> {
@@ -15,7 +15,6 @@ pub(super) enum Token<'b> {
 }
 
 pub(super) struct Lexer<'b> {
-    /// What is not read yet.
     pub(super) rest: &'b [u8],
     /// How many more values arrays and dictionaries may hold.
     pub(super) values_left: usize,
@@ -26,7 +25,6 @@ impl<'b> Lexer<'b> {
         self.token_at(0)
     }
 
-    /// Accounts for one value that is kept.
     pub(super) fn count_value(&mut self) -> Result<(), Unread> {
         self.values_left = self.values_left.checked_sub(1).ok_or(Unread::TooLarge)?;
         Ok(())
@@ -90,7 +88,7 @@ impl<'b> Lexer<'b> {
                     items.push(Object::Reference((number.as_ref().and_then(integer).ok_or(Unread::Damaged)?, 0)));
                     continue;
                 }
-                // No Boolean matters here.
+                // Booleans are irrelevant to text extraction.
                 Token::Keyword(_) => Object::Null,
                 Token::Comment(_) => continue,
                 Token::Value(value) => value,

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use crate::labelling::printable;
 
-/// All conditions of one rule.
+/// Maximum total size of a rule's conditions.
 pub(super) const BYTES_MAX: usize = 16 << 10;
-/// Brackets inside each other, and `not` in a row. pySigma's parser is recursive.
+/// Maximum nesting of brackets and `not`. pySigma's parser is recursive.
 const NESTING_MAX: usize = 16;
-/// Patterns such as `1 of selection_*` in one rule: each is compared with every selection.
+/// Maximum patterns such as `1 of selection_*` per rule. Each is compared with every selection.
 pub(super) const PATTERNS_MAX: usize = 100;
 
-/// Words and brackets.
 pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
     let pieces = text.split_ascii_whitespace().flat_map(|word| word.split_inclusive(['(', ')']));
     let apart = pieces.map(|piece| piece.split_at(piece.trim_end_matches(['(', ')']).len()));

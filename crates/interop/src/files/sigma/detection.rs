@@ -12,14 +12,14 @@ use crate::files::yaml::{Node, Type, Value};
 use crate::labelling::printable;
 
 const SELECTIONS_MAX: usize = 1_000;
-/// Modifiers of one field: each is checked against every value.
+/// Maximum modifiers per field. Each is checked against every value.
 const MODIFIERS_MAX: usize = 8;
 /// Dashes of one value that pySigma expands for `windash`.
 const DASHES_MAX: usize = 3;
 const MODIFIERS: &str = "all base64 base64offset cased cidr contains day dotall endswith exists expand fieldref gt gte hour i \
                          ignorecase lt lte m minute month multiline neq re s startswith utf16 utf16be week wide windash year";
 
-/// What a value is after the modifiers so far.
+/// The type of a value after applying the preceding modifiers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operand {
     Text,
@@ -43,10 +43,14 @@ pub(super) fn check(section: &Node, is_filter: bool) -> Result<(), Fault> {
     for (name, (key, value)) in section.distinct_members().into_iter().filter(|(name, _)| !reserved.contains(name)) {
         names.insert(name);
         ensure(key.is_string(), key, "the name of a selection must be text")?;
-        // pySigma prefixes the names of a filter, and misses others than these.
+        // pySigma prefixes a filter's selection names, but only those of this form.
         let is_prefixed = name.starts_with(|first: char| first.is_ascii_alphabetic())
             && !is_among(&name.to_ascii_lowercase(), "all and any not of or them");
-        ensure(is_prefixed || !is_filter, key, "a filter's selection must begin with a letter, and be no keyword")?;
+        ensure(
+            is_prefixed || !is_filter,
+            key,
+            "a filter's selection must begin with a letter, and must not be a keyword",
+        )?;
         ensure(names.len() <= SELECTIONS_MAX, key, &format!("it has more than {SELECTIONS_MAX} selections"))?;
         selection(value)?;
     }
@@ -114,13 +118,13 @@ fn operand(value: &Node) -> Result<Operand, Fault> {
     }
 }
 
-/// What a modifier makes of a value.
+/// Returns the operand type after applying a modifier.
 fn apply(modifier: &str, operand: Operand, value: &Node) -> Result<Operand, Fault> {
     use Operand::{Boolean, Expression, Field, Number, Other, Text};
     let text = value.text().unwrap_or_default();
     let needs = |needed: &str| invalid(value.at, &format!("`{modifier}` needs {needed}"));
     let needed = match (modifier, operand) {
-        // pySigma puts `.*` or a bracket before them.
+        // pySigma prepends `.*` or a bracket, so the flags would no longer come first.
         ("contains" | "startswith" | "endswith", Expression)
             if ["(?i)", "(?m)", "(?s)"].iter().any(|it| text.starts_with(it)) =>
         {
@@ -140,7 +144,9 @@ fn apply(modifier: &str, operand: Operand, value: &Node) -> Result<Operand, Faul
         ("re", Text) => {
             return regex::check(text).map(|()| Expression).map_err(|refusal| match refusal {
                 Refusal::Invalid(cause) => needs(&format!("a regular expression: {cause}")),
-                Refusal::Dialect(cause) => needs(&format!("an expression that every pySigma takes: {cause}")).minor(),
+                Refusal::Dialect(cause) => {
+                    needs(&format!("an expression that all pySigma versions accept: {cause}")).minor()
+                }
             });
         }
         ("cidr", Text) if is_network(text) => return Ok(Other),

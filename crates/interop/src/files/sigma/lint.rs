@@ -15,7 +15,7 @@ const CORRELATIONS: &str =
     "event_count value_count temporal temporal_ordered value_sum value_avg value_percentile value_median";
 const COMPARISONS: &str = "gt gte lt lte eq neq";
 
-/// What any document must be, before templates are applied.
+/// Checks the basic structure of a document, before templates are applied.
 pub(super) fn document(root: &Node) -> Result<(), Fault> {
     ensure(matches!(root.value, Value::Map(_)), root, "expected `title:` and the other keys of a rule")?;
     for (key, value) in root.members().iter().filter(|(key, _)| matches!(key.text(), Some("correlation" | "filter"))) {
@@ -23,7 +23,7 @@ pub(super) fn document(root: &Node) -> Result<(), Fault> {
     }
     // pySigma would silently drop the first rule.
     match root.members().iter().filter(|(key, _)| key.text() == Some("title")).nth(1) {
-        Some((key, _)) => Err(invalid(key.at, "`title` stands twice; put `---` between rules")),
+        Some((key, _)) => Err(invalid(key.at, "`title` appears twice; put `---` between rules")),
         None => Ok(()),
     }
 }
@@ -53,7 +53,7 @@ fn one_of(node: &Node, key: &str, words: &str) -> Result<(), Fault> {
     ensure(is_known, node, &format!("`{key}` must be one of {}", words.replace(' ', ", ")))
 }
 
-/// Python takes hyphens anywhere.
+/// Parses a UUID as Python does, with hyphens allowed anywhere.
 pub(super) fn uuid(text: &str) -> Option<uuid::Uuid> {
     uuid::Uuid::try_parse(text).or_else(|_| uuid::Uuid::try_parse(&text.replace('-', ""))).ok()
 }

@@ -1,5 +1,5 @@
-//! Checks a regular expression as pySigma does: with RE2 since version 2, and with Python's `re` before. A set must load in
-//! both. The `regex` crate cannot stand in, because it has a third dialect.
+//! Checks a regular expression against both RE2 (pySigma 2) and Python's `re` (earlier versions). The `regex` crate differs from
+//! both.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
@@ -7,11 +7,11 @@ use std::str::Chars;
 
 use Refusal::{Dialect, Invalid};
 
-/// Groups inside each other. Python's parser is recursive.
+/// Maximum group nesting. Python's parser is recursive.
 const NESTING_MAX: usize = 100;
 /// RE2's limit on a count, and on the product of nested ones.
 const COUNT_MAX: u64 = 1_000;
-/// Characters after all counts are written out; RE2 has a fixed budget of memory.
+/// Maximum size after expanding repetitions. RE2 has a fixed memory budget.
 const SIZE_MAX: u64 = 100_000;
 /// What a class costs RE2, in characters.
 const CLASS_SIZE: u64 = 8;
@@ -37,7 +37,7 @@ enum Previous {
     Lazy,
 }
 
-/// Of an item or an open group: its characters, and the largest product of its counts.
+/// The expanded size of an item or open group, and the largest product of its repetition counts.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Cost {
     size: u64,
@@ -102,7 +102,7 @@ pub(super) fn check(pattern: &str) -> Result<(), Refusal> {
     }
 }
 
-/// After `{`: the largest bound and at least 1, or `None` if the brace is a character.
+/// Parses a repetition after `{`. Returns its largest bound (at least 1), or `None` if the brace is a literal.
 fn count(rest: &mut Rest<'_>) -> Result<Option<u64>, Refusal> {
     let mut ahead = rest.clone();
     let bounds: String = std::iter::from_fn(|| ahead.next_if(|c| c.is_ascii_digit() || *c == ',')).collect();
@@ -176,7 +176,7 @@ fn escape(rest: &mut Rest<'_>) -> Result<Option<u32>, Refusal> {
     Ok(Some(code))
 }
 
-/// After `[`.
+/// Parses a character class after `[`.
 fn class(rest: &mut Rest<'_>) -> Result<(), Refusal> {
     rest.next_if_eq(&'^');
     loop {

@@ -80,9 +80,9 @@ fn yaras_limits_keep_a_rule_out_of_sets() {
         (with_string(format!("{{ 00 ( 01 | {}) }}", "41 ".repeat(20_000))), "too large"),
         (format!("rule a {{ strings: {} condition: any of them }}", "$ = \"a\" ".repeat(10_001)), "10000 strings"),
         (format!("rule a {{ condition: {} true }}", "not ".repeat(1_000)), "more than 400 operators"),
-        ("rule a : t t { condition: true }".to_owned(), "a tag stands twice"),
+        ("rule a : t t { condition: true }".to_owned(), "a tag appears twice"),
         ("rule a { meta: with = 1 condition: true }".to_owned(), "`with` is a keyword"),
-        ("global global rule a { condition: false }".to_owned(), "stands twice"),
+        ("global global rule a { condition: false }".to_owned(), "appears twice"),
     ];
     for (text, cause) in cases {
         let set = yara_set(&[&text]);

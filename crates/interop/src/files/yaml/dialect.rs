@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-/// Joins the lines of a quoted string or a `[…]` that are indented too little, given the place of that fault. A line break means
-/// a space there, and each byte keeps its offset.
+/// Joins the under-indented lines of the quoted string or `[…]` at `at`. Line breaks become spaces, so offsets are preserved.
 pub(super) fn join_lines(source: &str, at: usize, is_quoted: bool) -> Option<String> {
     let (before, rest) = source.split_at_checked(at)?;
     let range = if is_quoted {
@@ -20,7 +19,7 @@ pub(super) fn join_lines(source: &str, at: usize, is_quoted: bool) -> Option<Str
     Some(joined).filter(|joined| joined != source)
 }
 
-/// Up to the closing quote of the string that a text begins with.
+/// The offset of the closing quote of the string at the start of `text`.
 fn quoted_length(text: &str) -> Option<usize> {
     let mut bytes = text.bytes().enumerate().peekable();
     let (_, quote) = bytes.next()?;
@@ -48,7 +47,7 @@ pub(super) fn stray_tab(source: &str, scalars: &[Range<usize>]) -> Option<usize>
     })
 }
 
-/// Whether pySigma would take a part of a scalar without quotes, inside brackets, for a key.
+/// Whether pySigma would parse part of this unquoted scalar as a key when it is inside brackets.
 pub(super) fn ends_early_in_flow(text: &str) -> bool {
     text.contains('?') || text.starts_with(':')
 }

@@ -1,11 +1,11 @@
-//! What a scalar without quotes is in YAML 1.1 (<https://yaml.org/type/>), which pySigma reads.
+//! Infers the type of an unquoted scalar as in YAML 1.1 (<https://yaml.org/type/>), which pySigma uses.
 
 use std::sync::LazyLock;
 
 use regex::Regex;
 
 const BOOLEANS: &str = "yes Yes YES no No NO true True TRUE false False FALSE on On ON off Off OFF";
-/// Python reads no longer integer.
+/// Python's limit on the digits of an integer.
 const DIGITS_MAX: usize = 4_300;
 /// No number of this length overflows a float without an exponent, in any base.
 const FINITE_DIGITS_MAX: usize = 250;
@@ -31,7 +31,7 @@ pub(in crate::files) enum Type {
     Merge,
 }
 
-/// `None` for null. Fails for a scalar of which Python cannot make the value that its form promises.
+/// Returns `None` for null. Fails if the scalar looks like a number or date that Python cannot construct.
 pub(super) fn type_of(text: &str) -> Result<Option<Type>, &'static str> {
     let may_be_typed = text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first));
     Ok(Some(match text {

@@ -5,17 +5,16 @@ use std::ops::Range;
 use super::tokens::{Kind, Token, tokens};
 use crate::files::part::Fault;
 
-/// Operators that one operand can be under. The parser builds such a chain in a loop, but its tree is dropped recursively.
+/// Maximum operator chain length. The parser builds a chain iteratively, but its tree is dropped recursively.
 const CHAIN_MAX: usize = 4_000;
-/// Brackets inside each other.
 pub(super) const NESTING_MAX: u8 = 24;
-/// Ranges inside each other. The parser reads each twice, so its time doubles with every level.
+/// Maximum range nesting. The parser reads each range twice, so its time doubles with every level.
 const RANGES_MAX: usize = 3;
-/// How words end that the parser can take for an operator. It needs no space in `1contains` or `/a/startswith`.
+/// Word endings that the parser may read as an operator. It needs no space in `1contains` or `/a/startswith`.
 const OPERATOR_ENDINGS: [&str; 10] =
     ["not", "defined", "ontains", "with", "equals", "matches", "at", "in", "of", "for"];
 
-/// The code of a rule, of a directive, or of something else.
+/// The source range of a rule, a directive or unrecognised code.
 pub(super) struct Extent<'t> {
     pub(super) code: Range<usize>,
     /// What follows the keyword `rule`.
@@ -64,10 +63,10 @@ fn begins_rule<'t>(mut code: impl Iterator<Item = Token<'t>>) -> bool {
 #[derive(Default)]
 struct Level {
     is_range: bool,
-    /// Of the current operand of `and`, `or` or a comma: its operators, and its deepest bracket.
+    /// The operator count and deepest bracket of the current operand of `and`, `or` or a comma.
     operators: usize,
     inner: usize,
-    /// Of the operands before it.
+    /// The greatest depth among the earlier operands.
     deepest: usize,
 }
 
@@ -100,7 +99,7 @@ pub(super) fn check_condition(condition: &[Token<'_>]) -> Result<(), Fault> {
                 level = outer.pop().unwrap_or(level);
                 level.inner = level.inner.max(depth);
             }
-            // After an operator, the parser takes `and` and `or` for names.
+            // After an operator, the parser treats `and` and `or` as names.
             "and" | "or" | "," if token.text == "," || previous.is_some_and(ends_operand) => {
                 level = Level { is_range: level.is_range, deepest: level.depth(), ..Level::default() };
             }

@@ -7,15 +7,15 @@ use regex_syntax::hir::translate::TranslatorBuilder;
 use super::refusal::{ensure, refusal};
 use crate::files::part::Fault;
 
-/// How far YARA's code for an expression can jump.
+/// The longest jump in YARA's regular expression bytecode.
 pub(super) const CODE_BYTES_MAX: usize = 32_000;
 /// YARA's limits on the branches of an expression, and on a count.
 const BRANCHES_MAX: usize = 128;
 const COUNT_MAX: u32 = 32_767;
-/// Items after all counts are written out, as YARA-X does.
+/// Maximum items after expanding repetitions, as YARA-X does.
 const EXPANDED_MAX: usize = 200_000;
 
-/// What an expression or a hex string compiles to.
+/// The compiled size of a regular expression or hex string.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Size {
     /// Bytes of YARA's code, and of the longest part of it that a jump spans.
@@ -67,7 +67,7 @@ impl Size {
                 if matches!(**node, Node::Dot) {
                     return Self { expanded, ..Self::of_item(5) };
                 }
-                // YARA writes the item before a loop, in it and after it.
+                // YARA emits the item up to three times: before, inside and after the loop.
                 let most = most.unwrap_or(COUNT_MAX);
                 let copies = [least > 0, most > least.saturating_add(1) || most > 2, most > least || most > 1];
                 let all =
@@ -79,7 +79,7 @@ impl Size {
 
     pub(super) fn check(self, at: usize) -> Result<(), Fault> {
         if self.branches > BRANCHES_MAX {
-            let cause = format!("YARA takes at most {BRANCHES_MAX} alternatives and repetitions in a pattern");
+            let cause = format!("YARA allows at most {BRANCHES_MAX} alternatives and repetitions in a pattern");
             return Err(refusal(at, cause));
         }
         ensure(self.jump <= CODE_BYTES_MAX && self.expanded <= EXPANDED_MAX, at, "the pattern is too large")
@@ -99,13 +99,13 @@ pub(super) fn check(regex: &Regex, source: &str) -> Result<(), Fault> {
     let translated = TranslatorBuilder::new().unicode(false).utf8(false).build().translate(pattern, &parsed);
     translated.map_err(|error| refused(error.span().start.offset, error.kind().to_string()))?;
     let is_brace = |node: &Node| matches!(node, Node::Literal(it) if it.byte == b'{' && it.span.len() == 1);
-    ensure(!any(&regex.ast, &is_brace), at, "a `{` that begins no count needs a backslash")?;
+    ensure(!any(&regex.ast, &is_brace), at, "a literal `{` needs a backslash")?;
     let begins_empty = |node: &Node| match node {
         Node::Group(inner) => matches!(**inner, Node::Empty),
         Node::Alternation(nodes) => matches!(nodes.first(), Some(Node::Empty)),
         _ => false,
     };
-    ensure(!any(&regex.ast, &begins_empty), at, "YARA takes no empty group, and no empty first alternative")?;
+    ensure(!any(&regex.ast, &begins_empty), at, "YARA rejects an empty group or an empty first alternative")?;
     let is_large = |node: &Node| match node {
         Node::Repetition { kind, .. } => bounds(kind).1.unwrap_or(bounds(kind).0) > COUNT_MAX,
         _ => false,
@@ -114,7 +114,7 @@ pub(super) fn check(regex: &Regex, source: &str) -> Result<(), Fault> {
         return Err(refusal(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
     }
     let has_open_start = regex.dot_all && start(&regex.ast) == Start::AnyLength;
-    ensure(!has_open_start, at, "YARA-X takes no expression that begins with any number of any bytes")?;
+    ensure(!has_open_start, at, "YARA-X rejects an expression that begins with any number of any bytes")?;
     Size::of(&regex.ast).check(at)
 }
 
@@ -125,7 +125,7 @@ pub(super) fn check_string(regex: &Regex, source: &str) -> Result<(), Fault> {
         any(&regex.ast, &|node: &Node| matches!(node, Node::Repetition { greedy, .. } if *greedy == wanted))
     };
     ensure(!(has(true) && has(false)), regex.span.start, "greedy and lazy quantifiers are mixed")?;
-    ensure(!matches_empty(&regex.ast), regex.span.start, "YARA-X takes no expression that matches the empty string")
+    ensure(!matches_empty(&regex.ast), regex.span.start, "YARA-X rejects an expression that matches the empty string")
 }
 
 fn bounds(kind: &RepetitionKind) -> (u32, Option<u32>) {

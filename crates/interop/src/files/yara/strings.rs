@@ -13,7 +13,6 @@ use crate::files::part::Fault;
 /// YARA's default limit on the strings of a rule.
 const STRINGS_MAX: usize = 10_000;
 
-/// `source` is the text of the rule.
 pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(), Fault> {
     if strings.len() > STRINGS_MAX {
         return Err(refusal(0, format!("the rule has more than {STRINGS_MAX} strings")));

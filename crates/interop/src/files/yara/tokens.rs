@@ -1,4 +1,4 @@
-//! The tokens of a YARA file with their places, which the parser's syntax tree does not keep.
+//! Tokenises a YARA file with source offsets, which the parser's syntax tree does not keep.
 
 use std::ops::Range;
 
@@ -32,7 +32,7 @@ impl Token<'_> {
     }
 }
 
-/// All tokens from an offset on. Invalid text gives tokens too: the parser finds the fault.
+/// Tokenises from `start`. Invalid text also yields tokens; the parser reports the error.
 pub(super) fn tokens(text: &str, mut start: usize) -> impl Iterator<Item = Token<'_>> + Clone {
     std::iter::from_fn(move || {
         let rest = text.get(start..)?;
@@ -66,7 +66,7 @@ fn next(rest: &str) -> Option<(Kind, usize)> {
     })
 }
 
-/// Up to the closing quote, or to the end of the line without one.
+/// The length up to the closing quote, or to the end of the line if there is none.
 fn quoted(rest: &str, quote: u8) -> usize {
     let mut is_escaped = false;
     let end = rest.bytes().skip(1).position(|byte| {

@@ -9,14 +9,14 @@ use super::{modules, regex, words};
 use crate::files::part::Fault;
 use crate::labelling::printable;
 
-/// Operators above one operand. YARA-X's parser gives up before 1,000.
+/// Maximum operator depth. YARA-X's parser fails before 1,000.
 const DEPTH_MAX: usize = 400;
-/// YARA's limit on loops inside each other.
+/// YARA's limit on nested loops.
 const LOOPS_MAX: usize = 4;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Type {
-    /// With its value, if that is constant.
+    /// An integer, with its value if constant.
     Integer(Option<i64>),
     Float,
     Text,
@@ -66,7 +66,7 @@ impl Type {
         matches!(self, Self::Text | Self::Unknown)
     }
 
-    /// Whether it can be an argument, given the argument's letter in the table of modules.
+    /// Whether this type matches an argument's type letter in `modules.txt`.
     const fn fits(&self, letter: char) -> bool {
         matches!(
             (self, letter),
@@ -80,7 +80,7 @@ impl Type {
     }
 }
 
-/// `source` is the text of the rule. `resolve` says what the name at an offset of it stands for outside loops.
+/// Type-checks a condition. `source` is the rule's text; `resolve` gives the type of a non-loop name at an offset.
 pub(super) fn check(
     condition: &Expression,
     source: &str,
@@ -94,7 +94,7 @@ struct Checker<'r> {
     resolve: &'r dyn Fn(usize, &str) -> Option<Type>,
     locals: Vec<(String, Type)>,
     loops: usize,
-    /// Whether `$` stands for the string of a loop.
+    /// Whether a bare `$` is in scope, as it is in a loop over strings.
     has_string: bool,
     depth: usize,
 }
@@ -148,7 +148,7 @@ fn result(operator: &ExpressionKind, left: &Type, right: &Type) -> Option<Type> 
     is_test.then_some(Type::Boolean)
 }
 
-/// The value of an operator on integers, if it is constant. Both compilers compute it, and fail where that fails.
+/// Folds integer constants. Both compilers do so too, and reject a rule if it fails.
 fn fold(operator: &ExpressionKind, left: Option<i64>, right: Option<i64>) -> Result<Option<i64>, &'static str> {
     use ExpressionKind as E;
     let (left, right) = match (operator, left, right) {
@@ -184,7 +184,7 @@ fn mismatch(expression: &Expression, wanted: &str, found: &Type) -> Fault {
 }
 
 impl Checker<'_> {
-    /// Follows first operands in a loop: a chain of operators can be longer than the stack allows.
+    /// Walks left operands iteratively, because a long operator chain would overflow the stack.
     fn expression(&mut self, mut first: &Expression) -> Result<Type, Fault> {
         let mut chain = Vec::new();
         let outer = self.depth;
@@ -232,7 +232,7 @@ impl Checker<'_> {
             E::Bytes(_) => Ok(Type::Text),
             E::Regex(pattern) => regex::check(pattern, self.source).map(|()| Type::Regex),
             E::Identifier(identifier) => self.identifier(identifier),
-            E::Entrypoint => Err(refusal(at, "YARA-X has no `entrypoint`, but `pe.entry_point` and `elf.entry_point`")),
+            E::Entrypoint => Err(refusal(at, "YARA-X has no `entrypoint`; use `pe.entry_point` or `elf.entry_point`")),
             E::Filesize => Ok(Type::Integer(None)),
             E::ReadInteger { addr, .. } => self.integer(addr, i64::MIN).map(|_| Type::Integer(None)),
             E::Count(name) => self.string(at, name).map(|()| Type::Integer(None)),
@@ -340,7 +340,7 @@ impl Checker<'_> {
         let ForSelection::Expr { expr, as_percent } = selection else { return Ok(()) };
         let value = self.integer(expr, i64::from(*as_percent))?;
         let at = expr.span.start;
-        ensure(!as_percent || may_be_percent, at, "YARA takes no percentage with `for`, `in` or `at`")?;
+        ensure(!as_percent || may_be_percent, at, "YARA does not allow a percentage with `for`, `in` or `at`")?;
         ensure(!as_percent || value.is_none_or(|percent| percent <= 100), at, "the percentage is above 100")
     }
 
@@ -354,7 +354,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// The types of a loop's variables. An unknown collection is taken for an array.
+    /// The types of a loop's variables. An unknown collection is assumed to be an array.
     fn items(&mut self, iterator: &ForIterator) -> Result<Vec<Type>, Fault> {
         match iterator {
             ForIterator::Range { from, to } => self.range(from, to).map(|()| vec![Type::Integer(None)]),

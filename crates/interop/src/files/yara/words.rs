@@ -1,4 +1,4 @@
-//! What the lexers of YARA and YARA-X refuse, and our parser does not notice.
+//! Checks for errors that the YARA and YARA-X lexers report but our parser does not.
 
 use std::collections::BTreeSet;
 
@@ -28,9 +28,9 @@ pub(super) fn is_keyword(word: &str) -> bool {
 pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(), Fault> {
     let mut modifiers = code.iter().take_while(|token| token.text != "rule").map(|token| token.text);
     let mut seen = BTreeSet::new();
-    ensure(modifiers.all(|modifier| seen.insert(modifier)), 0, "`private` or `global` stands twice")?;
+    ensure(modifiers.all(|modifier| seen.insert(modifier)), 0, "`private` or `global` appears twice")?;
     let mut tags = BTreeSet::new();
-    ensure(rule.tags.iter().all(|tag| tags.insert(&tag.tag)), rule.name_span.end, "a tag stands twice")?;
+    ensure(rule.tags.iter().all(|tag| tags.insert(&tag.tag)), rule.name_span.end, "a tag appears twice")?;
     let fields = rule.metadatas.iter().map(|field| &field.name);
     for name in std::iter::once(&rule.name).chain(tags).chain(fields) {
         if is_keyword(name) || name.len() > NAME_BYTES_MAX {
@@ -49,7 +49,7 @@ pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(),
         let before = code.get(position.wrapping_sub(2)..position).unwrap_or_default();
         let is_alphabet =
             matches!(before, [word, bracket] if ["base64", "base64wide"].contains(&word.text) && bracket.text == "(");
-        ensure(!is_alphabet || !token.text.contains('\\'), at, "YARA-X takes no escape in a Base64 alphabet")?;
+        ensure(!is_alphabet || !token.text.contains('\\'), at, "YARA-X does not allow escapes in a Base64 alphabet")?;
     }
     Ok(())
 }

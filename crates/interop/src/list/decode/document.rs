@@ -1,11 +1,11 @@
-//! What the decoders give to the list reader.
+//! The decoders' output, which the list reader consumes.
 
 use crate::extract::{Piece, Place, tsv_cell};
 use crate::intake::IntakeError;
 use crate::list::LIST_BYTES_MAX;
 use crate::list::workbook::Sheet;
 
-/// What a file was read as, where that changes how its labels or lines count.
+/// The type of a decoded file, which affects how its labels and lines are interpreted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Kind {
     #[default]
@@ -21,7 +21,7 @@ pub(crate) enum Kind {
 #[derive(Default)]
 pub(in crate::list) struct Document {
     pub(in crate::list) kind: Kind,
-    /// Its name in the file around it.
+    /// The file's name within its mail or archive.
     pub(in crate::list) name: String,
     /// The subject of a mail.
     pub(in crate::list) subject: String,
@@ -52,7 +52,7 @@ pub(super) struct Records<const COLUMNS: usize> {
     text: String,
     /// Texts outside the table.
     pub(super) metadata: Vec<Piece>,
-    /// What is left out, for the publisher.
+    /// Notes for the publisher on what was omitted.
     pub(super) notes: Vec<String>,
 }
 

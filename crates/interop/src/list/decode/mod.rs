@@ -1,6 +1,6 @@
 //! The first stage of reading a list: from bytes to text and tables. It decides nothing about what a line means.
 //!
-//! A file that cannot be decoded is an error. Inside a mail or an archive it holds the list instead, since it may have the label.
+//! An undecodable file is an error. Inside a mail or archive it holds the list for review instead, as it may contain a label.
 
 mod document;
 mod n6;
@@ -24,13 +24,13 @@ use crate::extract::{
 use crate::intake::{self, IntakeError, is_markup};
 use document::too_much_text;
 
-/// Attachments, messages and members of archives in one file, and how deeply they are nested.
+/// Maximum number of attachments, messages and archive members in one file.
 const FILES_MAX: usize = 1_000;
 const DEPTH_MAX: usize = 8;
 /// What file managers add to an archive.
 const SYSTEM_FILES: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
 const RULE_ENDINGS: [&str; 5] = [".yar", ".yara", ".yml", ".yaml", ".rules"];
-/// What shows that n6, STIX or OpenIOC was pasted into a text. Read as lines, it would lose its markings and negations.
+/// Markers of n6, STIX or OpenIOC pasted into text. Reading those as lines would lose their markings and negations.
 const PASTED_RECORDS: [&str; 4] = ["\"restriction\":", "\"object_marking_refs\":", "STIX_Package>", "</IndicatorItem>"];
 const BY_ITSELF: &str = "publish it by itself";
 
@@ -46,14 +46,14 @@ pub(crate) fn has_records(text: &[u8]) -> bool {
 
 /// Decodes one file with all that is in it, within one set of limits.
 pub(super) struct Decoder {
-    /// As the publisher states it.
+    /// The code page given by the publisher.
     code_page: Option<CodePage>,
     inflated_left: usize,
     text_bytes: usize,
     files: usize,
     depth: usize,
     pub(super) notes: Vec<String>,
-    /// Why a person has to look at the file before any value leaves.
+    /// Reasons to hold the list for review.
     pub(super) holds: Vec<String>,
     /// The error to give if text in an uncertain code page would be shared.
     pub(super) uncertain_code_page: Option<IntakeError>,
@@ -103,7 +103,7 @@ impl Decoder {
         }
     }
 
-    /// Decodes a file inside the file. Only the limits of the whole file are errors.
+    /// Decodes a nested file. A failure holds the list for review, unless a limit of the outer file is exceeded.
     fn child(&mut self, name: &str, file: Vec<u8>, declared: Option<CodePage>) -> Result<Document, IntakeError> {
         self.files += 1;
         self.depth += 1;
@@ -182,7 +182,7 @@ impl Decoder {
         }
     }
 
-    /// A correction strikes out the wrong value, and the text of the page would still have it.
+    /// Authors strike out wrong values, which the extracted text would still contain.
     fn hold_if_struck_out(&mut self, html: &str) {
         let html = html.to_ascii_lowercase();
         if ["<s>", "<s ", "<strike", "<del>", "<del "].iter().any(|tag| html.contains(tag)) {
@@ -241,7 +241,7 @@ impl Decoder {
         let mut document = Document::default();
         document.add_hidden(self.text(archive.comments().trim_ascii(), None));
         for (index, name) in archive.names.clone().iter().enumerate() {
-            // A name is not shared, so it only matters that no sign in it is missed.
+            // Names are not shared, but are scanned for signs of restriction.
             let name = self.text(name, "cp850".parse().ok());
             let base_name = name.rsplit('/').next().unwrap_or_default();
             if base_name.is_empty() || name.starts_with("__MACOSX/") || SYSTEM_FILES.contains(&base_name) {

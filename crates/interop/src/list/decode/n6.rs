@@ -24,7 +24,7 @@ const HEADER: [&str; 13] = [
 ];
 /// Members that differ in each event and have no text for people.
 const TECHNICAL: [&str; 9] = ["id", "rid", "replaces", "modified", "until", "address", "adip", "dip", "sport"];
-/// Distinct values of the other members, which are read for labels.
+/// Maximum distinct values of other members, which are scanned for labels.
 const OTHER_VALUES_MAX: usize = 1_000_000;
 
 pub(super) fn is_n6(text: &[u8]) -> bool {

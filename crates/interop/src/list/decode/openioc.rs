@@ -7,7 +7,7 @@ use crate::intake::IntakeError;
 use crate::list::hint::is_in;
 
 pub(super) const ROOTS: [&str; 2] = ["ioc", "OpenIOC"];
-/// The list's type for each search term, in small letters.
+/// The search terms for each indicator type, in lower case.
 const TYPES: [(&str, &str); 7] = [
     (
         "hash",
@@ -44,7 +44,7 @@ pub(super) fn read(root: &Element) -> Result<Records<5>, IntakeError> {
             "contains" => *kind == "hash",
             _ => continue,
         };
-        // MISP's export has left the content empty, and written the value as the id.
+        // MISP's export may leave the content empty and write the value as the id.
         let value =
             Some(term.text_at("Content")).filter(|it| !it.is_empty()).or(term.attribute("id")).unwrap_or_default();
         left_out -= 1;

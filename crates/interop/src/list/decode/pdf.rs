@@ -11,13 +11,12 @@ const TRAILER_BYTES_MAX: usize = 1024;
 const DIGEST_LENGTHS: [usize; 4] = [32, 40, 64, 128];
 /// A shorter word does not fill a line or a cell.
 const WRAPPED_BYTES_MIN: usize = 16;
-/// Lines of one value.
 const WRAPPED_LINES_MAX: usize = 8;
 
 /// Words of a full line of prose.
 const PROSE_WORDS_MIN: usize = 7;
 
-/// Whether the file has its end. The label may be on a page that is cut off.
+/// Whether the file has an end-of-file marker. A truncated file may have lost the page with its label.
 pub(super) fn is_complete(file: &[u8]) -> bool {
     file.windows(5).rev().take(TRAILER_BYTES_MAX).any(|bytes| bytes == b"%%EOF")
 }
@@ -121,7 +120,7 @@ fn address_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -
     following.take_while(continues).count()
 }
 
-/// The first row with values that does not have the cells of its header, where a wrong column would release a victim or lose a label.
+/// Finds a row whose cell count differs from its header's, in a table where that could expose a victim or lose a label.
 pub(super) fn misaligned_row(text: &str) -> Option<&str> {
     let mut width = None;
     text.lines().find(|line| {

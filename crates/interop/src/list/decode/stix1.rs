@@ -13,7 +13,7 @@ use crate::signs;
 use cresset_protocol::object::marking::Tlp;
 
 pub(super) const ROOT: &str = "STIX_Package";
-/// Bytes that are visited through references, which can repeat an observable any number of times.
+/// Maximum bytes visited through references, which can repeat an observable any number of times.
 const VISITED_BYTES_MAX: usize = 256 << 20;
 /// A CybOX object type, the path of a field in it, and the list's type for that field.
 const FIELDS: [(&str, &str, &str); 14] = [
@@ -58,7 +58,7 @@ struct Package<'e> {
     operands: HashSet<*const Element>,
     holds: &'e mut Vec<String>,
     visited_bytes: usize,
-    /// The objects that gave a value.
+    /// The objects from which a value was extracted.
     used: HashSet<*const Element>,
 }
 
@@ -113,7 +113,7 @@ impl<'e> Package<'e> {
         for child in children {
             match child.name.as_str() {
                 "Handling" if child.text.trim().is_empty() => {}
-                // The attacker's own words, such as the subject of a lure.
+                // Not scanned for labels: these are the attacker's own words, such as a lure's subject.
                 "Properties" => {}
                 "Marking_Structure" => {
                     let colour = self.structure_colour(child);

@@ -39,7 +39,7 @@ pub(super) fn messages(body: &str) -> impl Iterator<Item = Message> {
                 let (name, value) = header(line).unwrap_or((String::new(), line));
                 if is_in(SUBJECT, &name) {
                     value.clone_into(&mut quoted.subject);
-                    // It is read as prose too, where it can restrict but not release.
+                    // Also scan the subject as prose, where a label can only tighten the marking.
                     quoted.headers.push(Piece { place: Place::Comment, text: value.to_owned() });
                 }
                 quoted.headers.push(Piece::property("quoted header", value));
@@ -54,7 +54,7 @@ fn unquoted(line: &str) -> &str {
     if line.starts_with('>') { line.trim_start_matches(['>', ' ']) } else { line }
 }
 
-/// The name, in small letters, and the value. A defanged sender is what the mail reports, and stays in its text.
+/// Parses a header into its lower-case name and value. A defanged sender is a reported indicator, so it stays in the text.
 fn header(line: &str) -> Option<(String, &str)> {
     let (name, value) = line.split_once(':')?;
     let name = name.trim().trim_matches('*').to_lowercase();

@@ -7,19 +7,18 @@ use quick_xml::events::Event;
 use crate::extract::{CodePage, attributes};
 use crate::intake::IntakeError;
 
-/// Elements and attributes. An indicator of STIX 1 has about 25.
+/// Maximum number of elements and attributes. A STIX 1 indicator has about 25.
 const NODES_MAX: usize = 3_000_000;
 const DEPTH_MAX: usize = 128;
 /// The declaration, comments and start tag that a document begins with.
 const PROLOG_BYTES_MAX: usize = 64 << 10;
-/// The name of the elements that stand for comments and processing instructions. They are children of the root.
+/// The name of the synthetic child of the root that collects comments and processing instructions.
 const COMMENT: &str = "#comment";
 
 #[derive(Default)]
 pub(super) struct Element {
     pub(super) name: String,
     pub(super) attributes: Vec<(String, String)>,
-    /// The text directly in it.
     pub(super) text: String,
     pub(super) children: Vec<Self>,
 }
@@ -99,7 +98,7 @@ fn tree(reader: &mut Reader<&[u8]>) -> Result<Element, String> {
                 if nodes > NODES_MAX || ancestors.len() == DEPTH_MAX {
                     return Err(format!("it has more than {NODES_MAX} elements and attributes, or {DEPTH_MAX} levels"));
                 }
-                // A malformed or repeated attribute could be a negation or a colour.
+                // A malformed or repeated attribute could hide a negation or a TLP level.
                 start.attributes().try_for_each(|attribute| attribute.map(drop)).map_err(|error| error.to_string())?;
                 ancestors.push(std::mem::replace(&mut current, element));
             }

@@ -14,10 +14,9 @@ use serde_json::Value;
 use super::*;
 use crate::{About, Formats, ListOptions};
 
-/// A list as text.
 #[derive(Debug)]
 struct Listed {
-    /// The event's.
+    /// The event's tags.
     tags: String,
     /// `type value tags (comment)`, with `~` before a value that is not for detection.
     attributes: Vec<String>,

@@ -95,7 +95,7 @@ fn n6_events_become_rows_with_their_restriction() {
         "fqdn": "a.example", "address": [{"ip": "192.0.2.1", "asn": 64500}, {"ip": "192.0.2.2"}]}"#;
     assert_eq!(event(&format!("[{public}]")), "tlp:clear; ip-dst 192.0.2.1; ip-dst 192.0.2.2; domain a.example");
     assert!(event(&public.replace("cnc", "bots")).contains("~target-machine 192.0.2.1; ~target-machine 192.0.2.2"));
-    assert!(refusal(format!("// Today\n{public}").as_bytes()).starts_with("other text stands before"));
+    assert!(refusal(format!("// Today\n{public}").as_bytes()).starts_with("unexpected text before"));
     let internal = r#"{"restriction": "internal", "category": "cnc", "fqdn": "b.example", "status": "delisted"}"#;
     assert!(event(&format!("{public}\n{internal}")).ends_with("a.example tlp:clear; ~domain b.example tlp:unreadable"));
     assert!(refusal(format!("{public}\n{{}}").as_bytes()).starts_with("n6 event 2 lacks"));

@@ -1,4 +1,4 @@
-//! Nothing restricted leaves: labels, victims, and what the reader does not know.
+//! Tests that labelled values, victims and unrecognised text are not shared.
 
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 
@@ -33,7 +33,7 @@ fn a_label_restricts_all_that_it_could_govern() {
         ("a.example\n# TLP:RED\nb.example\n", "tlp:red; domain a.example; domain b.example"),
         ("a.example\n\nHosts (TLP:RED):\nb.example\n", "domain a.example; domain b.example tlp:red"),
         ("TLP:GREEN\na.example\n\nTLP:RED\ncert.example\n", "tlp:red; domain a.example; domain cert.example"),
-        // A wide label is not extended upwards.
+        // A permissive label does not apply to the values above it.
         ("a.example\n# TLP:CLEAR\nb.example\n", "domain a.example; domain b.example tlp:clear"),
         (
             "TLP:GREEN\n\nDomain: a.example\n\nDomain: b.example\nTLP: RED\n\nDomain: c.example\n",

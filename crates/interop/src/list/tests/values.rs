@@ -1,4 +1,4 @@
-//! What vendors write is read, and context is not an indicator.
+//! Tests that vendors' list formats are read, and that context is not mistaken for indicators.
 
 use super::*;
 

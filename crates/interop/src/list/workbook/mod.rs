@@ -16,7 +16,7 @@ use crate::labelling::printable;
 use scan::HiddenRows;
 
 const SHEETS_MAX: usize = 1_000;
-/// Filled cells of all sheets. In OpenDocument also the empty ones between them, which the library allocates.
+/// Maximum filled cells in all sheets. In OpenDocument, the empty cells between them count too: the library allocates them.
 const CELLS_MAX: usize = 3_000_000;
 /// Days from 1900 to the year 9999.
 const DATE_SERIALS: std::ops::Range<f64> = 1.0..2_958_000.0;
@@ -35,7 +35,6 @@ pub(super) struct Sheet {
     pub(super) hidden_rows: HiddenRows,
 }
 
-/// Whether a file is meant to be a spreadsheet that [`read`] takes.
 pub(super) fn is_workbook(file: &[u8]) -> bool {
     file.starts_with(b"PK\x03\x04") && (is_open_document(file) || contains(file, b"xl/workbook.xml"))
 }

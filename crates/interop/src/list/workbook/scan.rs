@@ -1,4 +1,4 @@
-//! Looks at a spreadsheet's XML before the library does: for what the library would allocate, and for hidden rows, which it does not report.
+//! Pre-scans a spreadsheet's XML to bound what `calamine` would allocate, and to find hidden rows, which it does not report.
 
 use std::collections::{HashMap, HashSet};
 use std::io::{BufReader, Cursor};
@@ -11,12 +11,12 @@ use zip::ZipArchive;
 use super::{CELLS_MAX, LIST_BYTES_MAX, SHEETS_MAX, too_large, too_many_cells, too_much_text, unreadable};
 use crate::intake::IntakeError;
 
-/// Elements of the styles, themes, relationships and sheet list together. Excel allows 65,490 cell styles.
+/// Maximum elements in the styles, themes, relationships and sheet list. Excel allows 65,490 cell styles.
 const SETTINGS_MAX: usize = 400_000;
-/// One element of the styles. The library copies a font's name and a number format into every style that uses them.
+/// Maximum size of a style element. The library copies font names and number formats into every style that uses them.
 const STYLE_BYTES_MAX: usize = 600;
 
-/// The numbers of rows, from 1, in order.
+/// Sorted ranges of row numbers, starting at 1.
 #[derive(Default)]
 pub(in crate::list) struct HiddenRows(Vec<Range<usize>>);
 

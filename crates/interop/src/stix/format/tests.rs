@@ -300,10 +300,7 @@ fn a_bundle_behind_a_comment_or_in_a_code_fence_is_not_read_as_a_list() {
     for file in [format!("// exported\n{SAMPLE}"), format!("```json\n{SAMPLE}```\n")] {
         let formats = crate::Formats::default();
         let error = formats.import(file.into_bytes(), crate::About::default(), usize::MAX).map(drop).unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            "other text stands before a JSON document of the format `stix` (line 2, column 1)"
-        );
+        assert_eq!(error.to_string(), "unexpected text before a JSON document of the format `stix` (line 2, column 1)");
     }
 }
 

@@ -191,9 +191,12 @@ mod slow {
         let writer = bench.account(AccountKind::Person, &["publishes"]);
         let keys: String = (0..2_000).map(|n| format!(r#""{n}":1,"#)).collect();
         for (field, reason) in [
-            (format!(r#""x":[{{"name":"{}","y":[{}0]}}]"#, "n".repeat(1 << 20), "0,".repeat(50_000)), "holds too much"),
-            (format!(r#""Attribute":[{{"x":[{}0]}},{{}}]"#, "0,".repeat(600_000)), "holds too much"),
-            (format!(r#""Object":[{{"Attribute":[{}{{}}]}}]"#, "{},".repeat(40_000)), "holds too much"),
+            (
+                format!(r#""x":[{{"name":"{}","y":[{}0]}}]"#, "n".repeat(1 << 20), "0,".repeat(50_000)),
+                "an element is too large",
+            ),
+            (format!(r#""Attribute":[{{"x":[{}0]}},{{}}]"#, "0,".repeat(600_000)), "an element is too large"),
+            (format!(r#""Object":[{{"Attribute":[{}{{}}]}}]"#, "{},".repeat(40_000)), "an element is too large"),
             (format!(r#"{keys}"x":1"#), "keys in one object"),
         ] {
             let (status, text) = bench.send(&writer, "/events/add", &around(&field)).await;
