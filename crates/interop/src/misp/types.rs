@@ -22,7 +22,7 @@ const CATEGORIES: [(&str, &str); 16] = [
     ),
     (
         "Artifacts dropped",
-        "gene kusto-query mime-type mutex named pipe pdb process-state windows-scheduled-task \
+        "gene kusto-query mime-type mutex pdb process-state windows-scheduled-task \
          windows-service-displayname windows-service-name",
     ),
     ("Payload installation", "filename-pattern pattern-in-file pattern-in-memory sigma stix2-pattern yara"),
@@ -60,7 +60,8 @@ const CATEGORIES: [(&str, &str); 16] = [
 static DEFAULT_CATEGORIES: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
     let pairs =
         |(category, types): (&'static str, &'static str)| types.split_whitespace().map(move |name| (name, category));
-    CATEGORIES.into_iter().flat_map(pairs).collect()
+    // The only type with a space in its name.
+    CATEGORIES.into_iter().flat_map(pairs).chain([("named pipe", "Artifacts dropped")]).collect()
 });
 
 /// The category that MISP gives to an attribute of this type; `None` for a type that MISP does not know.
@@ -74,4 +75,14 @@ pub(crate) fn known_type(type_name: &str) -> Option<&'static str> {
 
 pub(crate) fn is_category(name: &str) -> bool {
     CATEGORIES.iter().any(|(category, _)| *category == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn named_pipe_is_one_type() {
+        assert_eq!(["named pipe", "named", "pipe"].map(default_category), [Some("Artifacts dropped"), None, None]);
+    }
 }
