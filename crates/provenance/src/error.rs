@@ -119,7 +119,7 @@ pub enum StoreError {
     #[error("these bytes were erased")]
     Erased,
     /// The data directory belongs to another consortium, hub or log.
-    #[error("the data directory holds another {what}")]
+    #[error("the directory already holds another {what}")]
     Foreign {
         /// What differs.
         what: &'static str,

@@ -82,7 +82,7 @@ impl Store {
         let name = format!("{}\n{log}\n", self.logs.log(log)?.origin);
         match std::fs::read_to_string(path) {
             Ok(there) if there == name => Ok(()),
-            Ok(_) => Err(StoreError::Foreign { what: "log in the directory to export to" }),
+            Ok(_) => Err(StoreError::Foreign { what: "log; export to an empty directory" }),
             Err(error) if error.kind() == ErrorKind::NotFound => write(path, name.as_bytes()),
             Err(error) => Err(StoreError::io(path)(error)),
         }
@@ -100,7 +100,7 @@ impl Store {
             }
             _ => false,
         };
-        if continues { Ok(()) } else { Err(StoreError::Foreign { what: "log in the directory to export to" }) }
+        if continues { Ok(()) } else { Err(StoreError::Foreign { what: "log; export to an empty directory" }) }
     }
 }
 

@@ -69,7 +69,7 @@ impl BundleWriter {
             Destination::Directory(dir) => {
                 std::fs::create_dir_all(dir).map_err(StoreError::io(dir))?;
                 if std::fs::read_dir(dir).map_err(StoreError::io(dir))?.next().is_some() {
-                    return Err(StoreError::Foreign { what: "file in the directory to export to" });
+                    return Err(StoreError::Foreign { what: "file; export to an empty directory" });
                 }
                 Sink::Directory(dir.to_owned())
             }

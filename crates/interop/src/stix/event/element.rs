@@ -41,7 +41,7 @@ pub(super) fn derived(uuid: &ObjectUuid) -> Uuid {
 /// Namespace of such UUIDs: UUIDv5 of `cresset/stix-element` in the namespace for URLs.
 const ELEMENTS: Uuid = Uuid::from_u128(0x360d_d218_6dc8_568c_ab00_5d58_e906_2eaf);
 
-/// Reads a time given in seconds or as text. Times before 1970 are rejected, and MISP writes 0 for "never".
+/// Reads a time given in seconds or as text. Times before 1970 are rejected.
 pub(super) fn moment(element: &Fields, key: &str) -> Option<Timestamp> {
     let text = text(element, key);
     let moment = match text.parse() {
