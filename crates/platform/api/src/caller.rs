@@ -10,19 +10,19 @@ use tokio::net::UnixListener;
 
 use crate::users::is_person;
 
-/// Who is at the other end, as the kernel says.
+/// The caller's identity, from the socket's peer credentials.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
-    /// Unix user id; `None` if the kernel does not tell, or if it stands for nobody in particular.
+    /// Unix user id; `None` if it is unavailable, or a subordinate id that identifies no person.
     pub uid: Option<u32>,
 }
 
 impl Caller {
-    /// The user, for what is recorded with a name or takes two people.
+    /// The caller's user id, required for actions that are recorded or need two people.
     pub fn person(self) -> Result<u32, ServiceError> {
         self.uid.ok_or_else(|| {
-            ServiceError::usage("the system does not say who asks")
-                .hint("ask as a user of this machine, not as one of the subordinate ids in /etc/subuid")
+            ServiceError::usage("cannot identify the calling user")
+                .hint("run the command as a regular user of this machine, not under a subordinate id from /etc/subuid")
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The control API from the other side: HTTP over the daemon's Unix socket.
+//! The client of the control API: HTTP over the daemon's Unix socket.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -21,9 +21,9 @@ use tokio::time::timeout;
 
 use crate::error::{ErrorAnswer, ErrorCode};
 
-/// Largest answer; an object comes back whole.
+/// Maximum response size. A response can contain a whole object.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
-/// A document at the size limit takes minutes to encrypt; beyond this the daemon hangs.
+/// A document at the size limit takes minutes to encrypt. After this time, the daemon is assumed to hang.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Talks to one daemon, one connection per call. Every call blocks.
@@ -74,7 +74,7 @@ impl Client {
         UnixStream::connect(&self.socket).await.map_err(unreachable)
     }
 
-    /// `POST` with all that `body` yields. It has no deadline, because the hub's work grows with the file.
+    /// Streams `body` in a `POST`. There is no timeout, because the hub's work grows with the file.
     pub fn send<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -85,7 +85,7 @@ impl Client {
         block_on(async { decode(&whole(self.begin(request.map_err(ClientError::Request)?).await?).await?) })?
     }
 
-    /// `GET` of a file from a byte on, which `take` gets in pieces. The inner error is that of `take`.
+    /// Downloads a file from byte offset `from`, passing each chunk to `take`. The inner error comes from `take`.
     pub fn download(
         &self,
         path: &str,
@@ -107,14 +107,14 @@ impl Client {
         })?
     }
 
-    /// A successful response whose body is still to come.
+    /// Sends a request, and returns a successful response with its body unread.
     async fn begin<B>(&self, request: Request<B>) -> Result<Response<Incoming>, ClientError>
     where
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let (mut sender, connection) = handshake::<_, B>(TokioIo::new(self.connect().await?)).await?;
-        // It ends with the runtime.
+        // The task ends when the runtime is dropped.
         tokio::spawn(connection);
         let response = sender.send_request(request).await?;
         if response.status().is_success() {
@@ -124,10 +124,9 @@ impl Client {
     }
 }
 
-/// Read from a file at a time.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// What a reader yields. It blocks the runtime, which has nothing else to do.
+/// A request body that streams from a reader. Blocking is fine, because the runtime serves only this request.
 struct ReaderBody<R>(R);
 
 impl<R: Read + Unpin> Body for ReaderBody<R> {
@@ -176,45 +175,45 @@ pub fn percent_encode(text: &str) -> String {
         .collect()
 }
 
-/// Why there is no answer.
+/// Why a control API request failed.
 #[derive(Debug, Error)]
 pub enum ClientError {
-    /// Nobody listens.
+    /// Connecting to the socket failed.
     #[error("the daemon does not answer at `{}`", socket.display())]
     Unreachable {
-        /// Where it should.
+        /// The path of the socket.
         socket: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Connected, then nothing.
+    /// The response timed out.
     #[error("the hub accepted the request but did not answer within {} s", ANSWER_TIMEOUT.as_secs())]
     Silent,
     /// The connection broke.
     #[error("the connection to the hub was lost")]
     Http(#[from] hyper::Error),
-    /// The answer broke off or is too long.
+    /// The response is truncated or too long.
     #[error("the hub's response is incomplete or too long")]
     Cut,
-    /// A request that HTTP cannot carry.
+    /// The HTTP request could not be built.
     #[error("invalid request")]
     Request(#[source] hyper::http::Error),
-    /// The answer is not what this version expects.
+    /// The response could not be parsed.
     #[error("unexpected response from the hub; is it the same version as this command?")]
     Answer(#[source] serde_json::Error),
-    /// A value that JSON cannot carry.
+    /// The request could not be encoded as JSON.
     #[error("cannot encode the request as JSON")]
     Json(#[source] serde_json::Error),
-    /// No runtime.
+    /// The async runtime could not be created.
     #[error("the hub's runtime failed")]
     Runtime(#[source] io::Error),
-    /// The daemon said no.
+    /// The daemon returned an error.
     #[error("{}", .0.error)]
     Refused(ErrorAnswer),
 }
 
 impl ClientError {
-    /// For commands that make the running hub write somewhere: systemd lets it write to few places.
+    /// Adds a hint for commands that make the running hub write a file, because systemd restricts where it can write.
     pub fn with_write_hint(mut self) -> Self {
         if let Self::Refused(answer) = &mut self
             && answer.code == ErrorCode::Failure

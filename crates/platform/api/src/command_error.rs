@@ -1,4 +1,4 @@
-//! Why a command failed: words, a hint, an exit code.
+//! Command errors, with their hints and exit codes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,13 +16,13 @@ use crate::exit_code::ExitCode;
 /// A command failed.
 #[derive(Debug, Error)]
 pub enum CommandError {
-    /// The daemon, or the way to it.
+    /// The request to the daemon failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A leaf without a signed head over it.
+    /// The object's leaf is not covered by a signed checkpoint yet.
     #[error("the object's log entry is not signed yet")]
     Unsigned,
-    /// A document in no language of labels.
+    /// The document is not in a format whose labels can be read.
     #[error("cannot read the labels of this document")]
     Document(#[from] ParseError),
     /// A file that cannot be published.
@@ -41,21 +41,21 @@ pub enum CommandError {
     /// Policies that do not load.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// A file of cases.
+    /// A file of policy test cases is unreadable or invalid.
     #[error(transparent)]
     Cases(#[from] CaseFileError),
-    /// No bundle of a layer.
+    /// The named policy layer has no active bundle.
     #[error("no {0} policy is in force")]
     NoPolicy(&'static str),
-    /// A file that the command names.
+    /// An I/O error on a file given on the command line.
     #[error("cannot use `{}`", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file that is too long to be what it should be.
+    /// A file exceeds its size limit.
     #[error("`{}` is longer than {bytes_max} bytes", path.display())]
     TooLong {
         /// The file.
@@ -68,7 +68,7 @@ pub enum CommandError {
     Contacts {
         /// The file.
         path: PathBuf,
-        /// Line and key.
+        /// The parse error.
         source: Box<toml::de::Error>,
     },
     /// A file of another kind than the command needs.
@@ -76,21 +76,21 @@ pub enum CommandError {
     WrongFile {
         /// The file.
         path: PathBuf,
-        /// What it is.
+        /// The detected kind.
         found: FileKind,
-        /// What it should be.
+        /// The expected kind.
         wanted: FileKind,
     },
     /// New encryption keys without a copy for the recovery file.
     #[error("new encryption keys need --recovery-out FILE; without that copy they cannot be recovered")]
     RecoveryOutMissing,
-    /// Something is missing, in a command whose exit code for "not found" is a result.
+    /// A "not found" error that must exit as a failure, because the command uses the "not found" exit code for an empty result.
     #[error(transparent)]
     NoResult(Box<CommandError>),
-    /// The daemon's answer does not hold what it should.
+    /// The daemon's response lacks an expected field, or has an invalid one.
     #[error("unexpected response from the hub; is it the same version as this command?")]
     BadAnswer,
-    /// A value that JSON cannot carry.
+    /// A value could not be encoded as JSON.
     #[error("cannot encode the request as JSON")]
     Json(#[source] serde_json::Error),
 }
@@ -127,7 +127,7 @@ impl CommandError {
             Self::Client(error) => return error.hint(),
             Self::NoResult(error) => return error.hint(),
             Self::Input { hint, .. } => return hint.clone(),
-            Self::Document(_) => "it reads MISP, STIX 2, CSAF, IntelMQ and IEP 2.0 as JSON",
+            Self::Document(_) => "supported formats are MISP, STIX 2, CSAF, IntelMQ and IEP 2.0, as JSON",
             Self::WrongFile { .. } => {
                 "ask the officers for the right file; `cresset-pki inspect FILE` describes a file"
             }
@@ -155,13 +155,13 @@ fn client_exit_code(error: &ClientError) -> ExitCode {
     }
 }
 
-/// Why there are no cases to ask.
+/// Why policy test cases could not be loaded.
 #[derive(Debug, Error)]
 pub enum CaseFileError {
-    /// The files.
+    /// The files could not be read.
     #[error(transparent)]
     Source(#[from] SourceError),
-    /// What is written in one.
+    /// A file has invalid content.
     #[error("cannot use the cases in `{}`", path.display())]
     Fault {
         /// The file.
@@ -172,35 +172,37 @@ pub enum CaseFileError {
     },
 }
 
-/// What is wrong with a file of cases.
+/// Why a file of policy test cases is invalid.
 #[derive(Debug, Error)]
 pub enum CaseFault {
-    /// No TOML.
+    /// The file is not valid TOML.
     #[error(transparent)]
     Toml(#[from] toml::de::Error),
-    /// Too much text.
+    /// The file exceeds the size limit.
     #[error("it is longer than {CASE_FILE_BYTES_MAX} bytes")]
     TooLong,
     /// No `[[case]]`.
     #[error("it has no [[case]]")]
     Empty,
-    /// A key that belongs into a case.
-    #[error("`{0}` belongs into a [[case]]; above the first one stand question, resource, principal and context")]
+    /// A top-level key that is allowed only inside a case.
+    #[error(
+        "`{0}` belongs in a [[case]]; only question, resource, principal and context may come before the first case"
+    )]
     Top(String),
-    /// A case that cannot be asked.
+    /// An invalid case.
     #[error("case {number} ({what}): {source}")]
     Case {
-        /// From 1.
+        /// The position of the case, starting at 1.
         number: usize,
-        /// What it says that it is about.
+        /// The description of the case.
         what: String,
         /// What is wrong.
         source: Box<CaseError>,
     },
 }
 
-/// Text of one file of cases.
+/// Maximum size of a file of test cases.
 pub const CASE_FILE_BYTES_MAX: usize = 1 << 20;
 
-/// How a command ends.
+/// The result of a command.
 pub type Outcome = Result<ExitCode, CommandError>;

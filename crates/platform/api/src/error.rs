@@ -1,13 +1,13 @@
-//! The body of every refusal.
+//! The body of error responses.
 
 use serde::{Deserialize, Serialize};
 
-/// Any refusal: what failed, and what to do.
+/// An error response: what failed, and what to do.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ErrorAnswer {
-    /// For scripts.
+    /// The machine-readable error code.
     pub code: ErrorCode,
-    /// For people.
+    /// The human-readable message.
     pub error: String,
     /// What to do next.
     #[serde(skip_serializing_if = "Option::is_none", default)]
@@ -15,7 +15,7 @@ pub struct ErrorAnswer {
 }
 
 cresset_hub::states! {
-    /// The kind of a refusal.
+    /// The kind of an error response.
     ErrorCode {
         Refused = "refused",
         NotFound = "not-found",
@@ -24,7 +24,7 @@ cresset_hub::states! {
         Busy = "busy",
         Standby = "standby",
         DiskFull = "disk-full",
-        /// Also stands for the codes of later releases.
+        /// Any other failure, including unknown codes from later releases.
         #[serde(other)]
         Failure = "failure",
     }

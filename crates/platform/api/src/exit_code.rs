@@ -1,6 +1,6 @@
-//! The one exit-code table of all binaries (`docs/reference/exit-codes.md`).
+//! The exit codes of all programs (`docs/reference/exit-codes.md`).
 
-/// Why a command ended as it did.
+/// The exit code of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ExitCode {
@@ -10,21 +10,21 @@ pub enum ExitCode {
     Failure = 1,
     /// Wrong use of the command line.
     Usage = 2,
-    /// Durable, not yet signed.
+    /// Stored durably, but not signed yet.
     Pending = 3,
     /// Policy released nothing.
     NothingReleased = 4,
-    /// No such thing.
+    /// The requested item does not exist.
     NotFound = 5,
     /// Try again later.
     Busy = 6,
-    /// Token or PIN.
+    /// A problem with the token or its PIN.
     Token = 7,
     /// The daemon does not answer.
     Unreachable = 8,
-    /// Something does not verify.
+    /// A verification failed.
     Integrity = 9,
-    /// The token refused the PIN, or may have: nobody may try again before a person has looked. EX_NOPERM of sysexits.h.
+    /// The token rejected the PIN, or may have. Do not retry automatically. EX_NOPERM of sysexits.h.
     PinRefused = 77,
 }
 

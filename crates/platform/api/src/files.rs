@@ -1,4 +1,4 @@
-//! Files that a command line names.
+//! Reading and writing the files given on the command line.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 
 use crate::command_error::CommandError;
 
-/// Reads a file, or standard input for `-`, no further than the limit.
+/// Reads a file, or standard input for `-`. Fails if it exceeds `bytes_max`.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
     let at = |source| CommandError::file(path, source);
     let mut bytes = Vec::new();
@@ -44,7 +44,7 @@ pub fn read_kind(path: &Path, bytes_max: usize, wanted: FileKind) -> Result<Vec<
     }
 }
 
-/// Writes a file anew.
+/// Creates or overwrites a file.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
     write_as(path, bytes, 0o644)
 }
@@ -54,12 +54,12 @@ pub fn write_hex(path: &Path, hex: &str) -> Result<(), CommandError> {
     write(path, &HEXLOWER.decode(hex.as_bytes()).map_err(|_| CommandError::BadAnswer)?)
 }
 
-/// A path for the hub, which has another working directory than the person who asks.
+/// Makes a path absolute, because the hub's working directory differs from the caller's.
 pub fn absolute(path: &Path) -> Result<PathBuf, CommandError> {
     std::path::absolute(path).map_err(|source| CommandError::file(path, source))
 }
 
-/// Writes a file with content of objects, for its owner only.
+/// Writes a file that only its owner can read, for sensitive content.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
     write_as(path, bytes, 0o600)
 }
@@ -70,7 +70,7 @@ fn write_as(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandError> {
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at)
 }
 
-/// The text of a file, however it was saved.
+/// Decodes a file's content to UTF-8.
 pub fn decode(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, CommandError> {
     intake::decode(bytes, DOCUMENT_BYTES_MAX).map_err(|error| refused(path, &error))
 }

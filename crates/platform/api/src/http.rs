@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::error::{ErrorAnswer, ErrorCode};
 
-/// Documents taken in at a time: each may be as large as the object limit, and all of it is in memory.
+/// Maximum number of concurrent uploads. Each is held in memory, and may be as large as the object limit.
 const UPLOADS_CONCURRENT_MAX: usize = 4;
 
 /// Largest body of a request that carries no document.
@@ -46,7 +46,7 @@ impl Default for Uploads {
 }
 
 impl Uploads {
-    /// A permit to read one document, or a request to try again.
+    /// A permit to read one document, or a busy error.
     pub fn permit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
         self.0.try_acquire().map_err(|_| ServiceError::busy())
     }
@@ -58,27 +58,27 @@ pub async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Res
     Ok(serde_json::from_slice(&body).map_err(ServiceError::usage)?)
 }
 
-/// Reads a body, no further than its limit.
+/// Reads a body of at most `bytes_max` bytes.
 pub async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
     let too_large =
-        || refuse(ErrorCode::TooLarge, 413, format!("the body is longer than {bytes_max} bytes or broke off"));
+        || refuse(ErrorCode::TooLarge, 413, format!("the body is longer than {bytes_max} bytes or incomplete"));
     axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
 }
 
-/// The path of a directory or file that the hub is to write: its working directory is not the caller's.
+/// Requires an output path to be absolute, because the hub's working directory differs from the caller's.
 pub fn absolute(path: &str) -> Result<PathBuf, ServiceError> {
     let path = PathBuf::from(path);
     if path.is_absolute() { Ok(path) } else { Err(ServiceError::usage("the directory must be an absolute path")) }
 }
 
-/// Runs work that blocks on a thread of its own.
+/// Runs blocking work on the blocking thread pool.
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the work stopped"))?
+    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the task ended unexpectedly"))?
 }
 
-/// An error as HTTP reports it.
+/// An error response with its HTTP status.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Refusal {
     code: ErrorCode,
@@ -110,7 +110,7 @@ impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         if status.is_server_error() {
-            // The caller may be a script, so the operator has to find it in the log.
+            // Log it for the operator, because the caller may be a script.
             tracing::error!(code = self.code.name(), error = self.message, "a request failed");
         }
         let answer = ErrorAnswer { code: self.code, error: self.message, hint: self.hint };

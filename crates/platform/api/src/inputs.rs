@@ -1,4 +1,4 @@
-//! The inputs of derived objects: `--derived-from`, and the lists that stand beside files.
+//! The inputs of derived objects, from `--derived-from` and from `FILE.inputs` sidecar files.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -8,11 +8,10 @@ use cresset_hub::inputs::{INPUT_LIST_BYTES_MAX, Inputs};
 use crate::command_error::CommandError;
 use crate::files;
 
-/// Added to the name of a file, it names the list of its inputs.
 const LIST_SUFFIX: &str = ".inputs";
-const HINT: &str = "write each input as UUID or UUID@VERSION, one in a line";
+const HINT: &str = "write each input as UUID or UUID@VERSION, one per line";
 
-/// What the values of `--derived-from` name; `None` without any.
+/// Parses the values of `--derived-from`; `None` if there are none.
 pub fn of_arguments(values: &[String]) -> Result<Option<Inputs>, CommandError> {
     let read = |value: &String| match (value.parse::<Inputs>(), Path::new(value)) {
         (Ok(inputs), _) => Ok(inputs),
@@ -26,20 +25,20 @@ pub fn of_arguments(values: &[String]) -> Result<Option<Inputs>, CommandError> {
     Ok(union(values.iter().map(read).collect::<Result<Vec<_>, _>>()?))
 }
 
-/// The inputs in the list beside a file, if there is one.
+/// Reads the inputs from a file's sidecar file, if it has one.
 pub fn beside(file: &Path) -> Result<Option<Inputs>, CommandError> {
     let list = list_of(file);
-    // A list that cannot be read must not pass for none.
+    // An unreadable list is an error, and must not be treated as absent.
     list.symlink_metadata().is_ok().then(|| read_list(&list)).transpose()
 }
 
-/// Removes the lists that belong to other files among these. They name objects that a recipient may not know of.
+/// Removes sidecar files from the files to publish. They name objects that a recipient may not be allowed to know about.
 pub fn leave_out_lists(files: &mut Vec<PathBuf>) {
     let lists: HashSet<PathBuf> = files.iter().map(|file| list_of(file)).collect();
     files.retain(|file| !lists.contains(file));
 }
 
-/// All that several lists name; `None` without any list.
+/// The union of several input lists; `None` if there are no lists.
 pub fn union(lists: impl IntoIterator<Item = Inputs>) -> Option<Inputs> {
     lists.into_iter().reduce(|mut all, list| {
         all.0.extend(list.0);
@@ -47,7 +46,7 @@ pub fn union(lists: impl IntoIterator<Item = Inputs>) -> Option<Inputs> {
     })
 }
 
-/// The path of the list beside a file.
+/// The path of a file's sidecar file.
 pub fn list_of(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(LIST_SUFFIX);

@@ -1,7 +1,7 @@
 //! What all control routes and commands share (`protocol-spec/11-control-api.md`): the client, errors, request parsing, the record
 //! of operators' actions, and text output. It imports no feature.
 //!
-//! A request that a command sends as it was typed is also that command's arguments: the docs of its fields are their help.
+//! Some request types double as a command's clap arguments, so the docs of their fields are help texts.
 //!
 //! The crate is internal to the node: its Rust API may change in any release. The JSON may not.
 

@@ -1,4 +1,4 @@
-//! Blocks, the emergency stop, and the record of operators' orders.
+//! Blocking peers, the emergency stop, and the record of operator actions.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,59 +18,59 @@ use serde::{Deserialize, Serialize};
 
 use crate::caller::Caller;
 
-/// What followed from it.
+/// The response to an operator's request to override the start-up check (the gate).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GateAnswer {
     /// Whether the gate is open now.
     pub open: bool,
-    /// Unix users who said so, with their reasons.
+    /// The operators' approvals so far.
     pub words: Vec<GateWord>,
-    /// POSIX seconds until which a second user can say the same; absent once the gate is open.
+    /// The deadline for the second approval, in POSIX seconds; absent once the gate is open.
     pub until: Option<u64>,
 }
 
-/// One person's word.
+/// Who took or approved an action, when and why.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GateWord {
     /// Unix user id at the control socket.
     pub uid: u32,
-    /// Why.
+    /// The reason that the operator gave.
     pub reason: String,
     /// POSIX seconds.
     pub at: u64,
 }
 
-/// `POST /v1/brake`: counts at once, and until it is taken back.
+/// `POST /v1/brake`: an emergency stop or block. It applies at once, and until it is lifted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum BrakeOrder {
-    /// Have nothing to do with a hub.
+    /// Disconnect a hub and send it nothing.
     Block {
         /// Country, domain or hexadecimal id.
         hub: String,
-        /// Why; recorded.
+        /// The reason, which is recorded.
         reason: String,
     },
-    /// Deal with it again.
+    /// Lift the block on a hub.
     Unblock {
         /// Country, domain or hexadecimal id.
         hub: String,
-        /// Why; recorded.
+        /// The reason, which is recorded.
         reason: String,
     },
-    /// Release nothing.
+    /// Stop all releases.
     Stop {
-        /// Why; recorded.
+        /// The reason, which is recorded.
         reason: String,
     },
-    /// Release again.
+    /// Resume releases.
     Start {
-        /// Why; recorded.
+        /// The reason, which is recorded.
         reason: String,
     },
 }
 
-/// What is stopped now.
+/// The current blocks and emergency stop.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BrakeAnswer {
     /// Blocked hubs.
@@ -79,28 +79,28 @@ pub struct BrakeAnswer {
     pub stopped: Option<GateWord>,
 }
 
-/// A hub that this one has nothing to do with.
+/// A hub that this hub's operators have blocked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BlockedHub {
-    /// Two letters.
+    /// Two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
-    /// By whose order.
+    /// Who blocked it.
     pub by: GateWord,
 }
 
-/// `GET /v1/orders`: what people ordered at the control socket that only people may decide.
+/// `GET /v1/orders`: the recorded operator actions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OrdersAnswer {
     /// Oldest first.
     pub orders: Vec<OrderRecord>,
 }
 
-/// One order, as it is kept.
+/// A recorded operator action.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OrderRecord {
-    /// In words: `block EE ee.hub.example`.
+    /// A description, such as `block EE ee.hub.example`.
     pub order: String,
     /// By whom, when and why.
     pub by: GateWord,
@@ -113,16 +113,15 @@ pub struct Orders {
     log: Arc<LocalLog>,
 }
 
-/// Orders of one answer.
 const ORDERS_MAX: usize = 10_000;
 
 impl Orders {
-    /// For a running hub.
+    /// Creates the service for a running hub.
     pub fn new(hub: &Services) -> Self {
         Self { store: hub.store.clone(), log: hub.log.clone() }
     }
 
-    /// Blocks a hub or stops releases, or takes that back.
+    /// Blocks or unblocks a hub, or stops or resumes releases.
     pub fn brake(&self, caller: Caller, order: BrakeOrder) -> Result<BrakeAnswer, ServiceError> {
         let uid = caller.person()?;
         let at = self.log.now();
@@ -138,7 +137,7 @@ impl Orders {
                 let reason = reason_of(reason)?;
                 if !self.change_brake(|brake| brake.unblock(&hub.id))? {
                     return Err(ServiceError::usage(format!("{} is not blocked here", name(&hub)))
-                        .hint("`cresset peers` says how every hub stands"));
+                        .hint("`cresset peers` shows the status of every hub"));
                 }
                 (format!("unblock {}", name(&hub)), reason)
             }
@@ -164,24 +163,24 @@ impl Orders {
         changed.map_err(ServiceError::internal)
     }
 
-    /// What people ordered here, oldest first.
+    /// Lists the most recent operator actions, oldest first.
     pub fn orders(&self) -> Result<OrdersAnswer, ServiceError> {
         let mut orders = VecDeque::new();
         self.for_each(|order| {
             orders.push_back(order);
-            // The newest count: nobody hides an order behind many others, nor behind what else is logged here.
+            // Keep the newest, so that filling the log cannot hide a later action.
             orders.drain(..orders.len().saturating_sub(ORDERS_MAX));
         })?;
         Ok(OrdersAnswer { orders: orders.into() })
     }
 
-    /// Names the recorded orders that have a data subject's value, without repeating it.
+    /// Lists the recorded actions that contain a data subject's value, without repeating the value.
     pub fn with_value(&self, needle: &Needle) -> Result<Vec<String>, ServiceError> {
         let mut found = Vec::new();
         self.for_each(|OrderRecord { order, by }| {
             if needle.is_in(&order) || needle.is_in(&by.reason) {
                 found.push(format!(
-                    "the order of user {} at {} in `cresset orders`: auditors rely on that record",
+                    "the action of user {} at {} in `cresset orders`: auditors rely on that record",
                     by.uid,
                     time(by.at)
                 ));
@@ -200,19 +199,19 @@ impl Orders {
         }
     }
 
-    /// Records what a user has just ordered.
+    /// Records an operator action with the current time.
     pub fn note(&self, uid: u32, order: String, reason: String) -> OrderRecord {
         let record = OrderRecord { order, by: GateWord { uid, reason, at: self.log.now().0 } };
         self.record(record.clone());
         record
     }
 
-    /// Puts an order into the access log. It is in force already: an emergency does not wait for a full disk.
+    /// Writes an action to the access log. A failure is only logged, so that a full disk cannot prevent an emergency action.
     pub fn record(&self, record: OrderRecord) {
         tracing::warn!(order = record.order, uid = record.by.uid, reason = record.by.reason, "an operator's order");
         let entry = serde_json::to_vec(&record).unwrap_or_default();
         if let Err(error) = self.store.policies.put_access(&entry) {
-            tracing::error!(%error, "the order is in force, and the access log does not have it");
+            tracing::error!(%error, "the operator action took effect, but cannot be written to the access log");
         }
     }
 
@@ -232,15 +231,14 @@ impl Orders {
         let snapshot = self.log.membership.snapshot();
         let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
         if hub.id == self.log.me {
-            return Err(
-                ServiceError::usage("that is this hub itself").hint("`cresset release stop` stops what it gives out")
-            );
+            return Err(ServiceError::usage("that is this hub itself")
+                .hint("to stop this hub's sharing, use `cresset release stop`"));
         }
         Ok(hub.clone())
     }
 }
 
-/// An order among the entries of the access log.
+/// Parses an access log entry, if it is an operator action.
 fn order(entry: &[u8]) -> Option<OrderRecord> {
     serde_json::from_slice::<OrderRecord>(entry).ok().or_else(|| {
         let gate: GateAnswer = serde_json::from_slice(entry).ok()?;
@@ -248,11 +246,11 @@ fn order(entry: &[u8]) -> Option<OrderRecord> {
     })
 }
 
-/// Everything that is stopped, for people.
+/// Warnings about blocks, suspensions and stopped releases.
 pub fn warnings(snapshot: &Snapshot, me: &HubId) -> Vec<String> {
     let mut warnings = Vec::new();
     if snapshot.roster.hub(me).is_some_and(|own| own.status != HubStatus::Active) {
-        warnings.push("the roster does not list this hub as active: nobody gives it anything".to_owned());
+        warnings.push("the roster does not list this hub as active: other hubs send it nothing".to_owned());
     }
     for (id, bar) in &snapshot.barred {
         let Some(hub) = snapshot.roster.hub(id).filter(|hub| hub.status == HubStatus::Active) else { continue };
@@ -279,7 +277,7 @@ pub fn word(order: &Order) -> GateWord {
 pub fn reason_of(text: String) -> Result<String, ServiceError> {
     let reason = text.trim();
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
-        return Err(ServiceError::usage(format!("a reason of 1 to {REASON_BYTES_MAX} bytes is recorded with it")));
+        return Err(ServiceError::usage(format!("give a reason of 1 to {REASON_BYTES_MAX} bytes")));
     }
     Ok(reason.to_owned())
 }

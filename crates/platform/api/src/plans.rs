@@ -22,8 +22,8 @@ use serde::{Deserialize, Serialize};
 use crate::caller::Caller;
 use crate::orders::{GateWord, OrderRecord, Orders, reason_of};
 
-/// `POST /v1/plans?plan_bytes=` with a plan file as body, and the document behind it if there is one, says what it would release and
-/// how it stands; `POST /v1/plans/approve?plan_bytes=&reason=` approves the two.
+/// A plan's status and what it would release: the response of `POST /v1/plans` and `/v1/plans/approve`. Their body is a plan file
+/// followed by its document, which is optional unless approving.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PlanAnswer {
     /// Hexadecimal digest of the file.
@@ -38,21 +38,21 @@ pub struct PlanAnswer {
     pub objects: Vec<PublishedObject>,
     /// Who has approved it.
     pub approved_by: Vec<GateWord>,
-    /// Whether the document came with it and would go out exactly so now.
+    /// Whether the document was supplied and would currently be released exactly as planned.
     #[serde(default)]
     pub fits: bool,
-    /// Why it cannot be executed any more; without the document, as far as that shows.
+    /// Why the plan can no longer be executed. Without the document, only policy and roster changes are detected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outdated: Option<String>,
 }
 
-/// Query of both.
+/// The query of `POST /v1/plans` and `/v1/plans/approve`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlanQuery {
-    /// So many octets of the body are the plan, the others the document; all of it is the plan, if absent.
+    /// Length of the plan at the start of the body; the rest is the document. If absent, the whole body is the plan.
     pub plan_bytes: Option<u64>,
-    /// Why; recorded.
+    /// The reason, which is recorded.
     #[serde(default)]
     pub reason: String,
 }
@@ -67,11 +67,11 @@ pub struct Plans {
     orders: Orders,
 }
 
-/// Units times hubs of a plan that is shown without its document.
+/// Maximum of units times hubs for a plan that is shown without its document.
 const DRAWN_MAX: u64 = 1 << 20;
 
 impl Plans {
-    /// For a running hub.
+    /// Creates the service for a running hub.
     pub fn new(hub: &Services) -> Self {
         Self {
             store: hub.store.clone(),
@@ -82,7 +82,7 @@ impl Plans {
         }
     }
 
-    /// What a plan would release, and how it stands: for the document, if that is given with it.
+    /// Reports a plan's status and what it would release, checking it against the document if that is supplied.
     pub fn plan(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanAnswer, ServiceError> {
         let (file, native) = parts_of(query, body)?;
         let plan = self.publisher.read_plan(file)?;
@@ -99,17 +99,17 @@ impl Plans {
         let answer = self.plan_answer(&approved.file, &approvals);
         Ok(match fault {
             None => PlanAnswer { fits: true, ..answer },
-            // Without the hint: what to do next depends on who asks.
+            // Omit the hint, because the next step depends on the caller's role.
             Some(fault) => PlanAnswer { outdated: Some(fault.problem().message), ..answer },
         })
     }
 
-    /// The approval of a Unix user.
+    /// Records a Unix user's approval.
     pub fn approve_plan(&self, caller: Caller, query: PlanQuery, body: &[u8]) -> Result<PlanAnswer, ServiceError> {
         self.approve_as(caller.person()?, SignInMethod::UnixUser, query, body)
     }
 
-    /// One person's approval, of a plan together with its document: whoever has not seen the content approves nothing.
+    /// Records a person's approval. The document is required, so that nobody approves content unseen.
     pub fn approve_as(
         &self,
         user: u32,
@@ -123,7 +123,7 @@ impl Plans {
         self.approve_if(user, query.reason, file, |plan| self.check_fit(native, plan))
     }
 
-    /// The same for the manifest of an attachment, which the hub has made and no intake takes.
+    /// Records the approval of an attachment's manifest, which the hub generated and which therefore skips intake.
     pub fn approve_manifest(
         &self,
         caller: Caller,
@@ -166,14 +166,14 @@ impl Plans {
         Ok(PlanAnswer { fits: true, ..self.plan_answer(&approved.file, &approvals) })
     }
 
-    /// Whether a file would go out as planned.
+    /// Checks that a file would be released exactly as planned.
     fn check_fit(&self, file: &[u8], plan: &ApprovedPlan) -> Result<(), PublishError> {
         let format = self.publisher.format(plan.file.media_type.as_deref());
         let (native, _) = intake::take_in(&self.publisher, format, file.to_vec(), Options::of_plan(&plan.file), None)?;
         publish::plan_again(&self.publisher, &native, plan).map(drop)
     }
 
-    /// What of the surroundings changed, as far as it shows without the document.
+    /// Reports a change of policy or roster since the plan was made.
     fn outdated(&self, plan: &PlanFile) -> Option<String> {
         let roster = self.log.membership.snapshot().roster.clone();
         if plan.objects.iter().any(|object| object.table.bundles != self.policy.current().bundles()) {
@@ -202,8 +202,8 @@ impl Plans {
     }
 }
 
-/// Refuses to draw what would be far larger than the file: runs of units and a table of classes say much in a few octets. With a document
-/// that fits there is as much to draw as for its publish.
+/// Rejects a plan that would expand to a huge response, which its run-length encoding allows. Not needed with a matching document,
+/// whose size bounds the response.
 fn check_size(plan: &PlanFile) -> Result<(), ServiceError> {
     if plan.answers() > DRAWN_MAX {
         return Err(ServiceError::usage("the plan is too large to be shown by itself")

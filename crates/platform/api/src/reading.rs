@@ -15,13 +15,13 @@ use crate::http::blocking;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AsAccount<T> {
-    /// Name or id of the account whose view is meant; by default that of a person of the hub's own organisation.
+    /// Name or id of the account to read as; by default a person of the hub's own organisation.
     pub account: Option<String>,
-    /// What is asked.
+    /// The wrapped request.
     pub request: T,
 }
 
-/// Reads on a blocking thread what the account with a name or id sees; without one, what a person of the own organisation does.
+/// Runs `work` on a blocking thread with a reader for the given account, or else for a person of the hub's own organisation.
 ///
 /// The reader never shows TLP:RED: the operator may not be cleared, and the access log would name somebody else.
 pub async fn read_as_account<T: Send + 'static>(

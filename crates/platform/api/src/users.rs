@@ -1,7 +1,7 @@
-//! Which user ids stand for a person.
+//! Decides whether a Unix user id identifies a person.
 //!
-//! Whoever has subordinate ids can act under each of them: in a user namespace, or outside of one by a set-uid program that was made
-//! there. Such an id is no second person, and says nothing about who asks.
+//! A user can act under each of their subordinate ids, in a user namespace or through a set-uid program created in one. Such an id
+//! identifies nobody, and must not count as a second person.
 
 use std::io::ErrorKind;
 
@@ -14,7 +14,7 @@ pub(crate) fn is_person(uid: u32) -> bool {
         Ok(ranges) => !is_subordinate(&ranges, uid),
         Err(error) => {
             if error.kind() != ErrorKind::NotFound {
-                tracing::error!(%error, "cannot read {SUBORDINATE}: one person may pass for two");
+                tracing::error!(%error, "cannot read {SUBORDINATE}: subordinate ids cannot be excluded from two-person approvals");
             }
             true
         }

@@ -1,11 +1,10 @@
-//! What a publish does to stored objects.
+//! Text output about the stored objects that a publish affects.
 
 use cresset_hub::publish::response::{AffectedObject, PublishedObject};
 use cresset_hub::text::clean;
 
 use super::counted;
 
-/// STIX ids that are shown for one stored object.
 const IDS_MAX: usize = 5;
 
 /// Every object, with the first ids that change in it.

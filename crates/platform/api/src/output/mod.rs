@@ -1,4 +1,4 @@
-//! What people and scripts read: text or one JSON document on stdout.
+//! Command output on stdout, as text or as one JSON document.
 
 pub mod affected;
 pub mod plans;
@@ -18,7 +18,7 @@ use crate::exit_code::ExitCode;
 /// Text is laid out for terminals of this many columns.
 pub const COLUMNS: usize = 100;
 
-/// How a command answers.
+/// The output format of a command.
 #[derive(Clone, Copy, Debug)]
 pub struct Output {
     /// One JSON document instead of text.
@@ -26,13 +26,13 @@ pub struct Output {
 }
 
 impl Output {
-    /// Prints the answer of a command that has succeeded.
+    /// Prints the result of a successful command.
     pub fn finish<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> Outcome {
         self.print(answer, text);
         Ok(ExitCode::Ok)
     }
 
-    /// Prints an answer in the form that was asked for.
+    /// Prints a result as text or JSON.
     pub fn print<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) {
         let mut out = match serde_json::to_string_pretty(answer) {
             Ok(json) if self.json => json,
@@ -41,7 +41,7 @@ impl Output {
         if !out.ends_with('\n') {
             out.push('\n');
         }
-        // A reader that has gone away (`| head`) is no fault of ours.
+        // Ignore a closed pipe, as with `| head`.
         let _ = io::stdout().lock().write_all(out.as_bytes());
     }
 }
@@ -56,7 +56,7 @@ pub fn warnings(warnings: &[String]) -> String {
     warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
 }
 
-/// A number of bytes for people.
+/// Formats a byte count with a binary unit.
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     let mut rest = count;

@@ -1,4 +1,4 @@
-//! Plans in words.
+//! Text output of release plans.
 
 use cresset_hub::text::time;
 
@@ -6,7 +6,7 @@ use super::publish;
 use super::table::Table;
 use crate::plans::PlanAnswer;
 
-/// A plan: how it stands, then what it would release.
+/// Renders a plan's status and what it would release.
 pub fn plan(answer: &PlanAnswer) -> String {
     let mut facts = Table::new(0);
     facts.row(["plan", &answer.digest]);
@@ -18,10 +18,10 @@ pub fn plan(answer: &PlanAnswer) -> String {
     }
     let needs_second = answer.objects.iter().any(|object| !object.second_person.is_empty());
     if needs_second && answer.approved_by.is_empty() {
-        facts.row(["to approve", "by somebody else than who publishes: `cresset plan approve PLAN FILE`"]);
+        facts.row(["to approve", "a user other than the publisher must run `cresset plan approve PLAN FILE`"]);
     }
     if answer.fits {
-        facts.row(["document", "is the one that it was made for, and would go out like this now"]);
+        facts.row(["document", "matches the plan, and would be released as shown"]);
     }
     if let Some(outdated) = &answer.outdated {
         facts.row(["OUTDATED", outdated]);

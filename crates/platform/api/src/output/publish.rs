@@ -1,6 +1,6 @@
-//! A release in words: for each hub which units go and which rule held the others, then where the leaves stand.
+//! Text output of a publish: the units that each hub receives, the rules that withheld the others, and the log entries.
 //!
-//! Hubs that get the same are one block, units that fare alike are one line, and each rule is explained once.
+//! Hubs and units with identical results are grouped, and each rule is explained once.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +17,7 @@ use super::{affected, bytes, counted, quality};
 use crate::command_error::CommandError;
 use crate::exit_code::ExitCode;
 
-/// What became of one file of a command.
+/// The outcome for one file of a command.
 #[derive(Default, Serialize)]
 pub struct FileOutcome {
     path: String,
@@ -25,7 +25,7 @@ pub struct FileOutcome {
     format: Option<&'static str>,
     /// The UUIDs of its objects.
     objects: Vec<String>,
-    /// In a dry run: what became of each column and line of a list.
+    /// In a dry run: how each column and line of a list was interpreted.
     #[serde(skip_serializing_if = "Option::is_none")]
     layout: Option<Layout>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,12 +56,12 @@ impl FileOutcome {
     }
 }
 
-/// The whole answer.
+/// Renders a publish response.
 pub fn text(answer: &PublishAnswer) -> String {
     with_files(answer, &[])
 }
 
-/// The whole answer, then a line for each file; those that failed come last.
+/// Renders a publish response, followed by a line per file with failed files last.
 pub fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> String {
     let mut out = answer.objects.iter().map(object).collect::<Vec<_>>().join("\n");
     out.push_str(if files.is_empty() || out.is_empty() { "" } else { "\n" });
@@ -80,7 +80,6 @@ pub fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> String {
     out + &answer.hold.as_ref().map(on_hold).unwrap_or_default()
 }
 
-/// The columns and lines of a list.
 fn layout(layout: &Layout) -> String {
     let section = |title: &str, rows: Vec<(String, String)>| {
         let mut table = Table::new(4);
@@ -96,7 +95,7 @@ fn layout(layout: &Layout) -> String {
         + &undated
 }
 
-/// One line under several objects.
+/// The summary line, if there are several objects.
 fn totals(objects: &[PublishedObject], noun: &str) -> String {
     if objects.len() < 2 {
         return String::new();
@@ -108,10 +107,10 @@ fn totals(objects: &[PublishedObject], noun: &str) -> String {
     format!("\n{all} {noun}: {shared} for other hubs, {at_home} for none, {refused} refused\n")
 }
 
-/// What a hub gets of the object, as far as it is the same for several hubs.
+/// A hub's released units, withheld units with their rules, and delivery method. Hubs are grouped by this.
 type Fate<'a> = (Vec<&'a UnitLabel>, Vec<(&'a UnitLabel, &'a str)>, Carrier);
 
-/// One object.
+/// Renders the result for one object.
 pub fn object(object: &PublishedObject) -> String {
     let title = format!("{}  version {}  {}", clean(&object.uuid), object.version, counted(object.units, "unit"));
     if let Some(reason) = &object.refused {
@@ -152,7 +151,8 @@ pub fn object(object: &PublishedObject) -> String {
     out
 }
 
-/// Why nobody gets it, what the operator overrode, and who is left with an earlier version. Never wrapped: a command must survive copying.
+/// Why nothing is released, what the operator overrode, and who has an earlier version. Not wrapped, so that commands can be
+/// copied.
 fn consequences(object: &PublishedObject) -> String {
     let mut lines = Vec::new();
     if let Some(why) = &object.not_released {
@@ -182,7 +182,7 @@ fn consequences(object: &PublishedObject) -> String {
     lines.iter().map(|line| format!("  {}\n", clean(line))).collect()
 }
 
-/// What waits for somebody's word.
+/// Renders the units that await review, and the rules that require a second person.
 fn questions(object: &PublishedObject) -> String {
     let mut unclear = Table::new(4);
     let mut rules = Table::new(4);
@@ -191,11 +191,11 @@ fn questions(object: &PublishedObject) -> String {
         unclear.row([&ranges(&positions), &open.words]);
     }
     object.second_person.iter().for_each(|rule| rules.row([&rule.rule, &rule.words]));
-    unclear.section("Nobody gets these before somebody has answered (`cresset review list`)")
+    unclear.section("These units are held until they are reviewed (`cresset review list`)")
         + &rules.section("A second person has to approve this (`--plan-out PLAN`, `cresset plan approve PLAN FILE`)")
 }
 
-/// Hubs in the order of the answer, those with the same fate together.
+/// Groups hubs with identical results, keeping their order.
 fn blocks(hubs: &[HubRelease]) -> Vec<(Vec<&HubRelease>, Fate<'_>)> {
     let mut blocks: Vec<(Vec<&HubRelease>, Fate<'_>)> = Vec::new();
     for hub in hubs {
@@ -223,7 +223,7 @@ fn heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: Carrier
         Carrier::Direct => "by direct delivery",
         Carrier::Nothing => "nothing goes",
     };
-    // Up to three hubs are named in full, a crowd by country.
+    // Show up to three hubs with their domains, and more by country only.
     let names: Vec<String> = match hubs {
         [_] | [_, _] | [_, _, _] => {
             hubs.iter().map(|hub| format!("{} {}", clean(&hub.country), clean(&hub.domain))).collect()
@@ -249,7 +249,7 @@ fn fates(released: &[&UnitLabel], held: &[(&UnitLabel, &str)]) -> String {
     table.render()
 }
 
-/// Positions by what is the same about them, in order of the first position.
+/// Groups positions by key, in order of first appearance.
 pub fn alike<K: PartialEq>(units: impl Iterator<Item = (K, usize)>) -> Vec<(K, Vec<usize>)> {
     let mut groups: Vec<(K, Vec<usize>)> = Vec::new();
     for (key, position) in units {
@@ -293,7 +293,8 @@ pub fn leaf(position: &LeafPosition) -> String {
     }
 }
 
-/// Something refused comes before nothing for anybody, and that before not yet signed or on hold.
+/// The exit code of a publish. In order of precedence: an object was rejected, nothing was released, something is unsigned or on
+/// hold.
 pub fn exit_code(answer: &PublishAnswer) -> ExitCode {
     if answer.objects.iter().any(|object| object.refused.is_some()) {
         return ExitCode::Failure;
@@ -314,11 +315,11 @@ pub fn progress(answer: &PublishAnswer) -> ExitCode {
     if leaves.any(|leaf| leaf.state == LeafState::Pending) { ExitCode::Pending } else { ExitCode::Ok }
 }
 
-/// What a publish says that waits for its time.
+/// The notice for a publish that is on hold.
 pub fn on_hold(hold: &HoldAnswer) -> String {
     let window = span(hold.due.saturating_sub(hold.since));
     format!(
-        "\nON HOLD: this goes out in {window}, at {}, unless something changes.\n`cresset publish undo {}` takes it back until then.\n",
+        "\nON HOLD: this goes out in {window}, at {}, unless something changes.\n`cresset publish undo {}` cancels it until then.\n",
         time(hold.due),
         hold.id
     )

@@ -1,13 +1,12 @@
-//! What could be better about an object, in words.
+//! Text output of an object's quality findings.
 
 use cresset_hub::review::quality::report::Quality;
 
 use super::table::{Table, ranges};
 
-/// Guarded values that are printed; `--json` has more.
+/// Maximum number of benign values to print; `--json` has more.
 const GUARDED_SHOWN_MAX: usize = 50;
 
-/// Each part, as far as there is something to say.
 pub(super) fn text(quality: &Quality) -> String {
     let mut on_lists = Table::new(4);
     let mut benign = Table::new(4);
@@ -26,7 +25,7 @@ pub(super) fn text(quality: &Quality) -> String {
     on_lists.section("Likely false positives: these values are on warning lists")
         + &benign.section("Benign values: shared as context, but left out of block lists and detection streams")
         + more
-        + &lacks.section("Readers will miss this ([publish.quality])")
+        + &lacks.section("Missing context ([publish.quality])")
 }
 
 #[cfg(test)]

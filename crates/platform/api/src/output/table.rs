@@ -1,4 +1,4 @@
-//! Columns of text, and paragraphs beside them.
+//! Text tables and word wrapping.
 
 use cresset_hub::text::clean;
 
@@ -23,7 +23,7 @@ impl Table {
         table
     }
 
-    /// Adds a row. Cells may hold text of others: control characters are made visible.
+    /// Adds a row. Cells may contain untrusted text, so control characters are escaped.
     pub fn row<const N: usize>(&mut self, cells: [&str; N]) {
         self.rows.push(cells.iter().map(|cell| clean(cell)).collect());
     }

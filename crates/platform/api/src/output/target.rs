@@ -4,7 +4,7 @@ use cresset_gateway::{Direction, TargetStatus};
 use cresset_hub::text::time;
 use cresset_protocol::diagnostic::Problem;
 
-/// How a connector is doing.
+/// Summarises a connector's health in one line.
 pub fn target(target: &TargetStatus) -> String {
     let state = match (&target.error, target.failing_since) {
         (Some(_), Some(since)) => format!("FAILING since {}, ", time(since)),
