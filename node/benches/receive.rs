@@ -1,6 +1,5 @@
-//! Receiving a flush of 256 small MISP events on one core, as far as cryptography and checks go: signatures of the checkpoint,
-//! leaves and headers against its root, envelopes against their headers, decryption, commitments, every attribute against
-//! the object's root. Beside it the limit that a system with one hybrid signature an object would meet.
+//! Measures the cryptography and validation for receiving 256 small MISP events on one core: checkpoint signatures, inclusion
+//! proofs, envelope checks, decryption and commitments. The baseline is one hybrid signature per object.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark fails loudly and has no users")]
 
 use std::hint::black_box;

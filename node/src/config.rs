@@ -23,7 +23,6 @@ use thiserror::Error;
 
 use crate::timestamps::{Authority, TimestampConfig};
 
-/// Where the configuration is when nobody says otherwise.
 pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
 
 /// The commented file that `cresset init` writes; a test parses it.
@@ -33,19 +32,13 @@ pub(crate) const EXAMPLE: &str = include_str!("../../deploy/config/cresset.toml"
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "File")]
 pub(crate) struct Config {
-    /// What the services of the hub read.
     pub(crate) hub: HubConfig,
-    /// Control API.
     pub(crate) api: Api,
-    /// Prometheus metrics.
     pub(crate) metrics: Metrics,
-    /// The time-stamp authority, if there is one.
     pub(crate) timestamps: Option<TimestampConfig>,
-    /// Own organisation and constituents.
+    /// The HTTPS API for the hub's organisation and constituents.
     pub(crate) national: GatewayConfig,
-    /// Where the content of attachments is kept, and how much.
     pub(crate) attachments: AttachmentsConfig,
-    /// The web console.
     pub(crate) console: cresset_console::ConsoleConfig,
     /// MISP servers that events are exchanged with.
     pub(crate) misp: Vec<ServerConfig>,
@@ -55,7 +48,6 @@ pub(crate) struct Config {
     pub(crate) taxii: Vec<cresset_taxii::client::SourceConfig>,
     /// Mail and webhook channels.
     pub(crate) notify: Vec<cresset_notify::ChannelConfig>,
-    /// The hub as a CSAF provider.
     pub(crate) csaf_provider: ProviderConfig,
     /// CSAF providers whose advisories this hub publishes.
     pub(crate) csaf: Vec<SourceConfig>,
@@ -171,7 +163,6 @@ impl From<File> for Config {
     }
 }
 
-/// `[api]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Api {
@@ -179,11 +170,9 @@ pub(crate) struct Api {
     pub(crate) socket: PathBuf,
 }
 
-/// `[metrics]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Metrics {
-    /// Address to serve metrics on.
     pub(crate) listen: SocketAddr,
 }
 
@@ -200,13 +189,12 @@ impl Default for Metrics {
 }
 
 impl Config {
-    /// Reads and checks a file.
     pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
         let text =
             std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
         let mut config = Self::parse(&text)
             .map_err(|source| ConfigError::Parse { path: path.to_owned(), source: Box::new(source) })?;
-        // Without a working directory, `path` is absolute.
+        // If the working directory is unavailable, `path` must be absolute, because it was just read.
         let working_directory = std::env::current_dir().unwrap_or_default();
         config.resolve_paths(working_directory.join(path).parent().unwrap_or(path), &working_directory);
         if std::env::var_os("CREDENTIALS_DIRECTORY").is_none() && std::io::stdin().is_terminal() {
@@ -218,7 +206,7 @@ impl Config {
         let mut names = BTreeSet::new();
         let mut ids = BTreeSet::new();
         let is_taken = |(name, id): &(&String, &Option<String>)| {
-            // Two that remembered in one place would take each other's events for their own.
+            // Connectors with the same id would share their sync state, and confuse each other's events.
             !names.insert(name.to_string()) | !ids.insert(id.as_ref().unwrap_or(name).clone())
         };
         if let Some((name, _)) = links.into_iter().find(is_taken) {
@@ -256,17 +244,14 @@ impl Config {
         toml::from_str(text)
     }
 
-    /// The servers and feeds to sync with.
     pub(crate) fn connectors(&self) -> Vec<ConnectorConfig> {
         self.misp.iter().map(Into::into).chain(self.feed.iter().map(Into::into)).collect()
     }
 
-    /// A client of the time-stamp authority, if there is one.
     pub(crate) fn timestamp_authority(&self) -> Result<Option<Authority>, ConfigError> {
         self.timestamps.as_ref().map(TimestampConfig::authority).transpose().map_err(ConfigError::Timestamps)
     }
 
-    /// Validates the settings of the SIEM streams and reads their files.
     pub(crate) fn check_siem(&self) -> Result<(), ConfigError> {
         self.siem.iter().try_for_each(|siem| {
             cresset_siem::check(siem).map_err(|source| ConfigError::Siem { name: siem.name.clone(), source })
@@ -278,12 +263,10 @@ impl Config {
         self.hub.data_dir.join("national")
     }
 
-    /// The content of attachments.
     pub(crate) fn attachments_dir(&self) -> PathBuf {
         self.attachments.directory_in(&self.hub.data_dir)
     }
 
-    /// Detectors that know what is internal here.
     pub(crate) fn detectors(&self) -> Result<Detectors, ConfigError> {
         let internal = Internal::new(&self.hub.policy.internal_networks, &self.hub.policy.internal_domains)?;
         let networks = self.hub.policy.networks_file.as_deref().map(networks).transpose()?.unwrap_or_default();
@@ -294,7 +277,7 @@ impl Config {
         Ok(Detectors { internal, networks, sources, pseudonyms: None })
     }
 
-    /// What is checked before a release.
+    /// Loads the checks that run before a release.
     pub(crate) fn checks(&self) -> Result<Checks, ConfigError> {
         Checks::load(&self.hub.publish).map_err(ConfigError::Warninglists)
     }
@@ -305,87 +288,39 @@ fn networks(path: &Path) -> Result<NetworkTable, ConfigError> {
     NetworkTable::parse(&text).map_err(|source| ConfigError::Networks { path: path.to_owned(), source })
 }
 
-/// Why there is no configuration.
 #[derive(Debug, Error)]
 pub(crate) enum ConfigError {
-    /// The warning lists.
     #[error("the warning lists of [publish] cannot be used")]
     Warninglists(#[source] ListsError),
-    /// A notification channel.
     #[error(transparent)]
     Notify(#[from] cresset_notify::ConfigError),
-    /// The time-stamp authority.
     #[error("[timestamps] cannot be used")]
     Timestamps(#[source] cresset_gateway::outbound::OutboundError),
-    /// A source of exploited vulnerabilities.
     #[error("{0}")]
     Exploited(String),
-    /// A SIEM stream.
     #[error("[[siem]] `{name}` cannot be used")]
-    Siem {
-        /// Its name.
-        name: String,
-        /// Why.
-        source: cresset_siem::SiemError,
-    },
-    /// A lake.
+    Siem { name: String, source: cresset_siem::SiemError },
     #[error(transparent)]
     Lake(#[from] cresset_lake::ConfigError),
-    /// An outgoing transfer.
     #[error(transparent)]
     TransferOut(#[from] cresset_transfer::export::ConfigError),
-    /// An incoming transfer.
     #[error(transparent)]
     TransferIn(#[from] cresset_transfer::ImportConfigError),
-    /// The file cannot be read.
     #[error("cannot read `{}`", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// The file is not a valid configuration.
+    Read { path: PathBuf, source: std::io::Error },
     #[error("`{}` is not a valid configuration", path.display())]
-    Parse {
-        /// The file.
-        path: PathBuf,
-        /// Line, column and key.
-        source: Box<toml::de::Error>,
-    },
-    /// The hub would move to where it is.
+    Parse { path: PathBuf, source: Box<toml::de::Error> },
     #[error("`{}` names the same token or `software_keys` in [keys] and [former_keys]", path.display())]
-    SameKeys {
-        /// The file.
-        path: PathBuf,
-    },
-    /// Two TAXII collections could not be told apart.
+    SameKeys { path: PathBuf },
     #[error("`{}` uses the name `{name}` for two [[taxii]] entries", path.display())]
-    SameTaxiiName {
-        /// The file.
-        path: PathBuf,
-        /// The name.
-        name: String,
-    },
-    /// Two servers or feeds could not be told apart.
+    SameTaxiiName { path: PathBuf, name: String },
     #[error("`{}` uses the name `{name}` for two [[misp]], [[feed]] or [[csaf]] entries", path.display())]
-    SameName {
-        /// The file.
-        path: PathBuf,
-        /// Their name.
-        name: String,
-    },
-    /// `[policy]` names something that is no network or domain.
+    SameName { path: PathBuf, name: String },
+    /// `[policy]` contains an invalid network or domain.
     #[error(transparent)]
     Internal(#[from] InternalError),
-    /// The table of networks.
     #[error("`{}` is not a valid network table", path.display())]
-    Networks {
-        /// The file.
-        path: PathBuf,
-        /// Which line.
-        source: NetworkTableError,
-    },
+    Networks { path: PathBuf, source: NetworkTableError },
 }
 
 #[cfg(test)]
@@ -443,7 +378,7 @@ mod tests {
         assert!(matches!(Config::load(&path), Err(ConfigError::SameName { name, .. }) if name == "national"));
     }
 
-    /// What `[policy]` can say, as the example writes it.
+    /// Uses the `[policy]` settings from the example configuration.
     #[test]
     fn detectors_know_what_the_configuration_names() {
         let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The console's pages with a whole node behind them: who may do what, and that hidden objects leave no trace.
+//! Console tests on a full node: permissions, and that nothing reveals hidden objects.
 
 mod browser;
 mod connections;
@@ -56,7 +56,7 @@ impl Bench {
         self.hub.node.control.policies.adopt_policy(OPERATOR, request).await.unwrap();
     }
 
-    /// Returns the path of its page.
+    /// Submits a contribution, and returns the path of its page.
     fn contribute(&self, number: u8, tlp: &str) -> String {
         let object = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
         let version = ObjectVersion(1_790_000_000);

@@ -1,4 +1,4 @@
-//! The token with this hub's keys and, while the hub moves to another one, the former token beside it.
+//! The hub's key stores: the current token, and during a migration also the former one.
 
 use std::sync::Arc;
 
@@ -6,16 +6,14 @@ use cresset_token::{HandoverKeyStore, KeyStore, KeyStoreConfig, KeyStoreError};
 
 use crate::config::Config;
 
-/// The key stores that the configuration names, logged in.
 pub(crate) struct KeyStores {
     /// `[keys]`: every new key is made here.
     pub(crate) current: Arc<dyn KeyStore>,
-    /// `[former_keys]`: works until its last key has had its time.
+    /// `[former_keys]`: used until its last key has expired.
     pub(crate) former: Option<Arc<dyn KeyStore>>,
 }
 
 impl KeyStores {
-    /// Opens them one after the other, each as `open` does.
     pub(crate) fn open(
         config: &Config,
         open: impl Fn(&KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError>,
@@ -23,7 +21,6 @@ impl KeyStores {
         Ok(Self { current: open(&config.hub.keys)?, former: config.hub.former_keys.as_ref().map(open).transpose()? })
     }
 
-    /// Both as one.
     pub(crate) fn joined(&self) -> Arc<dyn KeyStore> {
         match &self.former {
             None => self.current.clone(),
@@ -32,7 +29,7 @@ impl KeyStores {
     }
 }
 
-/// Opens the hub's keys for a command that ends soon.
+/// Opens the hub's keys in this process, for a short-lived command.
 pub(crate) fn open(config: &Config) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
     Ok(KeyStores::open(config, cresset_token::open)?.joined())
 }

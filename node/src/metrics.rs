@@ -1,6 +1,6 @@
 //! Prometheus metrics read from the hub at each scrape.
 //!
-//! Peers are named by the domain in the roster, refusals by our own reason words: labels are bounded by both.
+//! Label cardinality is bounded: peers are labelled by their roster domain, and rejections by fixed reason codes.
 
 mod transfers;
 mod values;
@@ -18,7 +18,7 @@ use prometheus_client::registry::Registry;
 
 use self::values::{Labels, signed};
 
-/// Every one is always there, so that an alert can rely on it.
+/// All series are always exported, so that alert rules can rely on them.
 const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
 
 /// The page in the OpenMetrics text format.
@@ -26,7 +26,7 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
     register_gauges(&mut registry, figures);
     for (name, help, value) in [
-        ("objects_received", "Objects taken in from other hubs since the start", figures.received),
+        ("objects_received", "Objects received from other hubs since the start", figures.received),
         ("store_written_rows", "Rows put into the database or deleted since the start", figures.store.rows_written),
         ("store_written_bytes", "Bytes committed to the database since the start", figures.store.bytes_written),
         ("store_reads", "Lookups and scans of the database since the start", figures.store.reads),
@@ -58,7 +58,7 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
         stale.get_or_create(&peer).set(i64::from(*standing == LogStanding::Stale));
         frozen.get_or_create(&peer).set(i64::from(matches!(standing, LogStanding::Frozen(_))));
     }
-    registry.register("peer_log_stale", "Whether the hub's log has had no larger head for half an hour", stale);
+    registry.register("peer_log_stale", "Whether the hub's log has not grown for half an hour", stale);
     registry.register("peer_log_frozen", "Whether the hub's log signed two histories", frozen);
 
     let not_taken = Family::<Labels, Counter>::default();
@@ -72,7 +72,7 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     );
 
     let refused = Family::<Labels, Counter>::default();
-    // A family without a series is left out of the page, and dashboards could not tell that from a fault.
+    // Always export one series: an empty family is omitted, which a dashboard cannot distinguish from a failure.
     refused.get_or_create(&vec![("reason", "envelope".to_owned())]).inc_by(0);
     for (reason, count) in &figures.refused {
         refused.get_or_create(&vec![("reason", reason.clone())]).inc_by(*count);
@@ -104,7 +104,7 @@ fn register_gauges(registry: &mut Registry, figures: &Figures) {
     gauge("log_leaves", "Leaves in the own log", figures.leaves);
     gauge("log_signed_leaves", "Leaves of the own log under a signed checkpoint", figures.signed_leaves);
     gauge("writer_outstanding_leaves", "Leaves accepted and not yet signed", figures.writer_outstanding);
-    gauge("replication_lag_leaves", "Leaves of other logs known and not yet held", figures.lag);
+    gauge("replication_lag_leaves", "Leaves of other logs that are known but not mirrored yet", figures.lag);
     gauge("envelopes_missing", "Envelopes announced and not yet fetched", figures.envelopes_missing);
     gauge(
         "outbox_deliveries",
@@ -120,16 +120,20 @@ fn register_gauges(registry: &mut Registry, figures: &Figures) {
     gauge("peers_known", "Other hubs in the roster", figures.peers.len() as u64);
     gauge("releases_stopped", "Whether operators stopped all releases", u64::from(figures.stopped));
     gauge("store_envelope_bytes", "Disk space of envelopes, opening backups and large values", figures.envelope_bytes);
-    gauge("review_received", "Objects of other hubs that wait for a person", figures.review.received);
-    gauge("review_own", "Own objects with units that wait for an answer", figures.review.own);
-    gauge("review_overdue", "Things that wait longer for a person than they should", figures.review.overdue);
-    gauge("review_oldest_timestamp_seconds", "POSIX time since which the oldest waits; 0 for nothing", oldest);
+    gauge("review_received", "Objects of other hubs that await review", figures.review.received);
+    gauge("review_own", "Own objects with units that await review", figures.review.own);
+    gauge("review_overdue", "Review items that are overdue", figures.review.overdue);
+    gauge(
+        "review_oldest_timestamp_seconds",
+        "POSIX time at which the oldest review item was queued; 0 for none",
+        oldest,
+    );
     gauge(
         "blocklist_values_waiting",
         "New values that stay out of the block lists until an operator decides, because their source grew suddenly",
         figures.blocklist_waiting,
     );
-    gauge("publishes_on_hold", "Publishes that wait for their time; counting stops at 10,000", figures.holds);
+    gauge("publishes_on_hold", "Publishes on hold; counting stops at 10,000", figures.holds);
     gauge(
         "withdrawals_awaiting_confirmation",
         "Withdrawn objects that are destroyed only if a person confirms it",
@@ -145,7 +149,7 @@ fn register_gauges(registry: &mut Registry, figures: &Figures) {
     gauge("unreadable_documents", "Drafts and waiting documents whose data key is lost", unreadable.documents);
     gauge(
         "certificate_expires_timestamp_seconds",
-        "POSIX time at which the hub's certificate ends",
+        "POSIX time at which the hub's certificate expires",
         figures.certificate_expires,
     );
     gauge("roster_expires_timestamp_seconds", "POSIX time at which the roster expires", figures.roster_expires);
@@ -191,7 +195,7 @@ fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
         "Whether the connector's last pull or delivery failed, or single items fail",
         failing,
     );
-    registry.register("target_backlog", "Items that wait to be delivered or taken", backlog);
+    registry.register("target_backlog", "Items that wait to be delivered or pulled", backlog);
     registry.register(
         "target_last_success_timestamp_seconds",
         "POSIX time of the connector's last success; 0 for none",
@@ -201,11 +205,11 @@ fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
 
 fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::Figures) {
     for (name, help, value) in [
-        ("attachments_own_bytes", "Room that own attachments and uploads take", figures.own_bytes),
-        ("attachments_copy_bytes", "Room that fetched attachments and fetches take", figures.copy_bytes),
-        ("attachments_limit_bytes", "Room that all attachments may take", figures.bytes_max),
+        ("attachments_own_bytes", "Disk space used by own attachments and uploads", figures.own_bytes),
+        ("attachments_copy_bytes", "Disk space used by fetched attachments and running fetches", figures.copy_bytes),
+        ("attachments_limit_bytes", "Maximum disk space for all attachments", figures.bytes_max),
         ("attachments_fetching", "Attachments that are being fetched, or wait for their origin", figures.fetching),
-        ("attachments_failed", "Attachments whose fetch has given up", figures.failed),
+        ("attachments_failed", "Attachments whose fetch has failed permanently", figures.failed),
         ("attachments_missing", "Own attachments whose file is missing", figures.missing),
     ] {
         registry.register(name, help, ConstGauge::new(signed(value)));

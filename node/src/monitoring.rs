@@ -1,4 +1,4 @@
-//! The pages for monitoring: `/healthz`, `/readyz` and `/metrics`. They answer before the node runs, since a start can take long.
+//! The monitoring endpoints `/healthz`, `/readyz` and `/metrics`. They are served during start-up too, which can be slow.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,19 +23,18 @@ use crate::replica::ReplicaView;
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const NOT_RUNNING: &str = "the hub is starting or stopping";
 
-/// What the process is doing.
 #[derive(Clone)]
 pub(crate) enum Role {
     /// Starting or stopping.
     Changing,
-    /// It runs the hub.
+    /// Running the hub.
     Writer(Box<Status>),
-    /// It waits to become the writer.
+    /// Waiting to become the writer.
     Standby {
         /// Why it could not take over now, even if the writer were gone.
         fault: Option<Problem>,
     },
-    /// It serves reads beside the writer.
+    /// Serving reads alongside the writer.
     Gateway(Arc<ReplicaView>),
 }
 

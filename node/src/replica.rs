@@ -21,7 +21,7 @@ use crate::config::Config;
 use crate::features::{FeatureError, Features};
 use crate::startup::{Node, StartError};
 
-/// A view that may lack older commits is not served: it could show what was withdrawn, or admit a disabled account.
+/// A view that lags by more than this is not served: it could show a withdrawn object, or admit a disabled account.
 const LAG_MAX: Duration = Duration::from_secs(5);
 const REFRESH_PERIOD: Duration = Duration::from_millis(250);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,7 +51,7 @@ struct Pending {
 }
 
 impl ReplicaView {
-    /// Connects and loads. It blocks.
+    /// Connects to the database and loads the view. Blocks the thread.
     pub(crate) fn open(config: &Config, postgres: &Postgres, keys: Arc<dyn KeyStore>) -> Result<Self, OpenError> {
         let replica = postgres.follow(ReadFrom::Standby)?;
         let pending = Arc::new(Pending { anything: true.into(), ..Pending::default() });
@@ -154,7 +154,6 @@ fn membership_files(replica: &Replica) -> Result<Vec<(String, Vec<u8>)>, Postgre
     Ok([replica.files().list("roster/")?, replica.files().list("keys/")?].concat())
 }
 
-/// Why there is no view.
 #[derive(Debug, Error)]
 pub(crate) enum OpenError {
     #[error(transparent)]
@@ -168,7 +167,7 @@ pub(crate) enum OpenError {
 }
 
 impl OpenError {
-    /// Whether it may pass without a restart: the database is failing over or needs a repair, or no writer has run yet.
+    /// Whether a retry may succeed: the database is failing over or needs a repair, or no writer has run yet.
     pub(crate) const fn is_transient(&self) -> bool {
         matches!(
             self,
@@ -181,7 +180,7 @@ impl OpenError {
     }
 }
 
-/// The routes, without the connections to other servers, which only the writer makes.
+/// Opens the features without their outbound connectors, which only the writer runs.
 fn open_features(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Features, FeatureError> {
     let folder = node.services.backend.national(&config.hub);
     let config = Config {

@@ -27,7 +27,7 @@ pub(crate) fn router(node: &Node, features: &Features, console: Option<Arc<Conso
         .merge(Router::new().route("/v1/console/link", post(link)).with_state(console))
         .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })
         .method_not_allowed_fallback(|| async {
-            refuse(ErrorCode::Refused, 405, "that route does not take this method")
+            refuse(ErrorCode::Refused, 405, "this route does not support this method")
         })
         .layer(Extension(control.orders.clone()))
         .layer(Extension(control.plans.clone()))

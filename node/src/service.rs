@@ -1,4 +1,4 @@
-//! What a system service owes its host: state for systemd, and files that belong to the service user.
+//! Integration with the host: systemd notifications and the service user.
 
 pub(crate) mod notify;
 pub(crate) mod user;

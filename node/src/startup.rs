@@ -1,4 +1,4 @@
-//! From the configuration to a running node, and back.
+//! Starting and stopping a node.
 
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -22,29 +22,24 @@ use thiserror::Error;
 
 use crate::config::{Config, ConfigError};
 
-/// A running node.
 pub(crate) struct Node {
-    /// The state of the control API.
     pub(crate) control: Control,
-    /// What accounts draft and submit.
+    /// MISP events that accounts have drafted or submitted.
     pub(crate) contributions: Arc<Contributions>,
-    /// What they submit in other formats than MISP's.
+    /// Documents that accounts have submitted in other formats.
     pub(crate) submissions: Arc<SubmissionQueue>,
     /// The content of attachments.
     pub(crate) attachments: Arc<Attachments>,
     /// The plans that were made in the console.
     pub(crate) pending: Arc<PendingPlans>,
-    /// The services of the hub.
     pub(crate) services: Services,
 }
 
 impl Node {
-    /// Opens everything and starts every task.
     pub(crate) async fn start(config: &Config, backend: Backend, keys: Arc<dyn KeyStore>) -> Result<Self, StartError> {
         Self::start_at(config, backend, keys, system_clock()).await
     }
 
-    /// [`Self::start`] with another clock.
     pub(crate) async fn start_at(
         config: &Config,
         backend: Backend,
@@ -54,7 +49,7 @@ impl Node {
         let drafts = Arc::new(DraftLookup::default());
         let services = Services::start(&config.hub, setup(config, backend, keys, clock, drafts.clone())?).await?;
         let node = Self::around(config, services, &drafts);
-        // A hub must start on a full disk. Until this succeeds, changes to those events wait for an operator.
+        // Not fatal, because a hub must start even on a full disk. Until this succeeds, changes to those events need an operator.
         if let Err(error) = node.contributions.register_owners(&Storage::of(&node.services)) {
             tracing::error!(%error, "cannot register the owners of earlier MISP events; the next start tries again");
         }
@@ -98,13 +93,11 @@ fn setup(
     Ok(Setup { backend, keys, clock, formats: Formats::default(), detectors, checks, drafts })
 }
 
-/// Why a node does not start.
 #[derive(Debug, Error)]
 pub(crate) enum StartError {
     /// A file that the configuration names is unusable.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The hub does not start.
     #[error(transparent)]
     Hub(#[from] startup::StartError),
 }

@@ -1,4 +1,4 @@
-//! From `[storage]` to the back end that a process works on.
+//! Selects and opens the storage back end from the `[storage]` section.
 
 mod error;
 pub(crate) mod files;
@@ -72,7 +72,7 @@ pub(crate) fn for_reading(config: &HubConfig) -> Result<Backend, StorageError> {
     Ok(if files::has_hub(config, &backend)? { backend } else { Backend::Embedded })
 }
 
-/// Checks that the databases keep what they acknowledge, and describes each. Empty for the embedded back end.
+/// Checks that the databases are configured for durability, and describes each. Empty for the embedded back end.
 pub(crate) fn check(config: &HubConfig) -> Result<Vec<String>, StorageError> {
     let describe = |DatabaseStatus { name, primary, version, standbys, .. }: DatabaseStatus| {
         format!("`{name}` on PostgreSQL {version}, primary {primary}, {standbys} standbys connected")
@@ -81,7 +81,6 @@ pub(crate) fn check(config: &HubConfig) -> Result<Vec<String>, StorageError> {
     Ok(statuses.into_iter().flatten().map(describe).collect())
 }
 
-/// Refuses a command that works on RocksDB's files.
 pub(crate) fn require_embedded(config: &HubConfig, what: &'static str) -> Result<(), StorageError> {
     match config.storage.backend {
         BackendKind::Embedded => Ok(()),

@@ -8,21 +8,20 @@ use clap::ValueEnum;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
-/// How a log line looks.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Human,
     /// One JSON object per line.
     Json,
 }
 
-/// Starts logging. Our own modules are heard from `info` on, libraries from `warn` on.
+/// Initialises logging. The default level is `info` for our crates and `warn` for libraries.
 pub(crate) fn start(format: Option<LogFormat>, verbose: u8) {
     let by_terminal = || if io::stderr().is_terminal() { LogFormat::Human } else { LogFormat::Json };
-    // cryptoki calls each mechanism of a token that it has no name for an error; we ask only for those that it has.
-    // Targets match by prefix, so `cresset` covers every crate of ours. Key and store operations are never traced.
-    // rmcp logs what a client has sent, also in its warnings.
+    // cryptoki logs an error for every token mechanism that it does not know, although we never use those. Targets match by prefix,
+    // so `cresset` covers all our crates. Key and store operations are never traced. rmcp logs client input, even in warnings.
     let directives = match verbose {
         0 => "warn,cresset=info,cryptoki=off,rmcp=error",
         1 => "info,cresset=debug,cryptoki=off,rmcp=error",
@@ -33,14 +32,14 @@ pub(crate) fn start(format: Option<LogFormat>, verbose: u8) {
         }
     };
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(directives)).with_ansi(false);
-    // Only fails if somebody else logs already, which is then as good.
+    // This fails only if a subscriber is already installed, which is fine.
     let _ = match format.unwrap_or_else(by_terminal) {
         LogFormat::Human => logs.with_target(false).with_writer(EscapedStderr).try_init(),
         LogFormat::Json => logs.json().flatten_event(true).with_writer(EscapedStderr).try_init(),
     };
 }
 
-/// Stderr for whole lines. What peers send must neither drive a terminal nor forge a line.
+/// Writes whole lines to stderr, escaped so that text from peers cannot control a terminal or forge a line.
 #[derive(Clone, Copy, Debug)]
 struct EscapedStderr;
 

@@ -50,7 +50,7 @@ pub(crate) struct RestoreArguments {
     pub(crate) consortium: Option<String>,
 }
 
-/// Through the daemon if it runs, else from the files themselves.
+/// Backs up through the daemon if it is running, otherwise directly from the store.
 pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> Outcome {
     let directory = absolute(&arguments.directory)?;
     let request = BackupRequest { directory: directory.to_string_lossy().into_owned() };
@@ -68,7 +68,6 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
     Ok(output.finish(&made, disk::text::backup)?)
 }
 
-/// The store of a stopped hub.
 fn open(hub: &HubConfig) -> Result<Store, NodeError> {
     if hub.storage.backend == BackendKind::Embedded {
         return Ok(Store::open(&hub.database_dir(), &StoreOptions::default())?);
@@ -79,8 +78,8 @@ fn open(hub: &HubConfig) -> Result<Store, NodeError> {
     Ok(Store::open_postgres(&lease, &hub.database_dir())?)
 }
 
-/// The fence of this machine, if there is one, stays: it is what tells the node that it was restored. A hub on PostgreSQL is restored
-/// into the data directory, and migrated from there.
+/// Keeps this machine's fence, from which the node detects the restore. A hub on PostgreSQL is restored into the data directory,
+/// and migrated from there.
 pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Output) -> Outcome {
     let directory = absolute(&arguments.directory)?;
     let name = match &arguments.name {
@@ -98,7 +97,7 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     let lease = prepare_target(&config.hub)?;
     let mut warnings = Vec::from_iter(journal_warning(&config.hub.fence_dir()));
     if let Err(error) = journal::restore(&directory, &config.hub.fence_dir(), &config.hub.data_dir) {
-        warnings.push(format!("orders given after this backup may be undone; repeat them: {error}"));
+        warnings.push(format!("operator actions after this backup may be undone; repeat them: {error}"));
     }
     if let Some(keys) = SoftwareKeys::of_backup(|name| staged.folder(name)).snapshot(staged.manifest().created)? {
         if !home.software_keys().has_place_for(&keys) {
@@ -126,7 +125,7 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
             target.display()
         ));
     }
-    // The roster in the backup could be another one's than its manifest says.
+    // The backup's roster could belong to another consortium than its manifest claims.
     home.set_consortium(&consortium)?;
     let is_fence = |file: DirEntry| file.path().extension().is_some_and(|extension| extension == "fence");
     let fenced = config.hub.fence_dir().read_dir().is_ok_and(|files| files.flatten().any(is_fence));
@@ -141,7 +140,7 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     Ok(output.finish(&answer, |answer| disk::text::restored(answer, fenced))?)
 }
 
-/// The lease of an empty PostgreSQL, if the hub is configured for that.
+/// Checks that the target is empty, and returns the lease if the target is PostgreSQL.
 fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
     let database = hub.database_dir();
     let data_keys = hub.erase_dir();

@@ -25,7 +25,7 @@ pub(crate) enum ConfigCommand {
 struct Checked {
     config: String,
     settings: Vec<(&'static str, String)>,
-    /// Connectors that will fail, and what a failover would lose. The hub starts all the same.
+    /// Problems that do not prevent a start, such as unusable connectors or data that a failover would lose.
     warnings: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! `cresset doctor`: looks at everything that a hub stands on and says what to do.
+//! `cresset doctor`: checks everything that a hub depends on, and suggests remedies.
 
 mod blocklist;
 mod environment;

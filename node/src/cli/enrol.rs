@@ -28,7 +28,7 @@ use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
 use crate::{key_stores, storage};
 
-/// A designation act is a document, not an archive.
+/// Maximum size of the legal act that designates a hub.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
 pub(super) const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
 
@@ -106,7 +106,7 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
     }
     let home = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
     let consortium = known_consortium(&home)?;
-    // Everything that can be wrong with the arguments comes before any key is made.
+    // Validate all arguments before creating any key.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
     let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
     let (country, jurisdiction) = (country(&arguments.country)?, country(jurisdiction)?);
@@ -207,8 +207,8 @@ fn requested(answer: &Requested) -> String {
     };
     table.row(["recovery key", &recovery]);
     format!(
-        "Enrolment request of {}, good for 14 days.\n{}\nNext: send the request to the officers, and tell them the digest over a \
-         second channel.\nWhen the welcome comes back: `cresset enrol finish FILE`.\n",
+        "Enrolment request of {}, valid for 14 days.\n{}\nNext: send the request to the officers, and tell them the digest \
+         over a second channel.\nWhen the welcome file comes back: `cresset enrol finish FILE`.\n",
         answer.domain,
         table.render()
     )

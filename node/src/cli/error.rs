@@ -1,4 +1,4 @@
-//! Why a command failed: words, a hint, an exit code.
+//! Errors of the `cresset` program, with their hints and exit codes.
 
 use std::error::Error as _;
 use std::io::{self, Write};
@@ -30,116 +30,79 @@ use crate::features::FeatureError;
 use crate::startup::StartError;
 use crate::storage::StorageError;
 
-/// How a command ends.
 pub(crate) type Outcome = Result<ExitCode, NodeError>;
 
-/// A command failed, also one that works on the hub's files or runs it.
+/// The error of any command, including those that run the hub or access its files directly.
 #[derive(Debug, Error)]
 pub(crate) enum NodeError {
-    /// What any command can meet.
     #[error(transparent)]
     Command(#[from] CommandError),
-    /// The configuration.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The hub's files.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The database.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The back end.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A migration.
     #[error(transparent)]
     Migrate(#[from] MigrateError),
     /// A gateway process cannot read the hub.
     #[error(transparent)]
     Replica(#[from] crate::replica::OpenError),
-    /// A backup that is not restored.
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    /// Something that needs the files for itself.
     #[error("the hub is running; stop it before a repair")]
     DaemonRuns,
-    /// The daemon could not look through its store.
     #[error("cannot check the store: {0}")]
     Inspection(String),
-    /// The token.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
-    /// The process of the token's module.
+    /// The separate process that hosts the PKCS#11 module failed.
     #[error(transparent)]
     Signer(#[from] ServeError),
-    /// Enrolment.
     #[error(transparent)]
     Enrol(#[from] EnrolError),
-    /// The control socket.
     #[error(transparent)]
     Socket(#[from] SocketError),
-    /// The node does not start.
     #[error(transparent)]
     Start(#[from] StartError),
     /// A background task of the running node ended.
     #[error(transparent)]
     Task(TaskEnded),
-    /// The HTTPS listener does not open.
     #[error(transparent)]
     Listener(#[from] ListenerError),
-    /// The identity provider's keys are unavailable.
     #[error("the identity provider in [national.oidc] cannot be used")]
     Oidc(#[from] OidcError),
-    /// The console does not open.
     #[error(transparent)]
     Console(#[from] cresset_console::OpenError),
-    /// The accounts cannot be read.
     #[error(transparent)]
     Accounts(#[from] AccountError),
-    /// The MISP gateway does not open.
     #[error(transparent)]
     Misp(#[from] OpenError),
     /// `--json` without a command.
     #[error("a command is missing; see --help")]
     NoCommand,
-    /// Root would create files that the service cannot read.
     #[error("`{}` belongs to the user cresset, which could not read files that root writes there", .0.display())]
     Root(PathBuf),
-    /// A reload cannot change these settings.
     #[error("a change of data_dir, fence_dir, backend, [keys] or [former_keys] needs a restart")]
     NeedsRestart,
     /// `cresset init` has not run.
     #[error("this hub does not know its consortium yet")]
     NotInitialised,
-    /// Nothing to compare a backup with.
     #[error("the data directory has no consortium id")]
     ConsortiumUnknown,
-    /// Not a consortium id.
     #[error("`{text}` is neither a consortium id nor a file that contains one")]
-    ConsortiumId {
-        /// What was given.
-        text: String,
-        /// Why not.
-        source: SpokenError,
-    },
-    /// A recovery file of an enrolment that was never completed.
+    ConsortiumId { text: String, source: SpokenError },
+    /// The recovery file is from an enrolment that was never completed.
     #[error("`{}` does not say which hub it belongs to", .0.display())]
     RecoveryFile(PathBuf),
-    /// Roster and certificates are gone too.
     #[error("this hub's roster and certificates are missing")]
     WelcomeMissing,
-    /// The wrapped ML-DSA keys went with the disk.
     #[error("this hub's ML-DSA keys are not on the token, and neither this disk nor the recovery file has them")]
     SoftwareKeysMissing,
-    /// The metrics address is taken.
     #[error("cannot serve metrics at {address}")]
-    Metrics {
-        /// The address.
-        address: std::net::SocketAddr,
-        /// Why.
-        source: io::Error,
-    },
-    /// No runtime, or no signals.
+    Metrics { address: std::net::SocketAddr, source: io::Error },
     #[error("the hub's runtime failed")]
     Runtime(#[source] io::Error),
 }
@@ -160,7 +123,6 @@ impl From<FeatureError> for NodeError {
 }
 
 impl NodeError {
-    /// The message and its causes on one line, for the log.
     pub(crate) fn with_causes(&self) -> String {
         self.causes().fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
     }
@@ -169,7 +131,6 @@ impl NodeError {
         std::iter::successors(self.source(), |cause| (*cause).source()).map(|cause| cause.to_string())
     }
 
-    /// The exit code.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             Self::Config(_) | Self::ConsortiumId { .. } | Self::NoCommand => ExitCode::Usage,
@@ -180,7 +141,7 @@ impl NodeError {
             | Self::Start(StartError::Hub(
                 HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
             )) => {
-                // Whoever starts the hub again by itself would submit the same PIN again.
+                // A distinct code stops systemd from restarting the hub, which would submit the same PIN again.
                 if error.forbids_login() { ExitCode::PinRefused } else { ExitCode::Token }
             }
             Self::DataDir(DataDirError::Chain(_) | DataDirError::Damaged { .. }) => ExitCode::Integrity,
@@ -207,7 +168,6 @@ impl NodeError {
         }
     }
 
-    /// What to do next.
     fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Command(error) => return error.hint(),
@@ -226,7 +186,9 @@ impl NodeError {
             }
             Self::Root(_) => "run it as that user: `sudo -u cresset cresset ...`",
             Self::KeyStore(_) => "`cresset doctor` checks the token step by step",
-            Self::DataDir(DataDirError::OtherConsortium(_)) => "one data directory is one hub; use another data_dir",
+            Self::DataDir(DataDirError::OtherConsortium(_)) => {
+                "each hub needs its own data directory; use another data_dir"
+            }
             Self::DaemonRuns => "`systemctl stop cresset`, then the same command again",
             Self::NotInitialised => {
                 "give `cresset init` or `cresset enrol request` the officers' id with --consortium ID"
@@ -251,7 +213,6 @@ impl NodeError {
         Some(hint.to_owned())
     }
 
-    /// Prints message, causes and hint to stderr.
     pub(crate) fn print(&self, json: bool) {
         if json {
             return cresset_cli::print_error(true, self, self.hint().as_deref(), self.exit_code() as u8);
@@ -259,7 +220,7 @@ impl NodeError {
         let mut text = lines("error: ", &self.to_string());
         text.extend(self.causes().map(|cause| lines("  because ", &cause)));
         text.extend(self.hint().map(|hint| lines("hint: ", &hint)));
-        // Nobody is left to tell if stderr is closed.
+        // If stderr is closed, there is nowhere to report that.
         let _ = io::stderr().lock().write_all(text.as_bytes());
     }
 }
@@ -269,7 +230,6 @@ fn lines(prefix: &str, message: &str) -> String {
     format!("{prefix}{}\n", cleaned.join("\n"))
 }
 
-/// The exit code.
 fn enrol_exit_code(error: &EnrolError) -> ExitCode {
     match error {
         EnrolError::Argument { .. } | EnrolError::Origin(_) => ExitCode::Usage,

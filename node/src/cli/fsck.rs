@@ -1,4 +1,4 @@
-//! `cresset log fsck`: through the daemon if it runs, else on the files themselves. Only the latter can repair.
+//! `cresset log fsck`: checks the store through the daemon if it is running, otherwise directly. A repair needs a stopped hub.
 
 use std::time::Duration;
 
@@ -23,7 +23,6 @@ use crate::cli::error::{NodeError, Outcome};
 use crate::config::Config;
 use crate::{key_stores, storage};
 
-/// How often the daemon is asked how far it is.
 const POLL: Duration = Duration::from_millis(300);
 
 pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) -> Outcome {
@@ -96,7 +95,7 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
     Ok(FsckAnswer { not_decrypted, ..found })
 }
 
-/// The data keys, or why they stay locked: the store of a hub that has lost its token can be checked, too.
+/// Opens the data keys, or returns why they stay locked, so that a store can be checked even if the token is lost.
 fn key_access(config: &Config) -> Result<(KeyAccess, Option<String>), NodeError> {
     let dir = config.hub.erase_dir();
     let open = || DataKeys::open_existing(&dir, &*key_stores::open(config)?, &wrapping_key()?);
@@ -109,7 +108,7 @@ fn key_access(config: &Config) -> Result<(KeyAccess, Option<String>), NodeError>
     }
 }
 
-/// On stderr, and only for people at a terminal.
+/// The bar is drawn on stderr, and only at a terminal.
 fn progress_bar() -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {pos}/{len} {wide_bar} {elapsed}");
     ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))

@@ -27,7 +27,7 @@ const EXAMPLES: &[&[&str]] = &[
 const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "enrol", "config", "run", "migrate"]),
     ("Share", &["publish", "attachment", "plan", "marking", "policy", "transfer"]),
-    ("Take back and erase", &["withdraw", "withdrawals", "legal-hold", "subject"]),
+    ("Withdraw and erase", &["withdraw", "withdrawals", "legal-hold", "subject"]),
     ("Find", &["list", "search", "lookup", "related", "match", "show", "exploited", "report", "log"]),
     ("Review", &["review", "held", "contribution", "benign", "sites", "blocklist"]),
     ("Connect your tools", &["account", "misp", "taxii", "siem", "lake", "openapi"]),

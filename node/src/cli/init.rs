@@ -86,10 +86,10 @@ fn text(done: &Initialised) -> String {
     )
 }
 
-/// Hexadecimal, digits, or a file with either.
+/// Parses a consortium id given in hexadecimal, as digit groups, or as a file with either.
 pub(super) fn consortium(text: &str) -> Result<ConsortiumId, NodeError> {
     let wrong = |source| NodeError::ConsortiumId { text: text.to_owned(), source };
-    // The text first: a file that somebody named like another id must not count instead.
+    // Parse the text first, so that a file named like an id cannot substitute another id.
     let told = read_consortium_id(text);
     if told.is_ok() || !Path::new(text).is_file() {
         return told.map_err(wrong);
@@ -98,7 +98,7 @@ pub(super) fn consortium(text: &str) -> Result<ConsortiumId, NodeError> {
     read_consortium_id(&String::from_utf8_lossy(&file)).map_err(wrong)
 }
 
-/// Whether the example was written; a configuration that is there stays.
+/// Writes the example configuration unless the file exists, and returns whether it did.
 fn write_example(path: &Path) -> Result<bool, CommandError> {
     let at = |source| CommandError::file(path, source);
     if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty()) {

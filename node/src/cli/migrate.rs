@@ -21,7 +21,7 @@ use crate::storage::{self, files};
 
 #[derive(Debug, Args)]
 pub(crate) struct MigrateArguments {
-    /// Where the hub is to be. The database is the one in [storage.database].
+    /// The back end to move to. The PostgreSQL database is the one in [storage.database].
     #[arg(long, value_name = "BACKEND")]
     to: Target,
 }
@@ -67,10 +67,10 @@ pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: Target) -> Result<Migr
     };
     let (totals, files) = match moved {
         Err(MigrateError::AlreadyMoved) => {
-            // The files follow only if the store went to this very target. An empty one opens too, but has no identity.
+            // Move the files only if the store was moved to this target. An empty store also opens, but has no identity.
             let store = match to {
                 Target::Postgres => Store::open_postgres(lease, &path),
-                // Opening would create one on a machine that is not the target.
+                // Opening would create a new store on a machine that is not the target.
                 Target::Embedded if !path.join("CURRENT").exists() => return Err(MigrateError::AlreadyMoved.into()),
                 Target::Embedded => Store::open(&path, &StoreOptions::default()),
             };

@@ -1,4 +1,4 @@
-//! The command line of `cresset`: what can be asked, and where each question goes.
+//! The `cresset` command line: arguments and dispatch.
 
 mod backup;
 mod config;
@@ -103,7 +103,7 @@ pub(crate) enum Command {
     /// Run a token's PKCS#11 module in a separate process. The hub starts this itself.
     #[command(hide = true)]
     Signer,
-    /// Share MISP events with other hubs.
+    /// Share events, advisories, indicator lists, rules or any file with other hubs.
     Publish(publish::commands::PublishArguments),
     /// Warn other hubs, acknowledge their alerts, and ask for information.
     #[command(subcommand)]
@@ -111,11 +111,11 @@ pub(crate) enum Command {
     /// Share and fetch large files, such as imagery and packet captures.
     #[command(subcommand)]
     Attachment(cresset_attachments::commands::AttachmentCommand),
-    /// Take a published object back from every hub.
+    /// Withdraw a published object from every hub.
     Withdraw(WithdrawRequest),
     /// List withdrawals, and what each hub has done with its copy.
     Withdrawals(withdrawals::commands::WithdrawalsArguments),
-    /// Keep objects from being destroyed, on a legal ground.
+    /// Protect objects from destruction, on a legal ground.
     #[command(subcommand)]
     LegalHold(legal_holds::commands::LegalHoldCommand),
     /// Show or approve a release plan.
@@ -132,12 +132,12 @@ pub(crate) enum Command {
     Search(search::commands::arguments::SearchArguments),
     /// Show who reported a value, tag or topic, and what it is seen with.
     Lookup(cresset_analysis::commands::lookup::LookupArguments),
-    /// List the objects that share values or techniques with one, and why.
+    /// List the objects that share values or techniques with a given object.
     Related(cresset_analysis::commands::related::RelatedArguments),
     /// Learn which hubs hold a value, without showing it to them.
     #[command(subcommand)]
     Match(cresset_matching::commands::MatchCommand),
-    /// List the constituents that an object concerns, or what concerns one of them.
+    /// List the constituents that an object concerns, or the objects that concern one.
     Concerns(cresset_constituents::commands::ConcernsArguments),
     /// Write the situation report, or share it with other hubs.
     Report(cresset_report::commands::ReportArguments),
@@ -176,7 +176,7 @@ pub(crate) enum Command {
     /// Check, adopt and explain the rules for sharing.
     #[command(subcommand)]
     Policy(policy::commands::arguments::PolicyCommand),
-    /// List operators' decisions: who, when and why.
+    /// List the recorded operator actions: who, when and why.
     Orders,
     /// Show the state of this hub.
     Status,
@@ -201,13 +201,13 @@ pub(crate) enum Command {
     /// Show the sources of the block lists, and accept or reject a sudden growth.
     #[command(subcommand)]
     Blocklist(cresset_feeds::commands::BlocklistCommand),
-    /// Write what an account may see as Parquet tables.
+    /// Export the data that an account may read as Parquet tables.
     #[command(subcommand)]
     Lake(cresset_lake::commands::LakeCommand),
     /// Exchange files with another consortium, over a bridge or an air gap.
     #[command(subcommand)]
     Transfer(cresset_transfer::commands::TransferCommand),
-    /// Publish or refuse events that accounts submitted.
+    /// Publish or reject documents that accounts have submitted.
     #[command(subcommand)]
     Contribution(contributions::commands::ContributionCommand),
     /// Print the OpenAPI 3.1 description of the HTTPS API.
@@ -231,7 +231,7 @@ pub(crate) enum Command {
     Recover(recover::RecoverArguments),
     /// Export the logs as a signed bundle for an auditor.
     Export(export::commands::ExportArguments),
-    /// Make an incremental backup, also while the hub runs.
+    /// Make an incremental backup. The hub may keep running.
     Backup(backup::BackupArguments),
     /// Restore a backup into an empty data directory.
     Restore(backup::RestoreArguments),
@@ -244,7 +244,6 @@ pub(crate) enum Command {
     Config(ConfigCommand),
 }
 
-/// Runs a command.
 fn run(command: &Command, config: &Path, output: Output) -> Outcome {
     let outcome = match command {
         Command::Init(arguments) => return init::run(config, arguments, output),

@@ -1,4 +1,4 @@
-//! `cresset recover`: a hub whose data directory is gone comes back from its recovery file, its token and its peers.
+//! `cresset recover`: rebuilds a lost data directory from the recovery file, the token and the other hubs.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use crate::config::Config;
 use crate::startup::{Node, StartError};
 use crate::{key_stores, storage};
 
-/// Work under way at the end gets this long.
+/// How long blocking tasks may take to finish at shutdown.
 const THREADS_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
@@ -61,7 +61,7 @@ pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output)
     }
     // The key store makes its directory, often `keys/software`, but not the parents.
     home.create()?;
-    // Each snapshot has all keys of its time; older ones would only add keys that were destroyed since.
+    // Use only the newest snapshot: it is complete, and older ones would restore keys that were destroyed since.
     if let Some(newest) = snapshots.iter().max_by_key(|snapshot| snapshot.taken) {
         home.software_keys().restore(newest)?;
     }
@@ -111,7 +111,7 @@ struct Asked {
     digest: String,
 }
 
-/// Writes back what recovery file and welcome hold and the data directory lacks. Only a valid welcome replaces anything.
+/// Restores missing files from the recovery and welcome files. Only a valid welcome file overwrites existing ones.
 fn restore_files(
     home: &DataDir,
     keys: &dyn KeyStore,
@@ -123,8 +123,8 @@ fn restore_files(
     if matches!(home.manifest(), Err(DataDirError::Missing { .. })) {
         home.set_manifest(manifest)?;
     }
-    // An empty database beside this mark is a lost one. Before anything else: a daemon that finds the other files and no mark
-    // would begin the log anew.
+    // This marker shows that an empty database was lost, and is not new. Write it first: a daemon that found the other files
+    // without it would start the log from scratch.
     home.mark_log_begun(&home.manifest()?.value().origin)?;
     let held = home.encryption_keys(keys, &wrapping_key()?)?;
     for (period, pair) in &file.encryption_keys {
@@ -164,7 +164,7 @@ async fn recover(
         let node = Node::start(config, backend, keys.clone()).await?;
         let recovered = tokio::select! {
             recovered = recover::run(&node.services.lifecycle, &file.pair, |words| eprintln!("{words}")) => Some(recovered),
-            // Whoever was asked first did not know the newest roster.
+            // The hub that was asked first had an outdated roster, so start again.
             () = current_log::superseded(&node.services.lifecycle) => None,
         };
         node.stop().await;
@@ -185,10 +185,10 @@ fn text(done: &Recovered) -> String {
             false => format!("{first} to {last}"),
         });
         let ranges = ranges.collect::<Vec<_>>().join(", ");
-        table.row(["not back", &format!("openings of leaves {ranges}: made after the last backup, or erased")]);
+        table.row(["not recovered", &format!("openings of leaves {ranges}: made after the last backup, or erased")]);
     }
     let Envelopes { back, missing } = done.envelopes;
-    table.row(["published views", &format!("{back} back, {missing} that no connected hub keeps")]);
+    table.row(["published views", &format!("{back} recovered, {missing} that no connected hub keeps")]);
     done.warnings.iter().for_each(|warning| table.row(["warning", warning]));
-    format!("{}\nNext: `cresset run`. Objects of other hubs come back by themselves.\n", table.render())
+    format!("{}\nNext: `cresset run`. Objects of other hubs are fetched again automatically.\n", table.render())
 }

@@ -47,20 +47,19 @@ use crate::storage;
 use crate::telemetry::names;
 use crate::timestamps::Timestamper;
 
-/// Answers under way at the end get this long; systemd kills after 30 s.
+/// How long in-flight requests may take at shutdown; systemd kills the process after 30 s.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
-/// A database that gives up again this soon after it was opened was opened in vain.
+/// If the database fails again within this time after reopening, the next reopening is delayed.
 const REOPENED_IN_VAIN: Duration = Duration::from_secs(600);
-/// Pause before the next time, which doubles.
+/// The initial delay before reopening; it doubles with each failure.
 const REOPEN_PAUSE_MIN: Duration = Duration::from_secs(10);
 const REOPEN_PAUSE_MAX: Duration = Duration::from_secs(3_600);
-/// Requests for a monitoring page get this long at the end.
 const MONITORING_DEADLINE: Duration = Duration::from_secs(1);
-/// Blocking work (a signature under way) gets this long after that.
+/// How long blocking work, such as signing, may take after the requests have drained.
 const THREADS_DEADLINE: Duration = Duration::from_secs(5);
-/// An error that is caused by the database shows a moment before the lease is known to be lost.
+/// How long to wait after an error to see whether the lease was lost, which is detected slightly later.
 const LEASE_VERDICT_WAIT: Duration = Duration::from_secs(5);
-/// Answers under way get this long after the lease is lost: until this node is gone, peers do not listen to the next writer.
+/// The drain time after losing the lease. Short, because peers ignore the next writer until this node has disconnected.
 const LOST_DRAIN_DEADLINE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -122,8 +121,8 @@ async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>, 
                 tracing::warn!(reason, "this process is no longer the writer, and becomes a standby")
             }
             End::DiskIsBack => {
-                tracing::warn!("the disk works again after an error: opening the database anew");
-                // A sector that cannot be read fails again soon: then the node serves what it has for longer and longer.
+                tracing::warn!("the disk works again after an error: reopening the database");
+                // A bad sector soon fails again, so back off and serve the stored data in between.
                 let again = began.elapsed() < pause + REOPENED_IN_VAIN;
                 pause = if again { (pause * 2).clamp(REOPEN_PAUSE_MIN, REOPEN_PAUSE_MAX) } else { Duration::ZERO };
             }
@@ -131,7 +130,6 @@ async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>, 
     }
 }
 
-/// Why a node ended.
 enum End {
     Asked,
     Reload(Box<Config>),
@@ -147,7 +145,7 @@ impl End {
     }
 }
 
-/// Waits for the turn of this process, then runs one node. An error means that it did not start.
+/// Waits to become the writer, then runs the node. An error means that it did not start.
 async fn as_writer(
     config: &Config,
     keys: Arc<dyn KeyStore>,
@@ -178,7 +176,7 @@ async fn as_gateway(config: &Config, keys: Arc<dyn KeyStore>, signals: &mut Sign
     monitored(config, async |role| gateway::serve(config, keys, role, signals).await.map(End::after_signal)).await
 }
 
-/// Serves the monitoring pages from before a start until after the end.
+/// Serves the monitoring endpoints while `work` runs, including start-up and shutdown.
 async fn monitored(
     config: &Config,
     work: impl AsyncFnOnce(&watch::Sender<Role>) -> Result<End, NodeError>,
@@ -197,7 +195,7 @@ async fn monitored(
     end
 }
 
-/// One node from start to end, with its control API and gateways.
+/// Runs the node with its control API and gateways until it stops.
 async fn live(
     config: &Config,
     backend: &Backend,
@@ -251,7 +249,7 @@ async fn live(
         servers.spawn(timestamper.run(stop.clone()).map(Ok));
     }
     let domain = domain(&features);
-    // They would keep the database open.
+    // The features would keep the database open.
     drop(features);
     servers.spawn(
         stop.clone().run_until_cancelled_owned(follow_names(node.services.log.membership.changes())).map(|_| Ok(())),
@@ -272,7 +270,7 @@ async fn live(
     https_handle.graceful_shutdown(Some(deadline));
     let drained = tokio::time::timeout(deadline, async { while servers.join_next().await.is_some() {} }).await;
     if drained.is_err() {
-        tracing::warn!("some answers were still under way; what is durable stays");
+        tracing::warn!("some requests were still in progress at shutdown; committed data is kept");
     }
     drop(servers);
     node.stop().await;
@@ -280,7 +278,6 @@ async fn live(
     Ok(end)
 }
 
-/// Keeps the hub names in log lines up to date.
 async fn follow_names(mut changes: watch::Receiver<Arc<Snapshot>>) {
     changes.mark_changed();
     while changes.changed().await.is_ok() {
@@ -292,7 +289,6 @@ fn domain(features: &Features) -> String {
     features.context.hub.domain().unwrap_or_else(|| "localhost".to_owned())
 }
 
-/// What the writer serves.
 struct Opened {
     features: Features,
     console: Option<Arc<Console>>,
@@ -300,14 +296,13 @@ struct Opened {
     https: Option<(Listener, Option<TokenVerifier>)>,
 }
 
-/// Builds the features, and binds the addresses that are configured.
 fn open_features(config: &Config, node: &Node) -> Result<Opened, NodeError> {
     let folder = node.services.accounts_folder.clone();
     let accounts = Arc::new(Accounts::open_as_writer(folder.clone(), &config.hub.fence_dir())?);
     let features = Features::open(node, accounts, folder.clone(), config, config.connectors())?;
     let subjects = node.services.subjects.with_gateways(features.data.clone());
     debug_assert_eq!(subjects.unattached_datasets(), [], "add their features to `Features::data`");
-    // A hub must start on a full disk.
+    // Not fatal, because a hub must start even on a full disk.
     if let Err(error) = tokio::task::block_in_place(|| subjects.erase_restored_items()) {
         tracing::error!(%error, "cannot erase the items that a restore brought back; the next start tries again");
     }

@@ -1,4 +1,4 @@
-//! `cresset signer`: the token's module in a process of its own. The running hub starts it; nobody else has a use for it.
+//! `cresset signer`: hosts the PKCS#11 module in a separate process. Only the running hub starts it.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -10,7 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::error::{NodeError, Outcome};
 
-/// The command that starts it: this very program, also after an update has put another one in its place.
+/// The command that starts the signer. `/proc/self/exe` is the running binary, even after an upgrade has replaced the file.
 pub(super) fn command() -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("cresset").arg("signer");
@@ -20,20 +20,20 @@ pub(super) fn command() -> Command {
 pub(super) fn run() -> Outcome {
     outlive_signals().map_err(NodeError::Runtime)?;
     match cresset_token::isolated::serve() {
-        // The hub has been told why, and says it.
+        // The error was sent to the hub, which reports it.
         Err(ServeError::Token(_)) => return Ok(ExitCode::Token),
         served => served?,
     }
-    // A call may hang in the module, and then the end of a process in order would hang as well.
+    // Kill the process, because an orderly exit would hang if a call is stuck in the module.
     let _ = kill_process(getpid(), Signal::KILL);
     Ok(ExitCode::Ok)
 }
 
-/// Service managers and terminals ask all processes of a service to end at once, and the hub has to sign a last time.
+/// Ignores SIGTERM and SIGINT, which reach all processes of a service at once: the hub still has to sign during shutdown.
 fn outlive_signals() -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let _context = runtime.enter();
-    // Whoever listened once is never ended by the signal again.
+    // Tokio never uninstalls a handler, so registering once disables the default action for good.
     for kind in [SignalKind::terminate(), SignalKind::interrupt()] {
         signal(kind).map(drop)?;
     }

@@ -9,8 +9,8 @@ use super::Config;
 impl Config {
     /// Makes relative paths relative to `directory`, which holds the configuration file.
     ///
-    /// Earlier releases used the working directory. A setup that relies on that is recognised by having more of its files there, and
-    /// keeps it for all of its paths: otherwise an upgrade would start the hub on an empty data directory.
+    /// Earlier releases used the working directory. If more of the files exist there, it remains the base for all paths; otherwise
+    /// an upgrade would start the hub on an empty data directory.
     pub(super) fn resolve_paths(&mut self, directory: &Path, working_directory: &Path) {
         // `data_dir = "."` exists everywhere; its roster does not.
         let roster = self.hub.data_dir.join("roster");

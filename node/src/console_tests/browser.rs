@@ -88,7 +88,7 @@ impl Bench {
         self.sign_in(AccountKind::Person, rights).await
     }
 
-    /// With a new account, by a link.
+    /// Creates an account and signs in with a link.
     pub(super) async fn sign_in(&self, kind: AccountKind, rights: &[Right]) -> Browser {
         let id = self.account(kind, rights).id;
         let link = self.console.link(&LinkRequest { account: Some(id.to_string()) }).unwrap().url;
@@ -96,7 +96,7 @@ impl Bench {
         Browser::sign_in(id, self.console.router(), "/signin/link", &form).await
     }
 
-    /// A new person who publishes, by a client certificate.
+    /// Creates a publisher's account and signs in with a client certificate.
     pub(super) async fn certified(&self) -> Browser {
         let id = self.account(AccountKind::Person, &[Right::Publishes]).id;
         let certificate = rcgen::generate_simple_self_signed(["staff.example".to_owned()]).unwrap().cert;
@@ -107,7 +107,7 @@ impl Bench {
         Browser::sign_in(id, self.console.router().layer(Extension(Arc::new(tls))), "/signin/certificate", &[]).await
     }
 
-    /// A new person who publishes, through the provider of [`super::provider`].
+    /// Creates a publisher's account and signs in through [`super::provider`].
     pub(super) async fn by_oidc(&self, subject: &str) -> Browser {
         let id = self.account(AccountKind::Person, &[Right::Publishes]).id;
         self.context.accounts.change(&id, |account| account.subject = Some(subject.to_owned())).unwrap();

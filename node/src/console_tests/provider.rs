@@ -10,7 +10,7 @@ use cresset_gateway::oidc::fixture::SigningKey;
 use cresset_gateway::outbound::fixture::TestServer;
 use serde_json::json;
 
-/// Starts one, and gives the settings of a console that trusts it.
+/// Starts a provider, and returns it with a console configuration that trusts it.
 pub(super) fn start() -> (TestServer, ConsoleConfig) {
     let url = Arc::new(OnceLock::<String>::new());
     let key = Arc::new(SigningKey::generate());

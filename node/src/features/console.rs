@@ -12,7 +12,6 @@ use crate::startup::Node;
 use crate::storage;
 
 impl Features {
-    /// The console with its listener, if one is configured.
     pub(crate) fn open_console(
         &self,
         node: &Node,

@@ -42,7 +42,7 @@ use crate::startup::Node;
 pub(crate) struct Features {
     pub(crate) context: GatewayContext,
     pub(crate) all: Vec<Arc<dyn HubFeature>>,
-    /// Those that keep content beside the stored objects, or know who got one.
+    /// The features that store content outside the object store, or record who received an object.
     pub(crate) data: Vec<Arc<dyn GatewayData>>,
     // The hub's own routes and pages also use these.
     pub(crate) misp: Arc<MispGateway>,
@@ -127,12 +127,11 @@ impl Features {
         Ok(Self { context, all, data, misp, block_lists, alerts, matching, reports })
     }
 
-    /// Everything that the HTTPS listener serves.
     pub(crate) fn router(&self, tokens: Option<TokenVerifier>) -> Router {
         cresset_gateway::router(&self.context, tokens, &self.all)
     }
 
-    /// The OpenAPI description of that, without a running node.
+    /// The OpenAPI description of the HTTPS API. Needs no running node.
     pub(crate) fn describe() -> OpenApi {
         cresset_gateway::describe([
             MispGateway::describe(),

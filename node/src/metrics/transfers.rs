@@ -30,7 +30,7 @@ pub(super) fn register(registry: &mut Registry, status: &TransferStatus) {
         missing.get_or_create(&labels).set(signed(import.missing_files()));
         set_aside.get_or_create(&labels).set(signed(import.set_aside.len() as u64));
     }
-    // Every reason is always there, so that an alert can rely on it.
+    // All series are always exported, so that alert rules can rely on them.
     for (kind, reason) in Trouble::ALL {
         let count = status.incoming.iter().filter(|import| import.has(kind)).count();
         trouble.get_or_create(&vec![("reason", reason.to_owned())]).set(signed(count as u64));
@@ -38,7 +38,7 @@ pub(super) fn register(registry: &mut Registry, status: &TransferStatus) {
     registry.register("transfer_files", "Transfer files written or imported", files);
     registry.register("transfer_objects", "Versions of objects sent or imported", objects);
     registry.register("transfer_withdrawals", "Withdrawals sent or carried out", withdrawals);
-    registry.register("transfer_skipped", "Objects of sound files that were not imported", skipped);
+    registry.register("transfer_skipped", "Objects in valid files that were not imported", skipped);
     registry.register("transfer_last_file_timestamp_seconds", "POSIX time of the last file; 0 for none", last_file);
     registry.register("transfer_missing_files", "Files whose numbers were not imported", missing);
     registry.register("transfer_set_aside_files", "Refused files that are still in the directory", set_aside);

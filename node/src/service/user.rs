@@ -5,7 +5,6 @@ use std::path::Path;
 
 const NAME: &str = "cresset";
 
-/// User and group id of the service user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ServiceUser {
     pub(crate) uid: u32,

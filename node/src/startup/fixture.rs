@@ -22,7 +22,6 @@ impl TestNode {
         Self::run(TestConsortium::found(configure)).await
     }
 
-    /// Stops the node and starts it again on the same files.
     pub(crate) async fn restart(self) -> Self {
         self.node.stop().await;
         Self::run(self.consortium).await

@@ -1,4 +1,4 @@
-//! Faults of the choice of back end.
+//! Errors in selecting the storage back end.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,6 @@ use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::postgres::PostgresError;
 use thiserror::Error;
 
-/// Why a back end cannot be used.
 #[derive(Debug, Error)]
 #[error("{}", self.problem())]
 pub(crate) enum StorageError {
@@ -81,7 +80,7 @@ impl Diagnostic for StorageError {
 }
 
 impl StorageError {
-    /// Whether a failover or a repair of the database can end it.
+    /// Whether a failover or a database repair may resolve the error.
     pub(crate) const fn is_transient(&self) -> bool {
         let (Self::Postgres(error) | Self::Files(DataDirError::Postgres(error))) = self else { return false };
         matches!(

@@ -1,7 +1,7 @@
 //! Moves a hub's small files between its data directory and PostgreSQL.
 //!
-//! They are moved, not copied. With the same files and another, empty store, a node would begin its log again; and a removed account or a
-//! destroyed key would live on in the copy.
+//! The files are moved, not copied. A node with the same files and an empty store would restart its log, and a copy would preserve
+//! removed accounts and destroyed keys.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,6 @@ pub(crate) fn marker(config: &HubConfig) -> PathBuf {
     config.data_dir.join(MARKER)
 }
 
-/// Writes that file.
 pub(crate) fn mark(config: &HubConfig) -> Result<(), DataDirError> {
     if marker(config).exists() {
         return Ok(());
@@ -58,12 +57,10 @@ pub(crate) fn mark(config: &HubConfig) -> Result<(), DataDirError> {
     data_dir::write(&marker(config), MARKER_TEXT)
 }
 
-/// Removes it.
 pub(crate) fn unmark(config: &HubConfig) -> Result<(), DataDirError> {
     Folder::from(&config.data_dir).remove(MARKER)
 }
 
-/// Whether a back end has the files of a hub.
 pub(crate) fn has_hub(config: &HubConfig, backend: &Backend) -> Result<bool, DataDirError> {
     backend.keys(config).has(MANIFEST)
 }
@@ -73,7 +70,6 @@ pub(super) fn has_embedded_hub(config: &HubConfig) -> bool {
     config.database_dir().join("CURRENT").exists() && has_hub(config, &Backend::Embedded).unwrap_or(false)
 }
 
-/// Refuses a database that holds another hub than the data directory.
 pub(crate) fn require_same_hub(config: &HubConfig, database: &Backend) -> Result<(), StorageError> {
     let hub = |backend| match DataDir::on(backend, config).manifest() {
         Err(DataDirError::Missing { .. }) => Ok(None),
@@ -85,7 +81,7 @@ pub(crate) fn require_same_hub(config: &HubConfig, database: &Backend) -> Result
     }
 }
 
-/// Moves what `init` and `enrol` wrote on this disk into a database without a hub. A directory is used for that only once.
+/// Moves the files from `init` and `enrol` into a database that has no hub yet. This happens at most once per data directory.
 pub(super) fn adopt(config: &HubConfig, database: &Backend) -> Result<(), StorageError> {
     require_same_hub(config, database)?;
     if has_hub(config, database)? || marker(config).exists() {
@@ -97,7 +93,7 @@ pub(super) fn adopt(config: &HubConfig, database: &Backend) -> Result<(), Storag
     files.remove(config, &Backend::Embedded)
 }
 
-/// Fails, before the store moves, if the files could not follow it.
+/// Checks that the files can be moved. Call it before moving the store.
 pub(crate) fn check(config: &HubConfig, source: &Backend, target: &Backend) -> Result<(), StorageError> {
     if !has_hub(config, source)? && !has_hub(config, target)? {
         return Err(StorageError::NoFiles);
@@ -107,7 +103,7 @@ pub(crate) fn check(config: &HubConfig, source: &Backend, target: &Backend) -> R
     Ok(())
 }
 
-/// Moves the files after their store has been moved. `target` loses those that `source` does not have.
+/// Moves the files after the store has been moved. Files that exist only in `target` are deleted.
 pub(crate) fn replace(config: &HubConfig, source: &Backend, target: &Backend) -> Result<usize, StorageError> {
     // An interrupted migration is being reversed: the files never left.
     if !has_hub(config, source)? {
@@ -187,7 +183,7 @@ impl Listing {
     }
 }
 
-/// The roster comes first: without it, what is left of an interrupted removal cannot start a node.
+/// The roster is removed first, so that the remains of an interrupted removal cannot start a node.
 fn folders(config: &HubConfig, backend: &Backend) -> [Folder; 4] {
     [backend.roster(config), backend.national(config), backend.fence(config), backend.keys(config)]
 }
@@ -199,7 +195,7 @@ fn matches(patterns: &[&str], name: &str) -> bool {
     })
 }
 
-/// Whether the configuration names the file, which is then the operator's.
+/// Whether the configuration refers to the file, in which case the operator manages it.
 fn is_configured(config: &HubConfig, path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return false };
     config.configured_paths.iter().any(|other| other.canonicalize().is_ok_and(|other| other == path))

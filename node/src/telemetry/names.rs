@@ -11,7 +11,7 @@ type Names = BTreeMap<String, String>;
 
 static NAMES: RwLock<Names> = RwLock::new(Names::new());
 
-/// Names the hubs of this roster from now on. Hubs of earlier rosters keep their names.
+/// Registers the names of a roster's hubs. Names from earlier rosters are kept.
 pub(crate) fn learn(roster: &VerifiedRoster) {
     let mut names = NAMES.write();
     for hub in roster.hubs() {

@@ -1,6 +1,6 @@
-//! Has the own log's newest checkpoint time-stamped at intervals (`protocol-spec/14-timestamps.md`).
+//! Periodically obtains a trusted time stamp for this hub's newest checkpoint (`protocol-spec/14-timestamps.md`).
 //!
-//! Nothing waits for the authority. While it is away the hub retries, and the auditor later sees a gap.
+//! Nothing blocks on the authority. While it is unavailable the hub retries, and the auditor later sees a gap.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -52,7 +52,6 @@ impl TimestampConfig {
     }
 }
 
-/// A client of one time-stamp authority.
 pub(crate) struct Authority {
     remote: Remote,
     every: u64,
@@ -149,7 +148,6 @@ fn newest_time(store: &Store, log: &LogId) -> Option<u64> {
     Some(Token::from_response(&response).ok()?.time.0)
 }
 
-/// Why a checkpoint got no time stamp.
 #[derive(Debug, Error)]
 #[error("{}", self.problem())]
 enum StampError {

@@ -11,7 +11,7 @@ fn config(url: &str, networks: &str) -> TimestampConfig {
     toml::from_str(&format!("url = {url:?}\nevery = \"1s\"\nnetworks = [{networks}]")).unwrap()
 }
 
-/// What the server on the loopback interface answers.
+/// The behaviour of the mock authority.
 #[derive(Clone)]
 enum Behaviour {
     Away,

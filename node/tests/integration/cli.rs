@@ -1,4 +1,4 @@
-//! The built program from outside: what it prints where, and with which code it ends.
+//! Black-box tests of the binary: its output and exit codes.
 
 use std::fs;
 use std::path::{Path, PathBuf};

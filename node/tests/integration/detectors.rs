@@ -21,7 +21,7 @@ fn detectors_hold_back_little_of_real_events() {
             let mut object = parsed.object;
             let told = |object: &CtiObject| {
                 let mut told: BTreeMap<(IdentifierRole, String), usize> = BTreeMap::new();
-                // What is for the own organisation alone does not leave anyway.
+                // Organisation-only units are never shared anyway.
                 let travels = |unit: &Unit| unit.marking.groups.as_ref().is_none_or(|groups| !groups.is_empty());
                 for unit in object.units.iter().filter(|unit| travels(unit)) {
                     let role = unit.marking.identifier_role.unwrap_or_default();

@@ -1,11 +1,11 @@
-//! `cresset policy check` and `test` from outside, and with them every policy of the guide.
+//! Black-box tests of `cresset policy check` and `test`, including every policy in the guide.
 
 use std::fs;
 use std::path::Path;
 
 use assert_cmd::Command;
 
-/// Runs `cresset policy` where no hub and no configuration is; returns what it prints, or its complaint if that is all.
+/// Runs `cresset policy` without a hub or configuration. Returns stdout, or stderr if stdout is empty.
 fn policy(arguments: &[&str], directory: &Path, code: i32) -> String {
     let mut command = Command::cargo_bin("cresset").unwrap();
     command.current_dir(directory).arg("--config").arg("none.toml").arg("policy").args(arguments);

@@ -7,7 +7,7 @@ use cresset_token::Check as Finding;
 
 const CHECK: &str = "blocklist";
 
-/// Nothing for a hub that has nothing to block, or that runs a release without the route.
+/// Reports nothing if the block lists are unused, or the running hub is too old to have the route.
 pub(super) fn check(client: &Client) -> Vec<Finding> {
     let answer: Result<BlockListStatus, _> = client.get(ROUTE);
     let Ok(status) = answer else { return Vec::new() };

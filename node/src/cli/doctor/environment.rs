@@ -1,4 +1,4 @@
-//! The machine: daemon, clock, disk, fence, ports.
+//! Checks of the machine: daemon, clock, disk, fence and ports.
 
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
@@ -53,19 +53,17 @@ pub(super) fn is_standby(answer: &Result<StatusAnswer, ClientError>) -> bool {
     matches!(answer, Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Standby)
 }
 
-/// What the running node says of its store; nothing to add while it works.
 pub(super) fn store(status: &StatusAnswer) -> Option<Finding> {
     let DiskState::Faulty(fault) = &status.disk else { return None };
-    Some(Finding::fail("store", fault.clone(), "publishes wait or are refused until this is mended"))
+    Some(Finding::fail("store", fault.clone(), "publishes wait or are rejected until this is fixed"))
 }
 
-/// Nothing unless own content is missing.
 pub(super) fn attachments(status: &StatusAnswer) -> Option<Finding> {
     missing_attachments(status.missing_attachments)
         .map(|(finding, remedy)| Finding::fail("attachments", finding, remedy))
 }
 
-/// Whether what is stored can be decrypted. Of a stopped hub only the loss of all keys shows; `log fsck` looks at each.
+/// Checks that stored data can be decrypted. For a stopped hub this detects only the loss of all keys; `log fsck` checks each key.
 pub(super) fn data_keys(config: &Config, status: Option<&StatusAnswer>) -> Option<Finding> {
     const CHECK: &str = "data keys";
     let of_status = |status: &StatusAnswer| Unreadable {
@@ -73,7 +71,7 @@ pub(super) fn data_keys(config: &Config, status: Option<&StatusAnswer>) -> Optio
         documents: status.unreadable_documents,
     };
     let kek = config.hub.erase_dir().join("kek");
-    // Errors are no finding: this user may not be allowed into the data directory.
+    // Ignore I/O errors: this user may lack access to the data directory.
     let is_embedded =
         config.hub.storage.backend == BackendKind::Embedded && config.hub.database_dir().join("CURRENT").exists();
     let is_lost = is_embedded && matches!(kek.try_exists(), Ok(false));
@@ -88,7 +86,6 @@ pub(super) fn data_keys(config: &Config, status: Option<&StatusAnswer>) -> Optio
     }
 }
 
-/// Events that people behind this hub handed in; nothing to add while none waits.
 pub(super) fn contributions(status: &StatusAnswer) -> Option<Finding> {
     let words = || format!("{} wait for somebody here to publish or refuse them", status.contributions);
     (status.contributions > 0).then(|| Finding::warn("contributions", words(), "`cresset contribution list`"))
@@ -96,7 +93,7 @@ pub(super) fn contributions(status: &StatusAnswer) -> Option<Finding> {
 
 /// A clock can only be compared with signed times: the roster's, and heads of other hubs when the daemon runs.
 pub(super) fn clock(home: &DataDir, client: &Client, running: bool) -> Finding {
-    const SET: &str = "set the clock of this machine, and have it kept by NTP";
+    const SET: &str = "set the clock of this machine, and synchronise it with NTP";
     let now = system_clock()();
     let issued = home.chain(now, &Verifier).ok().map(|chain| chain.current().body().issued.0);
     if let Some(issued) = issued.filter(|issued| *issued > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX)) {
@@ -109,9 +106,11 @@ pub(super) fn clock(home: &DataDir, client: &Client, running: bool) -> Finding {
     let peers = running.then(|| client.get::<PeersAnswer>("/v1/peers").ok()).flatten();
     let newest = peers.and_then(|answer| answer.peers.iter().filter_map(|peer| peer.head_time).max());
     match newest {
-        Some(newest) if newest > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) => {
-            Finding::fail("clock", format!("a peer signed {} in our future", span(newest - now.0)), SET)
-        }
+        Some(newest) if newest > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) => Finding::fail(
+            "clock",
+            format!("a peer's latest checkpoint is dated {} in the future", span(newest - now.0)),
+            SET,
+        ),
         Some(_) => Finding::ok("clock", format!("{}, agrees with peers", time(now.0))),
         None => Finding::ok("clock", format!("{}, not before the roster; no peer to compare with", time(now.0))),
     }
@@ -126,10 +125,10 @@ pub(super) fn disk(config: &Config) -> Finding {
             let words = format!("{} free at {}", bytes(free), place.display());
             match free {
                 free if free < DISK_FAIL_BYTES => {
-                    Finding::fail("disk", words, "make room: without it nothing can be logged")
+                    Finding::fail("disk", words, "free disk space: a full disk stops the log")
                 }
                 free if free < DISK_WARN_BYTES => {
-                    Finding::warn("disk", words, "make room, or lower [storage] relay_bytes")
+                    Finding::warn("disk", words, "free disk space, or lower [storage] relay_bytes")
                 }
                 _ => Finding::ok("disk", words),
             }
@@ -146,7 +145,7 @@ pub(super) fn fence(config: &Config) -> Finding {
     Finding::warn(
         "fence",
         format!("{}, on the file system of the database", fence.display()),
-        "[log] fence_dir on another one notices when the database alone is rolled back",
+        "put [log] fence_dir on another file system, so that a rollback of the database is detected",
     )
 }
 
@@ -165,11 +164,11 @@ fn port(check: &'static str, address: SocketAddr, running: bool) -> Finding {
         Ok(_) if running => Finding::warn(
             check,
             format!("{address} is free although the daemon runs"),
-            "restart it after a changed configuration",
+            "restart the hub to apply a changed configuration",
         ),
         Ok(_) => Finding::ok(check, format!("{address} can be bound")),
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && running => {
-            Finding::ok(check, format!("{address} is in use, by the daemon as it seems"))
+            Finding::ok(check, format!("{address} is in use, presumably by the daemon"))
         }
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Finding::fail(
             check,
@@ -180,7 +179,7 @@ fn port(check: &'static str, address: SocketAddr, running: bool) -> Finding {
     }
 }
 
-/// The path itself, or its nearest parent that is there.
+/// The path, or its nearest existing ancestor.
 fn existing(path: &Path) -> PathBuf {
     path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/")).to_owned()
 }

@@ -1,10 +1,10 @@
-//! MISP servers and feeds: whether they answer, and whom they tell.
+//! Connection tests of MISP servers and feeds.
 
 use cresset_api::client::{Client, percent_encode};
 use cresset_misp::connector::{ConnectionTest, ConnectorInfo, ConnectorList};
 use cresset_token::Check as Finding;
 
-/// Asks through the running hub, which has the way there.
+/// Runs the tests through the running hub, which has the network access.
 pub(super) fn check(client: &Client) -> Vec<Finding> {
     let answer: Result<ConnectorList, _> = client.get("/v1/misp");
     answer

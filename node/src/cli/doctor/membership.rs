@@ -1,4 +1,4 @@
-//! Consortium, roster and certificate, as they lie on disk.
+//! Checks the consortium id, roster and certificate on disk.
 
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::renewal::certificate::{Life, WARN_SECONDS};
@@ -15,24 +15,24 @@ use cresset_protocol::membership::snapshot::{Validity, VerifiedRoster};
 use cresset_token::Check as Finding;
 use rustls::pki_types::CertificateDer;
 
-const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the welcome of the officers";
-/// A roster is renewed in good time.
+const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the officers' welcome file";
+/// How long before its expiry a roster causes a warning.
 const SOON_SECONDS: u64 = 30 * 86_400;
 
 pub(super) fn check(home: &DataDir, networks: &[String]) -> Vec<Finding> {
     let consortium = match home.consortium() {
         Ok(consortium) => consortium,
-        Err(_) => return vec![Finding::fail("consortium", "none noted", "`cresset init --consortium ID`")],
+        Err(_) => return vec![Finding::fail("consortium", "not set", "`cresset init --consortium ID`")],
     };
     let now = system_clock()();
     let mut findings = vec![Finding::ok("consortium", consortium.to_string())];
     let chain = match home.chain(now, &Verifier) {
         Ok(chain) if chain.is_disputed() => {
-            let twin = "two quorum-valid rosters of one version";
+            let twin = "two conflicting rosters have the same version and a quorum's signatures";
             findings.push(Finding::fail(
                 "roster",
                 twin,
-                "tell the officers: only a resolution that names both ends it",
+                "tell the officers: they must sign a resolution that names both",
             ));
             chain
         }
@@ -69,7 +69,7 @@ fn validity(roster: &VerifiedRoster, now: u64) -> Finding {
     match roster.validity(system_clock()()) {
         Validity::Current if expires.saturating_sub(now) < SOON_SECONDS => Finding::warn("roster", words, RENEW),
         Validity::Current => Finding::ok("roster", words),
-        Validity::Grace => Finding::warn("roster", format!("{words}: expired, within its grace"), RENEW),
+        Validity::Grace => Finding::warn("roster", format!("{words}: expired, within its grace period"), RENEW),
         Validity::Expired => Finding::fail("roster", format!("{words}: expired"), RENEW),
     }
 }
@@ -103,28 +103,27 @@ fn reach(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option
     })
 }
 
-/// Only one that is out of date is worth a word: without any, the roster decides all the same.
+/// Warns only about an outdated list. A missing list is fine, because the roster decides on membership.
 fn revocation_list(home: &DataDir, now: UnixSeconds) -> Option<Finding> {
-    const FETCH: &str = "`cresset crl import FILE` with the officers' newest; nothing stops for want of it";
+    const FETCH: &str = "`cresset crl import FILE` with the officers' newest list; the hub keeps working without it";
     let due = revocation::next_update(home, now)?;
     let words = format!("the next one is due {}", time(due.0));
     Some(if due < now { Finding::warn("revocation list", words, FETCH) } else { Finding::ok("revocation list", words) })
 }
 
-/// Whether one officer keeps this hub out.
 fn suspended(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Finding> {
     let me = home.manifest().ok()?.value().hub;
     match suspensions_on_disk(home, chain) {
         Ok(suspensions) => suspensions.counting(chain.effective().active_hubs().count(), now).get(&me).map(|body| {
             let words =
                 format!("suspended by `{}` until {}: {}", clean(&body.role), time(body.until.0), clean(&body.reason));
-            Finding::fail("suspension", words, "talk to that officer; it ends by itself")
+            Finding::fail("suspension", words, "talk to that officer; the suspension ends automatically")
         }),
         Err(error) => Some(Finding::fail("suspension", error.to_string(), "docs/reference/data-directory.md")),
     }
 }
 
-/// What operators stopped, since it stays so until somebody thinks of it.
+/// Reports blocks and stopped releases, which never expire and are easy to forget.
 fn stopped(home: &DataDir) -> Option<Finding> {
     let brake = match home.brake() {
         Ok(brake) => brake,

@@ -1,4 +1,4 @@
-//! The SIEMs of a hub that does not run. A running hub checks them itself every minute.
+//! Checks the SIEMs of a stopped hub. A running hub checks them itself every minute.
 
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_siem::SiemConfig;

@@ -1,4 +1,4 @@
-//! The back end.
+//! Checks the storage back end.
 
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_token::Check as Finding;
@@ -8,10 +8,10 @@ use crate::storage::{self, StorageError};
 
 const CHECK: &str = "database";
 
-/// Nothing to add for an embedded hub that is where its configuration says.
+/// Reports nothing for a correctly configured embedded store.
 pub(super) fn check(config: &Config) -> Vec<Finding> {
     let judge = |status: String| match config.hub.storage.single_server {
-        true => Finding::warn(CHECK, status, "with single_server, what is acknowledged is lost with that server"),
+        true => Finding::warn(CHECK, status, "with single_server, acknowledged writes are lost if that server is lost"),
         false => Finding::ok(CHECK, status),
     };
     storage::check(&config.hub).map_or_else(|error| vec![failure(&error)], |all| all.into_iter().map(judge).collect())

@@ -6,7 +6,7 @@ use cresset_gateway::{Direction, TargetStatus};
 use cresset_token::Check as Finding;
 use cresset_transfer::{export, import};
 
-/// Judges by the last attempt: `doctor` sends nothing to anybody.
+/// Reports the result of the connector's last attempt, without contacting the server.
 pub(super) fn check(target: &TargetStatus) -> Finding {
     let is_transfer = [import::KIND, export::KIND].contains(&target.kind.as_str());
     let remedy = match is_transfer {
@@ -15,7 +15,7 @@ pub(super) fn check(target: &TargetStatus) -> Finding {
     };
     let check = if target.direction == Direction::Push { "delivery" } else { "source" };
     match warning(target) {
-        // Silence, a gap or a refused file: the transfer itself goes on.
+        // No recent file, a gap or a rejected file does not stop the transfer.
         Some(warning) if is_transfer && target.failing_since.is_none() => Finding::warn(check, warning, remedy),
         Some(warning) => Finding::fail(check, warning, remedy),
         None => Finding::ok(check, format!("{} `{}`: {}", target.kind, target.name, target::target(target))),

@@ -1,4 +1,4 @@
-//! The token: login, the hub's keys, how long a post-quantum signature takes, and what it wraps.
+//! Checks the token: login, the hub's keys, signing speed and wrapped keys.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use cresset_token::{
 use crate::config::Config;
 use crate::key_stores::KeyStores;
 
-/// A flush signs twice; beyond this the lanes feel it.
+/// A slower signature noticeably delays publishing, because each flush signs twice.
 const SIGN_SLOW: Duration = Duration::from_millis(500);
 const PROBE: &[u8] = b"cresset doctor: not a message of any protocol";
 
@@ -57,7 +57,6 @@ pub(super) fn check(config: &Config, home: &DataDir) -> Vec<Finding> {
     findings
 }
 
-/// What the hub still needs the former token for.
 fn former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Finding {
     const CHECK: &str = "former token";
     match needed(home, current, former) {
@@ -73,7 +72,7 @@ fn former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -
     }
 }
 
-/// Old keys are destroyed when their time is over, so whatever is there is needed.
+/// Expired keys are destroyed, so every key that remains on the former token is still needed.
 fn needed(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Result<Vec<&'static str>, KeyStoreError> {
     let mut needed = Vec::new();
     if !tls_keys(former)?.is_empty() {
@@ -92,15 +91,15 @@ fn needed(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Resu
         }
     }
     if !matches!(home.encryption_keys(current, &wrapping_key()?), Ok(held) if !held.is_empty()) {
-        needed.push("what it has wrapped: start the hub once");
+        needed.push("the keys that it has wrapped: start the hub once");
     }
     Ok(needed)
 }
 
-/// What the token says of itself that needs attention: its PIN, its sessions, its make. `cresset-pki token doctor` has the rest.
+/// Problems with the token's PIN, sessions or module. `cresset-pki token doctor` runs the other checks.
 fn complaints(token: &Pkcs11Config) -> Vec<Finding> {
     let examination = Examination::begin(&token.module, Some(token.token.clone()), token.profile.clone());
-    // A token that cannot be looked at cannot be opened either, which is said next.
+    // If the token cannot be examined, opening it fails too, and the caller reports that.
     let said = examination.and_then(|examination| examination.look()).unwrap_or_default();
     let matters =
         |check: &Finding| check.verdict != Verdict::Ok && ["pin", "sessions", "module"].contains(&check.check);
@@ -116,13 +115,13 @@ fn login(config: &Config, where_: &str, custody: PqCustody) -> Finding {
         (_, PqCustody::Software) => Finding::warn(
             "token",
             format!("{where_}, no ML-DSA on it"),
-            "post-quantum keys lie wrapped on disk and the roster says so; a token with ML-DSA is better",
+            "post-quantum keys are stored wrapped on disk, as the roster states; a token with ML-DSA is better",
         ),
     }
 }
 
 fn missing(keys: &dyn KeyStore, names: &HubKeyNames, home: &DataDir) -> Vec<String> {
-    // A secret of a key's length: some tokens wrap nothing else.
+    // Use 32 bytes, because some tokens wrap only key-sized secrets.
     let wrap = keys.wrap(&names.wrapping, PROBE, &[0; 32]).map(|_| ());
     let found = [
         ("tls", any(tls_keys(keys), &names.tls)),
@@ -138,12 +137,12 @@ fn missing(keys: &dyn KeyStore, names: &HubKeyNames, home: &DataDir) -> Vec<Stri
     found.into_iter().filter_map(said).collect()
 }
 
-/// Each key of connections is in one of its two places.
+/// Checks that a TLS or authentication key exists under at least one of its two names.
 fn any<K>(held: Result<Vec<Held<K>>, KeyStoreError>, standard: &KeyName) -> Result<(), KeyStoreError> {
     if held?.is_empty() { Err(KeyStoreError::NotFound { name: standard.as_str().into() }) } else { Ok(()) }
 }
 
-/// The pair that signs the log now: the newest period of the roster that has begun, before enrolment the first.
+/// Checks the key pair that currently signs the log, or before enrolment the first pair.
 fn log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreError> {
     let now = system_clock()();
     let manifest = home.manifest().ok();
@@ -158,7 +157,7 @@ fn log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreError> {
     keys.ml_dsa_65(&names.ml_dsa_65).map(drop)
 }
 
-/// Signs with the authentication key, over words that no protocol signs: a log key only ever signs checkpoints.
+/// Times a signature over a probe message. Uses the authentication key, because log keys must sign only checkpoints.
 fn signing(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     let held = authentication_keys(keys).unwrap_or_default();
     let name = held.first().map_or(&names.authentication, |(name, _)| name);
@@ -186,7 +185,7 @@ fn encryption(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Findi
         Err(DataDirError::KeyStore(error)) => Finding::fail(
             "encryption keys",
             error.to_string(),
-            "they were wrapped by another token; without that one envelopes to this hub stay closed",
+            "they were wrapped by another token; without that token, envelopes to this hub cannot be decrypted",
         ),
         Err(error) => Finding::fail(
             "encryption keys",
@@ -207,6 +206,6 @@ fn remedy(error: &KeyStoreError) -> &'static str {
             "[keys] token must match exactly one token"
         }
         KeyStoreError::Permissions { .. } => "give the directory mode 0700 and its files 0600",
-        _ => "[keys] in the configuration, or the token itself",
+        _ => "check [keys] in the configuration, and the token itself",
     }
 }

@@ -54,7 +54,7 @@ pub(super) async fn serve(
     let mut servers = JoinSet::new();
     tracing::info!(address = %listener.address(), "the gateway process runs");
     servers.spawn(listener.serve(Router::new().fallback(dispatch).with_state(current), handle.clone()));
-    // Sessions and operators' actions are the writer's. A console on plain HTTP is for its own machine only.
+    // Only the writer handles sessions and operator actions. A plain-HTTP console is local, and is not forwarded.
     if let Some(console) = console.filter(|_| !config.console.is_plain()) {
         let writer = Writer::new(&view.features.context.storage, CONSOLE);
         servers.spawn(console.serve(forwarding::forward_all(writer), handle.clone()));
@@ -76,7 +76,6 @@ async fn dispatch(State(current): State<watch::Receiver<Router>>, request: Reque
     routes.oneshot(request).await
 }
 
-/// What views are built from.
 #[derive(Clone)]
 struct Source {
     config: Config,
@@ -85,7 +84,7 @@ struct Source {
 }
 
 impl Source {
-    /// Waits for the database and for the writer's first start, but not for a better configuration.
+    /// Retries while the database is unavailable or no writer has run yet. Other errors are returned.
     async fn open_first(&self) -> Result<(Arc<ReplicaView>, Router), NodeError> {
         loop {
             match self.open().await {
@@ -98,7 +97,7 @@ impl Source {
         }
     }
 
-    /// Keeps the view current, and replaces it after a change of the roster. Meanwhile the old one serves until it is too old.
+    /// Keeps the view current, and reopens it after a roster change. The old view is served meanwhile, up to the lag limit.
     async fn follow(
         &self,
         mut view: Arc<ReplicaView>,

@@ -14,7 +14,6 @@ use crate::cli::error::NodeError;
 use crate::config::Config;
 use crate::storage;
 
-/// The process's signal handlers.
 pub(super) struct Signals {
     config_file: PathBuf,
     terminate: Signal,
@@ -48,8 +47,8 @@ impl Signals {
     }
 }
 
-/// Reads the configuration and the files that it names while the node still runs. Going back to the previous configuration would
-/// not help against a broken file that both name, such as a half-renewed certificate.
+/// Validates the new configuration and its files before stopping the node. Falling back to the previous configuration would not
+/// help if both use a broken file, such as a half-renewed certificate.
 fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeError> {
     let config = Config::load(file)?;
     let fixed = |Config { hub, .. }: &Config| {
@@ -64,7 +63,7 @@ fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeErr
     if let Some(directory) = &config.national.taxonomies {
         directory.read_dir().map_err(|source| CommandError::file(directory, source))?;
     }
-    // A self-signed certificate in PostgreSQL is not a file that somebody could have broken.
+    // A self-signed certificate stored in PostgreSQL needs no check, because nobody edits it.
     let is_embedded = storage::selected(&config.hub)?.is_none();
     if is_embedded || config.console.certificate.is_some() || config.console.is_plain() {
         cresset_console::server::check(&config.console, &config.national_dir(), domain, system_clock()())?;

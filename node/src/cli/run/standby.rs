@@ -1,4 +1,4 @@
-//! Waiting to become the writer of a hub on PostgreSQL, and noticing when that is over.
+//! Acquiring the writer's lease on PostgreSQL, and detecting its loss.
 
 use std::future::IntoFuture;
 use std::os::fd::AsFd;
@@ -25,7 +25,6 @@ use crate::storage::{self, StorageError, files};
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
 const LEASE_POLL_PERIOD: Duration = Duration::from_millis(100);
 
-/// Why a process is about to wait.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Occasion {
     /// With a new configuration: an unsafe database or a wrong password is an error.
@@ -103,7 +102,7 @@ pub(super) async fn lease_lost(backend: &Backend) -> String {
 fn attempt(postgres: &Postgres, config: &HubConfig, is_verified: bool) -> Result<Option<Backend>, StorageError> {
     match storage::try_acquire(postgres, config)? {
         Some(backend) if !files::has_hub(config, &backend)? => Err(StorageError::NoHub),
-        // A standby that could not take over must say so now, not in the failover.
+        // Verify the standby's setup now, rather than failing during a failover.
         None if !is_verified => {
             let database = storage::for_reading(config)?;
             files::require_same_hub(config, &database)?;

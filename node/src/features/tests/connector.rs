@@ -1,4 +1,4 @@
-//! A hub that runs alone, and a MISP server that answers what a test wants.
+//! Connector tests with a single hub and a mock MISP server.
 
 mod context;
 mod health;
@@ -59,28 +59,28 @@ fn event(number: u8, tag: &str) -> Value {
     }})
 }
 
-/// What the server has, and what it was asked.
+/// The mock server's data, behaviour and recorded requests.
 #[derive(Default)]
 struct Content {
-    /// Lines of its list: UUID, version, creator.
+    /// The event index: UUID, version, creator.
     list: Vec<(String, u64, &'static str)>,
-    /// Its answers to `events/view` and for files of a feed.
+    /// Responses for `events/view` and for feed files.
     events: BTreeMap<String, String>,
     taken: Vec<Value>,
     viewed: Vec<String>,
-    /// Whether it says that it has whatever is offered.
+    /// Whether the server claims to have every offered event.
     knows_all: bool,
-    /// Its status for whatever is given to it, if it takes nothing.
+    /// If set, the status with which the server rejects every upload.
     refuses: Option<StatusCode>,
-    /// Whether it says yes to each next version, and changes nothing.
+    /// Whether the server acknowledges edits without applying them.
     keeps_all: bool,
     /// Whether the key may delete events.
     deletes: bool,
     /// The role of the hub's user.
     role: Role,
-    /// Next versions that it was given.
+    /// Number of edits received.
     edits: usize,
-    /// In the form in which `sightings/restSearch` answers.
+    /// Sightings in the response format of `sightings/restSearch`.
     sightings: Vec<Value>,
     /// Whether it answers with an error after it has stored a new event.
     fails_after_storing: bool,
@@ -223,7 +223,7 @@ async fn view(State(content): State<Shared>, Path(path): Path<Vec<(String, Strin
     }
 }
 
-/// A hub with one link.
+/// A hub with one connector.
 struct Bench {
     alone: TestNode,
     _server: TestServer,
@@ -283,7 +283,7 @@ impl Bench {
         self.content.lock().unwrap()
     }
 
-    /// The server has an event of its own organisation, in some version.
+    /// Adds or replaces an event of the server's own organisation.
     fn list(&self, number: u8, saved: u64, text: &str) {
         let mut content = self.content();
         content.list.retain(|(listed, _, _)| *listed != uuid(number));
@@ -291,7 +291,7 @@ impl Bench {
         content.events.insert(uuid(number), text.replace("1790000000", &saved.to_string()));
     }
 
-    /// Somebody publishes an event at the hub itself.
+    /// Publishes an event directly at the hub.
     async fn publish(&self, event: &Value) {
         let query = PublishQuery { to: Some("LU".into()), ..PublishQuery::default() };
         self.alone
@@ -303,7 +303,7 @@ impl Bench {
             .unwrap();
     }
 
-    /// What became of each event in one exchange, by the last figures of its UUID.
+    /// Runs one sync, and returns the outcome of each event by UUID.
     async fn exchange(&self, direction: Direction) -> BTreeMap<String, String> {
         let run = self.connector.sync(direction).await;
         assert_eq!(run.error, None, "{run:?}");
@@ -327,7 +327,7 @@ async fn what_is_at_home_there_is_published_once_and_the_rest_has_its_reason() {
         bench.content().list.push((uuid(*number), 1_790_000_000, AT_HOME));
     }
     bench.content().events.insert(uuid(8), event(8, "tlp:green").to_string());
-    // Another organisation's, one that is listed and not there, and one that is no event at all.
+    // An event of another organisation, a listed but missing event, and an invalid UUID.
     let others = [(uuid(8), ELSEWHERE), (uuid(9), AT_HOME), ("../../etc".to_owned(), AT_HOME)];
     bench.content().list.extend(others.map(|(uuid, creator)| (uuid, 1, creator)));
     let mut expected: BTreeMap<_, _> =
@@ -339,17 +339,17 @@ async fn what_is_at_home_there_is_published_once_and_the_rest_has_its_reason() {
     assert!(!viewed.contains(&uuid(8)) && viewed.len() == 7, "{viewed:?}");
     assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.content().viewed.is_empty());
 
-    // The next version, and nothing but it.
+    // Only the changed event is pulled.
     bench.content().events.insert(uuid(1), event(1, "tlp:green").to_string().replace("1790000000", "1790000001"));
     bench.content().list[0].1 += 1;
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
     let status = bench.connector.status().unwrap();
     assert_eq!((status.outcomes["published"], status.outcomes["refused"], status.events.len()), (1, 2, 4));
-    // What came from there is not given back.
+    // Pulled events are not pushed back.
     assert!(bench.exchange(Direction::Push).await.is_empty());
 }
 
-/// MISP cannot answer with events that are too large for it. Whoever makes one there must not keep all others from being shared.
+/// MISP fails to serve events that are too large. One such event must not block all others.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_event_that_cannot_be_had_stops_no_other() {
     let bench = Bench::open(Kind::Server).await;
@@ -358,7 +358,7 @@ async fn one_event_that_cannot_be_had_stops_no_other() {
     let run = bench.connector.sync(Direction::Pull).await;
     assert_eq!((run.error, run.outcomes["published"], run.outcomes["waiting"]), (None, 1, 1));
     assert!(run.events[0].detail.contains("500"), "{:?}", run.events);
-    // Three in a row are enough; another time they come last.
+    // Three consecutive failures end the run; the next run tries those events last.
     (3..=6).for_each(|number| bench.list(number, 1_790_000_000, DOWN));
     let run = bench.connector.sync(Direction::Pull).await;
     assert!(run.error.is_some_and(|error| error.contains("500")));
@@ -368,7 +368,7 @@ async fn one_event_that_cannot_be_had_stops_no_other() {
     assert_eq!(bench.content().viewed[0], uuid(6));
 }
 
-/// The list was gone through; the events are dealt with later, also after a restart, and without the list.
+/// Once listed, pending events are processed without listing again, even after a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_exchange_goes_on_where_it_ended() {
     let bench = Bench::open(Kind::Server).await;
@@ -380,7 +380,7 @@ async fn an_exchange_goes_on_where_it_ended() {
     assert_eq!((run.error, run.outcomes), (None, [("published".to_owned(), 1)].into()));
 }
 
-/// A server whose clock is ahead: the same event is not published again and again until ours has caught up.
+/// If the server's clock is ahead, the same event must not be republished on every sync.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_is_ahead_makes_no_storm_of_versions() {
     let bench = Bench::open(Kind::Server).await;
@@ -407,11 +407,11 @@ async fn what_was_given_is_given_once_and_never_taken_back() {
     assert!(bench.exchange(Direction::Push).await.is_empty());
     bench.content().viewed.clear();
     let taken = bench.content().taken.clone();
-    // A server that pulls would store it like this.
+    // The pushed event matches what a pulling server would store.
     let given = &taken[0]["Event"];
     assert_eq!((taken.len(), &given["distribution"], &given["locked"]), (1, &json!("1"), &json!(true)));
 
-    // Its creator is at home on both sides: the server may say so, or offer a later version.
+    // The event is not pulled back, even if the server lists a newer version under a local creator.
     bench.content().list.push((uuid(1), 1_790_000_009, AT_HOME));
     bench.content().events.insert(uuid(1), event(1, "tlp:green").to_string());
     assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.content().viewed.is_empty());
@@ -448,7 +448,7 @@ async fn a_server_that_is_away_costs_nothing_but_time() {
     assert_eq!(bench.exchange(Direction::Pull).await.len(), 1);
 }
 
-/// Whoever runs a feed or a server knows the UUIDs of public events: that gives no right to the next version.
+/// Knowing a public event's UUID must not let a feed or server replace that event.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_replaces_what_others_published_through_this_hub() {
     for kind in [Kind::Server, Kind::Feed] {
@@ -458,7 +458,7 @@ async fn nobody_replaces_what_others_published_through_this_hub() {
         assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "not-ours".to_owned())].into());
         assert!(bench.content().viewed.is_empty());
     }
-    // Nor does a server that says of an event offered to it that it has it.
+    // A server also gains no ownership by claiming to have an offered event.
     let bench = Bench::open(Kind::Server).await;
     bench.publish(&event(1, "tlp:green")).await;
     bench.content().knows_all = true;
@@ -467,7 +467,7 @@ async fn nobody_replaces_what_others_published_through_this_hub() {
     assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.content().viewed.is_empty());
 }
 
-/// A hub that publishes something under the UUID of a national event: it is held for review, and owns nothing.
+/// Another hub's object with the UUID of a national event is held for review, and does not claim the UUID.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_strangers_copy_blocks_no_event() {
     let bench = Bench::open(Kind::Server).await;
@@ -476,7 +476,7 @@ async fn a_strangers_copy_blocks_no_event() {
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
 }
 
-/// Puts an object of Estonia where admission puts what it holds for review.
+/// Stores an object from Estonia as held for review.
 fn hold_copy(services: &Services, uuid: &str) {
     let log = LogId([1; 32]);
     services.store.logs.register_log(&log, "ee.example/prov/1", b"manifest").unwrap();
@@ -515,14 +515,14 @@ async fn a_refusal_is_looked_at_again_when_its_reason_may_have_gone() {
     bench.list(2, 1_790_000_000, &event(2, "x").to_string());
     assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
     assert!(bench.exchange(Direction::Pull).await.is_empty());
-    // A new member, for one.
+    // Change the roster, as adding a member would.
     let hub = &bench.alone.node.control;
     let body = bench.alone.node.services.log.membership.snapshot().roster.body().clone();
     hub.rosters.adopt_roster(bench.alone.roster_after(&body)).await.unwrap();
     assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
 }
 
-/// A hub that was down when the hold window ended: the event goes on hold anew, and one that an operator took back does not.
+/// If the hub was down when the hold ended, the event is held again, unless an operator cancelled it.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_on_hold_for_too_long_is_published_anew() {
     let bench = Bench::with_hold(Kind::Server, 60).await;

@@ -1,4 +1,4 @@
-//! Every endpoint as every kind of caller, with a whole node behind it: nobody learns of more than policy serves.
+//! HTTPS API tests on a full node: no caller learns more than policy allows.
 
 mod annotations;
 mod authors;
@@ -55,7 +55,7 @@ const OPERATOR: Operator = Operator { uid: Some(1_001) };
 const LAYERED: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000001";
 const SECRET: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000002";
 const SECRET_TITLE: &str = "Kept inside the organisation";
-/// Labels of the layered event's attributes. Whoever sees one sees those before it.
+/// Labels of the layered event's attributes, in ascending strictness.
 const LAYERS: [&str; 4] = ["tlp:green", "tlp:amber", "tlp:amber+strict", "tlp:red"];
 
 /// Value of the attribute with a label.
@@ -63,7 +63,7 @@ fn value(layer: usize) -> String {
     format!("layer{layer}.example.org")
 }
 
-/// Its UUID.
+/// The UUID of a layer's attribute.
 fn uuid(layer: usize) -> String {
     format!("5f1c2d8e-0d3c-4a3d-9f5e-0000000001{layer:02}")
 }
@@ -116,12 +116,12 @@ impl Bench {
         self.router = self.features(&GatewayConfig::default()).router(None);
     }
 
-    /// Adds an account and gives its key.
+    /// Adds an account and returns its API key.
     fn account(&self, kind: AccountKind, rights: &[&str]) -> String {
         self.add("CERT Example", kind, rights, None).key.unwrap()
     }
 
-    /// Adds an account that calls with a client certificate; gives its id.
+    /// Adds an account that authenticates with a client certificate, and returns its id.
     fn certified(&self, kind: AccountKind, certificate: &str) -> String {
         self.add("CERT Example", kind, &[], Some(certificate.to_owned())).accounts[0].id.clone()
     }
@@ -192,7 +192,7 @@ impl Bench {
         self.add("CERT Beta", AccountKind::Organisation, &["publishes"], None).key.unwrap()
     }
 
-    /// What a MISP server is told that posts something.
+    /// Sends a POST request as a MISP server.
     async fn push(&self, key: &str, target: &str, body: Value) -> (StatusCode, Value) {
         let request = Request::post(target).header("authorization", key).header("user-agent", "MISP 2.5.1");
         let response = self.router.clone().oneshot(request.body(Body::from(body.to_string())).unwrap()).await.unwrap();
@@ -200,14 +200,14 @@ impl Bench {
         (status, serde_json::from_slice(&axum::body::to_bytes(response.into_body(), 1 << 24).await.unwrap()).unwrap())
     }
 
-    /// The same where it has to work.
+    /// Like `push`, but asserts success.
     async fn pushed(&self, key: &str, target: &str, body: Value) -> Value {
         let (status, answer) = self.push(key, target, body).await;
         assert_eq!(status, StatusCode::OK, "{target}: {answer}");
         answer
     }
 
-    /// What there is at a path; `None` if it is not found.
+    /// Fetches a path; `None` if it is not found.
     async fn get(&self, key: &str, target: &str) -> Option<Value> {
         let (status, answer) = self.call(key, "GET", target, Value::Null).await;
         assert!([StatusCode::OK, StatusCode::NOT_FOUND].contains(&status), "{target}: {answer}");
@@ -219,7 +219,7 @@ fn header<'p>(parts: &'p ResponseParts, name: &str) -> &'p str {
     parts.headers[name].to_str().unwrap()
 }
 
-/// Everything that can be asked, for the events of the tests.
+/// All read requests for the test events.
 fn questions() -> Vec<(&'static str, String, Value)> {
     let mut questions = vec![
         ("GET", "/servers/getVersion".to_owned(), Value::Null),
@@ -256,16 +256,16 @@ fn questions() -> Vec<(&'static str, String, Value)> {
     questions
 }
 
-/// What is mounted without a description would be left out of every test that goes through the document.
+/// An undocumented route would be missed by every test that iterates over the OpenAPI description.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_route_is_described() {
     let bench = Bench::open().await;
     let described: BTreeSet<&String> = DESCRIPTION.paths.paths.keys().collect();
-    // axum tells the paths of a router to nobody but developers.
+    // axum exposes a router's paths only in its `Debug` output.
     let router = format!("{:?}", bench.router);
     let mounted: BTreeSet<String> = router
         .split('"')
-        // The fallback's own are in it, too.
+        // Skip the fallback's internal paths.
         .filter(|text| text.starts_with('/') && *text != "/" && !text.contains("__private"))
         .map(|path| path.replace("{*", "{"))
         // A route without its last slash has the description and the scopes of the one with it.
@@ -325,7 +325,7 @@ async fn an_event_is_published_for_those_who_may_and_refused_with_the_reason() {
         bench.alone.node.services.store.objects.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
     assert_eq!(taken.len(), 1, "what was refused is kept");
 
-    // What no other hub may get is published here, for those whom its label allows.
+    // Events that no other hub may receive are still published locally, to the accounts that their label allows.
     let colleague = bench.account(AccountKind::Person, &[]);
     for (number, label, reason) in [(3, "tlp:amber+strict", "TLP:AMBER+STRICT"), (4, "x", "no TLP stated")] {
         let (parts, answer) = add(&writer, event(number, label)).await;
@@ -363,7 +363,7 @@ mod slow {
                 let place = format!("{caller}: {method} {target} {body}");
                 assert!(!parts.status.is_server_error(), "{place}: {} {text}", parts.status);
                 for (layer, tag) in LAYERS.iter().enumerate().skip(*sees) {
-                    // A tag that nothing else has would tell of the attribute.
+                    // A tag that is unique to a hidden attribute would reveal that attribute.
                     assert!(!text.contains(&value(layer)) && !text.contains(&format!("\"{tag}\"")), "{place}: {text}");
                     assert!(!text.contains(&uuid(layer)), "{place}: {text}");
                 }

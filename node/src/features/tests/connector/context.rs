@@ -11,7 +11,7 @@ const BUNDLE_UUID: &str = "5f1c7a20-3b6e-4c1d-9a52-7d0e8b4c0000";
 /// The organisation of the hub's user on the server.
 pub(super) const HUB_ORGANISATION: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000cc";
 
-/// MISP's routes for what it keeps apart from events.
+/// MISP's routes for clusters, analyst data and proposals.
 pub(super) fn routes() -> Router<Shared> {
     let keep = |State(content): State<Shared>, uri: axum::http::Uri, Json(body): Json<Value>| async move {
         content.lock().unwrap().context.push((uri.path().to_owned(), body));
@@ -70,7 +70,7 @@ impl Bench {
         self.alone.node.control.publishing.publish(Caller { uid: None }, text.into(), query).await.unwrap();
     }
 
-    /// The same server under another name, which therefore knows nothing of it.
+    /// A second connector to the same server, with no sync state.
     fn second(&self, formats: &[EventFormat]) -> Arc<Connector> {
         self.reopen(ConnectorConfig { id: "second".into(), formats: formats.into(), ..self.config.clone() })
     }

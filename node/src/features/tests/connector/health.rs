@@ -24,7 +24,7 @@ async fn an_event_that_fails_alone_shows_in_the_health_until_it_arrives() {
 
     bench.list(1, 1_790_000_000, &green(1));
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
-    // A wrong command is not the feed's fault.
+    // Pushing to a feed is a usage error, and does not affect the feed's health.
     assert!(bench.connector.sync(Direction::Push).await.error.is_some());
     let health = bench.connector.health();
     assert_eq!((health.backlog, health.error), (0, None));
@@ -74,7 +74,7 @@ async fn retry_after_ends_a_run_at_once_and_loses_nothing() {
     (1..=3).for_each(|number| bench.list(number, 1_790_000_000, BUSY));
     let run = bench.connector.sync(Direction::Pull).await;
     assert_eq!((run.retry_after, bench.content().viewed.len()), (Some(Duration::from_secs(120)), 1));
-    // A push with nothing to do does not hide that.
+    // An empty push does not clear the failure.
     assert!(bench.exchange(Direction::Push).await.is_empty());
     let health = bench.connector.health();
     assert!(

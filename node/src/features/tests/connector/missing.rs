@@ -1,4 +1,4 @@
-//! What is deleted on the server.
+//! Events that are deleted on the server.
 
 use super::*;
 
@@ -49,7 +49,7 @@ async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it
         bench.list(number, 1_790_000_000, &with_attribute(number).to_string());
     }
     assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
-    // Somebody works on the second one.
+    // The second event is only unpublished for editing.
     bench.unlist(1, true);
     bench.unlist(2, false);
     let expected = [(uuid(1), "deleted".to_owned()), (uuid(2), "unlisted".to_owned())].into();
@@ -66,7 +66,7 @@ async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it
     assert!(bench.connector.withdraw(&uuid(1)).await.is_err());
     assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.connector.status().unwrap().events.is_empty());
 
-    // What is published there again in the same version is no news for the others.
+    // Republishing the same version on the server changes nothing.
     bench.list(2, 1_790_000_000, &with_attribute(2).to_string());
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(2), "unchanged".to_owned())].into());
 }
@@ -103,7 +103,7 @@ async fn what_is_deleted_or_unpublished_there_is_withdrawn_but_not_what_is_being
     assert!(bench.connector.status().unwrap().events[0].detail.contains("check the key"));
 }
 
-/// It was a mistake, and is TLP:RED now.
+/// An event that was shared by mistake is relabelled TLP:RED.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
     let bench = Bench::open(Kind::Server).await;

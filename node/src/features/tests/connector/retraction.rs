@@ -1,11 +1,11 @@
-//! What a server was given and may not have any more.
+//! Removing pushed content that the server may no longer have.
 
 use cresset_control::policy::types::AdoptRequest;
 use cresset_hub::withdrawal::{Class, Order};
 
 use super::*;
 
-/// An event with an attribute for each label, saved when the event was saved first.
+/// An event with one attribute per label. The attributes keep the timestamp of the first version.
 fn labelled(saved: u64, tag: &str, labels: &[&str]) -> Value {
     let mut event = event(1, tag);
     event["Event"]["timestamp"] = json!(saved.to_string());
@@ -30,7 +30,7 @@ impl Bench {
         dealt.remove(&uuid(1)).unwrap_or_default()
     }
 
-    /// What its owner does when an event is taken back, as far as this hub's disk shows it.
+    /// Simulates a withdrawal by erasing the event from this hub's store.
     fn erase(&self) {
         let store = &self.alone.node.services.store;
         for record in store.objects.object_versions(&ObjectUuid::parse_hyphenated(&uuid(1)).unwrap()).unwrap() {
@@ -52,12 +52,12 @@ async fn what_a_later_version_marks_more_strictly_leaves_the_server() {
     assert!(held.to_string().contains("secret0") && !held.to_string().contains("secret1"), "{held}");
     let gone = &held["Event"]["Attribute"][1];
     assert_eq!((&gone["uuid"], &gone["deleted"]), (&json!(uuid(0x51)), &json!(true)));
-    // The wider label would go on saying that everybody may have it.
+    // The earlier, less strict label must be removed.
     let tags = held["Event"]["Tag"].as_array().unwrap().iter().map(|tag| tag["name"].as_str().unwrap());
     assert_eq!(tags.collect::<Vec<_>>(), ["tlp:amber"]);
     assert!(bench.exchange(Direction::Push).await.is_empty());
 
-    // What may be there again comes back.
+    // An attribute that is allowed again is restored.
     bench.publish(&labelled(1_790_000_019, "tlp:amber", &["tlp:green", "tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
     assert!(bench.held()["Event"]["Attribute"][1]["deleted"] == false && bench.held().to_string().contains("secret1"));
@@ -82,7 +82,7 @@ async fn an_error_is_emptied_there_and_personal_data_is_deleted() {
     assert_eq!(bench.push().await, "given");
     assert!(bench.held().to_string().contains("secret1"));
 
-    // The versions with the second attribute are gone before the server hears of the one without it.
+    // The versions with the second attribute are erased before the version without it is pushed.
     bench.erase();
     bench.publish(&labelled(1_790_000_019, "tlp:green", &["tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
@@ -140,7 +140,7 @@ async fn an_event_that_its_owner_took_back_is_deleted_there_or_emptied() {
     }
 }
 
-/// An operator has to see it until it is gone, whatever the server says.
+/// Content that could not be removed is reported until it is really gone, whatever the server responds.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_taken_back_is_named_until_it_is_gone() {
     let bench = Bench::open(Kind::Server).await;
@@ -152,7 +152,7 @@ async fn what_cannot_be_taken_back_is_named_until_it_is_gone() {
     let status = bench.connector.status().unwrap();
     assert!(status.events[0].detail.contains("delete it on the server"), "{:?}", status.events);
 
-    // It says yes now, and keeps what it has: it is not told again each time.
+    // The server now acknowledges edits but ignores them. The edit is not resent on every sync.
     (bench.content().refuses, bench.content().keeps_all) = (None, true);
     bench.content().edits = 0;
     for _ in 0..8 {
@@ -160,7 +160,7 @@ async fn what_cannot_be_taken_back_is_named_until_it_is_gone() {
     }
     assert!((2..=8).contains(&bench.content().edits), "{}", bench.content().edits);
     assert!(bench.connector.status().unwrap().events[0].detail.starts_with("1 element"));
-    // Somebody deletes it there, and repairs the server.
+    // An administrator deletes the attribute on the server, and fixes the server.
     bench.content().keeps_all = false;
     let mut held = bench.held();
     held["Event"]["Attribute"][1]["deleted"] = json!("1");
@@ -182,7 +182,7 @@ async fn taking_back_goes_on_after_a_failure_and_a_restart() {
     assert_eq!(restarted.sync(Direction::Push).await.outcomes, [("taken-back".to_owned(), 1)].into());
 }
 
-/// A hub that lost its notes, or never gave the event: the server has it from somebody else.
+/// The hub has no record of pushing the event, so the server's copy may be from another source.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_server_has_from_others_stays() {
     let bench = Bench::open(Kind::Server).await;
@@ -196,7 +196,7 @@ async fn what_the_server_has_from_others_stays() {
     assert_eq!(bench.held(), given);
 }
 
-/// MISP deletes notes for nobody but its own people.
+/// Only MISP's local users can delete notes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_note_that_has_to_go_is_named_until_somebody_deletes_it() {
     let bench = Bench::open(Kind::Server).await;
@@ -216,7 +216,7 @@ async fn a_note_that_has_to_go_is_named_until_somebody_deletes_it() {
     assert_eq!(bench.push().await, "given");
 }
 
-/// Where the server's list cannot be read, nothing new is given, and nothing forbidden stays.
+/// If the server's index cannot be read, no new events are pushed, but forbidden content is still removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_update_gives_no_new_events() {
     let bench = Bench::open(Kind::Server).await;
@@ -247,7 +247,7 @@ async fn what_may_come_from_an_erased_version_is_named() {
     let bench = Bench::open(Kind::Server).await;
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
-    // No outline has this one, as if an earlier release had pushed it.
+    // The sync state has no record of this attribute, as if an earlier release had pushed it.
     let mut held = bench.held();
     held["Event"]["Attribute"][1]["uuid"] = json!(uuid(0x60));
     bench.content().events.insert(uuid(1), held.to_string());

@@ -1,4 +1,4 @@
-//! What was seen, from one side to the other.
+//! Synchronising sightings in both directions.
 
 use cresset_hub::access::AccountId;
 use cresset_hub::sightings::{Authority, Reported, Reporter, add, of_event};
@@ -75,7 +75,7 @@ async fn a_hub_hears_what_organisations_there_saw_and_does_not_say_it_again() {
             "source": "proxy", "Organisation": { "uuid": organisation, "name": "x" },
         }})
     };
-    // The last one is of an attribute that nobody has.
+    // The last sighting refers to an unknown attribute.
     bench.content().sightings = vec![line(0x60, 0x50, AT_HOME), line(0x61, 0x50, ELSEWHERE), line(0x62, 0x5f, AT_HOME)];
     assert_eq!(bench.connector.sync(Direction::Pull).await.sightings, 1);
     let seen = of_event(&bench.alone.node.services.store, &id(&uuid(1))).unwrap();
@@ -87,7 +87,7 @@ async fn a_hub_hears_what_organisations_there_saw_and_does_not_say_it_again() {
     assert_eq!(bench.content().sightings.len(), 3);
 }
 
-/// Whatever one event's sightings look like, those of others are heard.
+/// Invalid sightings of one event do not block those of other events.
 #[tokio::test(flavor = "multi_thread")]
 async fn sightings_that_make_no_sense_are_left_out() {
     let bench = Bench::open(Kind::Server).await;

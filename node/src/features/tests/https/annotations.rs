@@ -98,7 +98,7 @@ async fn notes_on_an_event_of_others_travel_apart_from_it_under_its_labels() {
         (&event["timestamp"], &event["Attribute"][0]["Note"][0]["Opinion"][0]["opinion"]),
         (&version, &json!(90))
     );
-    // They were released like any event, and are listed as none.
+    // The notes are released like events, but not listed as events.
     let stored =
         bench.alone.node.services.store.objects.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
     assert_eq!(stored.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>().len(), 2);
@@ -108,7 +108,7 @@ async fn notes_on_an_event_of_others_travel_apart_from_it_under_its_labels() {
     }
     assert_eq!(bench.push(&reader, PUSH, note(0, ("Attribute", &uuid(0)), TUESDAY)).await.0, StatusCode::FORBIDDEN);
 
-    // When their subject becomes stricter, they go with it.
+    // Notes inherit a stricter label from their subject.
     bench.done(&owner, "/tags/attachTagToObject", json!({ "uuid": uuid(0), "tag": "tlp:red" })).await;
     bench.done(&owner, &format!("/events/publish/{LAYERED}"), Value::Null).await;
     assert!(pulled_notes(&bench, &reader).await.is_empty());

@@ -1,4 +1,4 @@
-//! Authors see what they wrote, whatever its labels; nobody else gains by that.
+//! Authors can read their own content regardless of its labels, and this exposes nothing to others.
 
 use super::writing::values;
 use super::*;
@@ -34,12 +34,12 @@ async fn an_author_sees_untags_and_deletes_what_they_labelled_beyond_their_clear
         bench.done(&author, "/tags/removeTagFromObject", tagging).await;
         assert_eq!(seen(&bench, &colleague).await, [value(0)]);
     }
-    // The same once it is published, and after a draft of the next version was dropped.
+    // This also holds after publishing, and after a draft of the next version is deleted.
     bench.done(&author, "/tags/attachTagToObject", json!({ "uuid": uuid(0), "tag": "tlp:red" })).await;
     for act in ["publish", "edit", "delete"] {
         bench.done(&author, &format!("/events/{act}/{LAYERED}"), json!({})).await;
         assert_eq!(seen(&bench, &author).await, [value(0)], "{act}");
-        // Neither a server that pulls with the author's key gets it, nor an export.
+        // The TLP:RED value is still hidden from exports, and from a server that pulls with the author's key.
         let pulled = bench.get(&author, &format!("/events/view/{LAYERED}/excludeLocalTags:1")).await.unwrap();
         let (_, table) = bench.ask(&author, "POST", "/attributes/restSearch", &json!({ "returnFormat": "csv" })).await;
         assert!(!format!("{pulled}{table}").contains(&value(0)), "{act}");
@@ -58,7 +58,7 @@ async fn an_author_does_not_see_what_others_add_under_a_strict_label() {
     bench.done(&author, &format!("/events/edit/{LAYERED}"), json!({ "info": "Mine again" })).await;
     assert_eq!(seen(&bench, &author).await, [value(0)]);
 
-    // Nor what an operator publishes as the next version.
+    // The author's access does not extend to a version that an operator publishes.
     let mut event = event(SECOND, "First", "tlp:green");
     bench.done(&author, "/events/add", event.clone()).await;
     (event["timestamp"], event["Attribute"]) = (json!("1790000100"), json!([layered()["Attribute"][3]]));
@@ -84,7 +84,7 @@ async fn searches_and_sightings_include_the_drafts_of_the_own_organisation() {
     assert_eq!(finds(&author, "events", json!({ "value": value(0) })).await, 1);
     assert_eq!(finds(&author, "attributes", json!({ "returnFormat": "csv" })).await, 1);
     assert_eq!(finds(&stranger, "attributes", json!({})).await, 0);
-    // Nothing is blocked on account of a draft.
+    // Drafts never appear in block lists.
     for asked in [json!({ "published": 1 }), json!({ "returnFormat": "text" }), json!({ "returnFormat": "suricata" })] {
         assert_eq!(finds(&author, "attributes", asked).await, 0);
     }
@@ -105,7 +105,7 @@ async fn searches_and_sightings_include_the_drafts_of_the_own_organisation() {
         assert_eq!(count(&event["Event"]["Attribute"][0]["Sighting"]), expected);
     }
 
-    // A draft of the next version takes the place of the published one, unless that is asked for.
+    // A draft of the next version hides the published version, unless the search asks for published events.
     bench.done(&author, &format!("/events/publish/{LAYERED}"), Value::Null).await;
     bench.done(&author, &format!("/events/edit/{LAYERED}"), json!({})).await;
     for asked in [json!({}), json!({ "published": 1 }), json!({ "published": 0 }), json!({ "returnFormat": "text" })] {

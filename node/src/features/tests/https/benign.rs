@@ -1,4 +1,4 @@
-//! The guard in a whole node: careless lists, operators' entries, and the explanation of a value.
+//! The benign-value allowlist on a full node: lists with false positives, operators' entries, and explanations.
 
 use cresset_control::benign::types::{BenignOrder, Change};
 use cresset_control::search::listing::Listing;

@@ -1,6 +1,6 @@
 //! A canary in a restricted unit, repeated anywhere else in its event, reaches no other hub and no export.
 //!
-//! Every restriction meets every place. The seed picks the unit that holds the canary and how it is spelled; `CRESSET_SEED` sets it.
+//! Tests each restriction with each location. The seed (`CRESSET_SEED`) picks the canary's unit and spelling.
 
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish;
@@ -9,7 +9,7 @@ use data_encoding::BASE64;
 
 use super::*;
 
-/// Every canary begins with it, and nothing else in an event has it.
+/// The prefix of every canary, which appears nowhere else in an event.
 const CANARY: &str = "canary";
 const TAXII_OBJECTS: &str = "/taxii2/cti/collections/all/objects/";
 

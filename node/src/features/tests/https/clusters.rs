@@ -27,7 +27,7 @@ fn cluster(number: usize, version: u64, distribution: u8) -> Value {
     }}])
 }
 
-/// What a server asks before it pulls: versions by UUID.
+/// The cluster versions by UUID, as a server requests them before pulling.
 async fn offered(bench: &Bench, key: &str) -> Vec<(String, String)> {
     let listed =
         bench.pushed(key, "/galaxy_clusters/restSearch", json!({ "published": 1, "minimal": 1, "custom": 1 })).await;
@@ -53,7 +53,7 @@ async fn a_cluster_goes_as_far_as_its_own_distribution_and_its_place_in_the_even
     event["Attribute"][3]["Tag"] = json!([{ "name": "tlp:red" }, tag(2)]);
     bench.pushed(&server, "/events/add/metadata:1", json!({ "Event": event })).await;
 
-    // Not the one for the own organisation, the one on a TLP:RED attribute, or the one that no event uses.
+    // Hidden are the organisation-only cluster, the cluster on a TLP:RED attribute, and the unused cluster.
     assert_eq!(offered(&bench, &puller).await, [(cluster_uuid(0), "7".to_owned())]);
     for hidden in 1..4 {
         assert!(bench.get(&puller, &format!("/galaxy_clusters/view/{}", cluster_uuid(hidden))).await.is_none());
@@ -103,7 +103,7 @@ async fn a_cluster_follows_its_own_versions_and_those_of_its_event() {
     let before_push = json!({ "published": 1, "minimal": 1, "custom": 1, "uuid": [cluster_uuid(0)] });
     let known = bench.pushed(&server, "/galaxy_clusters/restSearch", before_push).await;
     assert_eq!(known["response"][0]["GalaxyCluster"]["version"], "0");
-    // The clusters have made two versions here; the server's next one is newer than its own last.
+    // Cluster updates created two versions at the hub. The server's edit only has to be newer than its own last version.
     let edit = format!("/events/edit/{LAYERED}/metadata:1");
     event["timestamp"] = json!("1790000001");
     let offer = json!([{ "Event": { "uuid": LAYERED, "timestamp": "1790000001" } }]);

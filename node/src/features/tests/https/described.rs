@@ -1,4 +1,4 @@
-//! Calls made from the description of the API, so that no test has to know its routes.
+//! Generates requests from the OpenAPI description, so that tests need no list of routes.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use super::DESCRIPTION;
 
 /// One operation with its parameters filled in.
 pub(super) struct Call {
-    /// As in the description.
+    /// The operation as the OpenAPI description names it.
     pub(super) operation: String,
     pub(super) method: String,
     pub(super) target: String,
@@ -14,7 +14,7 @@ pub(super) struct Call {
     pub(super) only_reads: bool,
 }
 
-/// Every operation, about something.
+/// Requests for every operation, with `id` as their subject.
 pub(super) fn calls(id: &str) -> Vec<Call> {
     let document = serde_json::to_value(&*DESCRIPTION).unwrap();
     let mut calls = Vec::new();
@@ -31,7 +31,7 @@ pub(super) fn calls(id: &str) -> Vec<Call> {
             let target = target.split('/').map(|part| if part.starts_with('{') { id } else { part });
             let target = target.collect::<Vec<_>>().join("/");
             let only_reads = ["GET", "OPTIONS"].contains(&method.as_str()) || operation["x-only-reads"] == true;
-            // What stands in the path says the same as the body would.
+            // Parameters in the path replace the body.
             let has_tail = path.contains("{named}") && only_reads;
             let schema = if has_tail {
                 &Value::Null
@@ -49,7 +49,7 @@ pub(super) fn calls(id: &str) -> Vec<Call> {
     calls
 }
 
-/// Bodies that a schema allows: questions one field at a time, since fields narrow each other; orders with everything.
+/// Example bodies for a schema: one per field for reads, because filters narrow each other, and one with all fields for writes.
 fn bodies(schema: &Value, document: &Value, id: &str, only_reads: bool) -> Vec<Value> {
     if schema.is_null() {
         return vec![Value::Null];
@@ -62,7 +62,7 @@ fn bodies(schema: &Value, document: &Value, id: &str, only_reads: bool) -> Vec<V
     }
 }
 
-/// A value that a schema allows and that names something wherever it can.
+/// An example value for a schema, using `id` wherever possible.
 fn example(schema: &Value, document: &Value, id: &str) -> Value {
     if let Some(target) = schema["$ref"].as_str() {
         return example(document.pointer(target.trim_start_matches('#')).unwrap(), document, id);
@@ -81,7 +81,7 @@ fn example(schema: &Value, document: &Value, id: &str) -> Value {
         Some("integer" | "number") => json!(1),
         Some("boolean") => json!(true),
         Some("string") => json!(id),
-        // Anything: what MISP's clients send about an event.
+        // For an unconstrained schema, use a typical MISP event.
         _ => json!({ "uuid": id, "info": "x", "published": true, "Tag": [{ "name": "tlp:green" }] }),
     }
 }

@@ -43,7 +43,7 @@ async fn an_object_is_read_changed_referred_to_and_deleted() {
     bench.done(&writer, &format!("/objectReferences/delete/{}", reference["id"].as_str().unwrap()), Value::Null).await;
     assert_eq!(references().await, json!([]));
 
-    // Nobody can have the first, so it is removed. The second was published: it stays, marked as deleted.
+    // The first was never published, so it is removed. The second was published, so it is only marked as deleted.
     bench.done(&writer, &at("delete", &other), json!({ "hard": 1 })).await;
     assert!(bench.get(&writer, &at("view", &other)).await.is_none());
     bench.done(&writer, &format!("/events/alert/{LAYERED}"), Value::Null).await;
@@ -101,7 +101,7 @@ async fn an_event_is_read_changed_and_deleted_at_its_own_address() {
     for method in ["PUT", "POST"] {
         assert_eq!(bench.call(&writer, method, &address, json!({ "info": method })).await.1["Event"]["info"], method);
     }
-    // A local tag is no change that others would notice.
+    // A local tag does not change the event's timestamp.
     let before = bench.get(&writer, &format!("{address}.json")).await.unwrap()["Event"]["timestamp"].take();
     bench.alone.pass(60);
     bench.done(&writer, "/tags/attachTagToObject", json!({ "uuid": LAYERED, "tag": "todo", "local": true })).await;

@@ -1,4 +1,4 @@
-//! The hub as a feed: what a server that fetches files finds, and what it does not.
+//! The hub as a MISP feed.
 
 use super::*;
 

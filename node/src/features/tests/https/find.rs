@@ -1,4 +1,4 @@
-//! Searching for values, and warning lists: what policy hides is nowhere.
+//! Value searches and warning lists must not reveal what policy hides.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use cresset_control::policy::types::AdoptRequest;
 
 use super::*;
 
-/// Halving a network would take eight questions.
+/// A binary search over the network would find the address in eight queries.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_finds_out_which_address_of_a_network_is_meant() {
     let bench = Bench::open().await;

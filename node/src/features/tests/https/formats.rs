@@ -1,4 +1,4 @@
-//! Searches in STIX, and galaxies: as much as each caller sees, and of the rest no trace.
+//! STIX searches and galaxies show each caller only what it may see.
 
 use cresset_interop::misp::server::number_of;
 use cresset_protocol::ids::ObjectUuid;
@@ -19,7 +19,7 @@ async fn a_stix_bundle_has_what_the_caller_sees() {
         (bench.account(AccountKind::Constituent, &[]), 1),
         (bench.account(AccountKind::Constituent, &["need to know"]), 2),
         (bench.account(AccountKind::Organisation, &["need to know"]), 3),
-        // TLP:RED is for persons to read, and in no file.
+        // A cleared person may read TLP:RED, but it is never exported.
         (bench.account(AccountKind::Person, &["need to know", "cleared"]), 3),
     ];
     for (key, sees) in &callers {

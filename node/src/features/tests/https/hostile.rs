@@ -1,4 +1,4 @@
-//! Hostile input: whatever comes, the server answers, and shows nobody more than before.
+//! Malformed input must neither break the server nor expose data.
 
 use std::future::pending;
 use std::io::Read;
@@ -23,12 +23,12 @@ impl Bench {
     }
 }
 
-/// An event around something that a test is about.
+/// An event that contains the given JSON field.
 fn around(field: &str) -> Vec<u8> {
     format!(r#"{{"Event":{{"info":"x","published":true,"Tag":[{{"name":"tlp:green"}}],{field}}}}}"#).into_bytes()
 }
 
-/// The cases of the JSONTestSuite, where the shared test data are.
+/// The JSONTestSuite cases, if the shared test data is available.
 fn json_test_suite() -> Vec<(String, Vec<u8>)> {
     let Some(path) = cresset_test_support::data("vectors/json-test-suite/cases.b64.json.gz") else { return Vec::new() };
     let file = std::fs::File::open(path).unwrap();
@@ -59,7 +59,7 @@ async fn an_event_that_means_two_things_is_refused() {
     assert_eq!(list, "[]", "what was refused is kept");
 }
 
-/// What is only a text stays one, in every form of the answer.
+/// Untrusted text is escaped in every response format.
 #[tokio::test(flavor = "multi_thread")]
 async fn hostile_texts_are_given_back_as_texts() {
     let bench = Bench::open().await;
@@ -121,7 +121,7 @@ async fn slow_clients_of_one_organisation_hold_up_nobody_else() {
         uploads.spawn(bench.router.clone().oneshot(request.body(Body::from_stream(stream::once(never))).unwrap()));
     }
     is_asked.recv().await.unwrap();
-    // A second one would be asked for its body at once.
+    // If a second upload were admitted, its body would be read at once.
     assert!(timeout(Duration::from_millis(300), is_asked.recv()).await.is_err(), "one organisation takes all places");
     let event = around(r#""x":1"#);
     let (status, text) = timeout(Duration::from_secs(8), bench.send(&other, "/events/add", &event)).await.unwrap();

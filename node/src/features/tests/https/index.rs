@@ -52,7 +52,7 @@ impl Bench {
         self.alone.node.services.catalog.counters()
     }
 
-    /// Status, entity tag and body of a request that shows an entity tag.
+    /// Sends a conditional request, and returns the status, entity tag and body.
     async fn poll(&self, key: &str, target: &str, etag: &str) -> (StatusCode, String, String) {
         let request = Request::get(target).header("authorization", key).header("if-none-match", etag);
         let (parts, body) =

@@ -1,4 +1,4 @@
-//! Events that are served in portions: the same for everybody, as far as they see them.
+//! Large events that are streamed in portions.
 
 use cresset_hub::access::READERS_MAX;
 use http_body_util::BodyExt;
@@ -6,7 +6,7 @@ use tokio::time::{Duration, timeout};
 
 use super::*;
 
-/// Half of them are for constituents: more text than is ever complete before it goes out.
+/// Half are visible to constituents, which is still too much for a response to be buffered whole.
 const ATTRIBUTES: usize = 24_000;
 const SHOWN: usize = ATTRIBUTES / 2;
 

@@ -1,4 +1,4 @@
-//! The listener with real connections: who is let in by a certificate, and who by none.
+//! The HTTPS listener with real connections: client certificates and connection limits.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -60,7 +60,7 @@ impl Authority {
     }
 }
 
-/// The national side of a hub behind its listener.
+/// A hub's HTTPS API with its listener.
 struct Served {
     bench: Bench,
     address: SocketAddr,
@@ -131,7 +131,7 @@ async fn a_client_certificate_stands_for_its_account_and_no_other_does() {
         let (status, text) = served.whoami(&served.client(HERE, identity)).await.unwrap();
         assert_eq!(status, StatusCode::FORBIDDEN, "{text}");
     }
-    // Nobody vouches for this one: there is no connection at all.
+    // A certificate from an untrusted CA fails the handshake.
     let forged = stranger.certify("misp.example");
     assert!(served.whoami(&served.client(HERE, Some(&forged))).await.is_err());
 
@@ -144,7 +144,7 @@ async fn a_client_certificate_stands_for_its_account_and_no_other_does() {
 async fn silent_connections_of_one_address_shut_nobody_else_out() {
     let served = Served::start(&Authority::new(), 3).await;
     let mut silent = join_all((0..4).map(|_| TcpStream::connect(served.address))).await;
-    // The hub hangs up on the one that is too many, whichever it took last.
+    // The hub closes the connection that exceeds the limit, whichever it accepted last.
     let hung_up = select_all(
         silent
             .iter_mut()
@@ -157,7 +157,7 @@ async fn silent_connections_of_one_address_shut_nobody_else_out() {
     assert_eq!(status, StatusCode::FORBIDDEN);
 }
 
-/// Places are for those who are known: others would keep them for ever by asking now and then.
+/// Unauthenticated clients must not occupy connection slots by sending occasional requests.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_shows_no_account_keeps_no_connection() {
     let served = Served::start(&Authority::new(), 1).await;

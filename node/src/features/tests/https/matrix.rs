@@ -1,5 +1,5 @@
-//! The authorisation matrix: every operation that the description names, as every kind of caller, with names of things that are not
-//! for them. What is hidden answers like what does not exist, to the octet; nobody does more than their account may.
+//! The authorisation matrix: every documented operation, as every kind of caller. Responses for hidden and for nonexistent objects
+//! must be byte-identical, and no caller may exceed its permissions.
 
 use axum::http::HeaderMap;
 use cresset_interop::misp::server::number_of;
@@ -12,7 +12,7 @@ use super::*;
 /// An event for the own organisation only, and one for persons who are cleared.
 const STRICT: &str = "7a1c2d8e-0d3c-4a3d-9f5e-000000000001";
 const RED: &str = "7b1c2d8e-0d3c-4a3d-9f5e-000000000001";
-/// What must be in no answer to those who may not see it.
+/// Titles that must never appear in a response to an unauthorised caller.
 const STRICT_TITLE: &str = "Only for the house";
 const RED_TITLE: &str = "Only for named persons";
 /// A draft of another organisation.
@@ -21,19 +21,19 @@ const DRAFT_TITLE: &str = "Not ready yet";
 /// Headers that differ from call to call.
 const CHANGING: [&str; 1] = ["x-request-id"];
 
-/// Somebody who calls, about one thing: more would be too many calls for one account.
+/// A caller with one hidden object. More objects would exceed an account's rate limit.
 struct Principal {
     name: &'static str,
     key: String,
-    /// It is there and not for them.
+    /// The id of an existing object that the caller may not see.
     hidden: String,
     /// Titles that they must not get.
     titles: Vec<&'static str>,
-    /// Operations that make something of what does not exist, so that there is nothing to compare.
+    /// Operations that create the object if it is absent, whose responses cannot be compared.
     creates: &'static [&'static str],
 }
 
-/// What came back, without what is different each time.
+/// A response without its volatile parts.
 #[derive(Debug, PartialEq)]
 struct Told {
     status: StatusCode,
@@ -61,7 +61,7 @@ async fn an_assistants_account_calls_nothing_but_its_endpoint() {
     assert_eq!(bench.ask(&key, "GET", "/mcp", &Value::Null).await.0.status, StatusCode::METHOD_NOT_ALLOWED);
 }
 
-/// Calls everything; gives how often, and what was wrong.
+/// Calls every operation, and returns the number of calls and the violations.
 async fn check(bench: &Bench, principal: &Principal) -> (usize, Vec<String>) {
     let hidden = &principal.hidden;
     let absent = absent_like(&principal.hidden);
@@ -108,7 +108,7 @@ async fn tell(bench: &Bench, principal: &Principal, call: &Call, id: &str) -> To
     Told { status: parts.status, headers: parts.headers, text }
 }
 
-/// Everybody who may call, with what is not for them. What the layers hide is not for the same callers: another test looks at them.
+/// Every kind of caller, each with an object hidden from it. Hidden attributes are covered by another test.
 fn principals(bench: &Bench, account: &str) -> Vec<Principal> {
     use AccountKind::{Auditor, Constituent, Organisation, Person};
     let number = |uuid: &str| number_of(&ObjectUuid::parse_hyphenated(uuid).unwrap()).to_string();
@@ -148,7 +148,7 @@ fn principals(bench: &Bench, account: &str) -> Vec<Principal> {
     .collect()
 }
 
-/// Something of the same form that is not there.
+/// A nonexistent id of the same form.
 fn absent_like(id: &str) -> String {
     let (last, rest) = id.as_bytes().split_last().unwrap();
     let other = if *last == b'7' { '8' } else { '7' };

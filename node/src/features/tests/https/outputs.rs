@@ -1,4 +1,4 @@
-//! What a sign of restriction governs is in no output of a receiving hub: every registered format, through every described route.
+//! Content under a textual restriction must not appear in any output of a receiving hub, for any format or route.
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
@@ -31,7 +31,7 @@ fn sample(format: &str, number: usize, host: &str, remark: &str) -> String {
     if format == "list" { format!("{}{remark}\n{text}", if has_canary(remark) { "" } else { "# " }) } else { text }
 }
 
-/// Publishes it with `--label green`, and gives its first object.
+/// Publishes a document with `--label green`, and returns the UUID of its first object.
 async fn publish(origin: &Services, format: &str, text: String) -> Result<String, ServiceError> {
     let publisher = &origin.publisher;
     let formats = Formats::default();
@@ -49,7 +49,7 @@ async fn publish(origin: &Services, format: &str, text: String) -> Result<String
     Ok(publisher.publish(OPERATOR.uid, imported.document, query).await?.objects.remove(0).uuid)
 }
 
-/// All answers to these requests, for a new account that reads all but TLP:RED.
+/// The concatenated responses to these requests, for a new account that may read all but TLP:RED.
 async fn read(bench: &Bench, targets: Vec<String>) -> String {
     let key = bench.account(AccountKind::Organisation, &["need to know"]);
     let mut told = String::new();
@@ -76,7 +76,7 @@ mod slow {
         );
         let mut objects = Vec::new();
         let mut controls = Vec::new();
-        // What no description can fill in.
+        // Paths whose parameters cannot be generated from the OpenAPI description.
         let mut lists = vec!["/feeds/rules/yara".to_owned(), "/feeds/rules/sigma".to_owned()];
         for (number, format) in (1..).step_by(3).zip(formats) {
             let host = format!("control{number}.example.org");
@@ -90,7 +90,7 @@ mod slow {
             let beside = sample(format, number + 1, "open.example.org", "canary.example.org, TLP:RED");
             let anywhere = sample(format, number + 2, "canary.example.org", "This document is TLP:RED.");
             for restricted in [beside, anywhere] {
-                // A refusal releases nothing either.
+                // A rejected publish is fine too, because it releases nothing.
                 objects.extend(publish(&origin, format, restricted).await.ok());
             }
             let advisories = (number..number + 3).map(|number| format!("/csaf/green/2026/ex-{number:012}.json"));

@@ -1,4 +1,4 @@
-//! What each kind of account may do about accounts, and what keys and tokens are good for.
+//! Permissions for account management, and the scope of keys and tokens.
 
 use cresset_gateway::ACCOUNT_CHANGES_BURST;
 use cresset_gateway::accounts::AccountSummary;
@@ -9,7 +9,7 @@ use cresset_protocol::ids::GroupId;
 use super::*;
 
 impl Bench {
-    /// Calls, and reads what comes back if it works.
+    /// Sends a request, and parses the response if it succeeds.
     async fn told(&self, key: &str, method: &str, target: &str, body: Value) -> Result<AccountList, StatusCode> {
         let (parts, text) = self.ask(key, method, target, &body).await;
         if parts.status == StatusCode::OK { Ok(serde_json::from_str(&text).unwrap()) } else { Err(parts.status) }
@@ -32,7 +32,7 @@ async fn an_administrator_looks_after_colleagues_and_nobody_else() {
     let administrator = bench.add("Grid SOC", Constituent, &["administers"], None).key.unwrap();
     let senior = bench.add("Grid SOC", Constituent, &["need to know"], None);
     let elsewhere = bench.add("Water SOC", Constituent, &[], None);
-    // Our own organisation is nobody's constituent, whatever its name.
+    // The hub's own organisation is never a constituent, even if it has the same name as one.
     let own = bench.add("Grid SOC", Person, &[], None);
 
     let added = bench.told(&administrator, "POST", "/accounts", json!({ "name": "analyst" })).await.unwrap();
@@ -65,9 +65,9 @@ async fn an_administrator_looks_after_colleagues_and_nobody_else() {
     let renewed = order(&analyst, "key").await.unwrap().key.unwrap();
     assert_eq!(bench.status(&key, "/users/view/me").await, StatusCode::FORBIDDEN, "the key before still counts");
     assert_eq!(bench.status(&renewed, "/users/view/me").await, StatusCode::OK);
-    // Whoever held the key of somebody with more rights would have them.
+    // Creating a key for a more privileged account would be a privilege escalation.
     assert_eq!(order(&only(&senior).id, "key").await.unwrap_err(), StatusCode::BAD_REQUEST);
-    // A key that was lost must not make others that last longer.
+    // A leaked key must not be able to create longer-lived keys.
     let deputy = bench.add("Grid SOC", Constituent, &["administers"], None);
     assert_eq!(order(&only(&deputy).id, "key").await.unwrap_err(), StatusCode::BAD_REQUEST);
     for foreign in [&only(&elsewhere).id, &only(&own).id, "0000000000000000"] {

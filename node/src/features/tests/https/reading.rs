@@ -1,4 +1,4 @@
-//! What keeps reads from starving others, and erased content from staying in memory.
+//! Reads must not starve other requests, or keep erased content in memory.
 
 use std::sync::mpsc;
 use std::time::Duration;

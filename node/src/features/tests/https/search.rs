@@ -209,7 +209,7 @@ async fn parameters_are_honoured_or_refused() {
     assert_eq!((&found["event_uuid"], &found["Event"]["Tag"][0]["name"]), (&json!(EVENT), &json!("tlp:green")));
     assert_eq!(client.values(json!({ "tags": tag("case:score=9")["id"] })).await, [b]);
 
-    // These two take attributes out of the events that are found.
+    // These two filters remove attributes from the matching events.
     let asked = json!({ "eventid": EVENT, "to_ids": 1, "tags": { "NOT": ["case:score=9"] } });
     assert_eq!(values_of(&client.json("/events/restSearch", asked).await["response"][0]["Event"]), [a, address]);
 

@@ -83,7 +83,7 @@ impl Peer {
 }
 
 impl Peer {
-    /// An analyst tags the event and each attribute, which stamps them with the present.
+    /// Tags the event and each attribute, which updates their timestamps.
     fn tag_all(&mut self, bench: &Bench) {
         let now = json!(bench.alone.node.services.log.now().0.to_string());
         for event in self.events.values_mut() {
@@ -129,7 +129,7 @@ async fn connected_communities_is_lowered_once() {
         assert_eq!((values_in(&held), &held["distribution"]), (vec![0, 1, 2, 3], &json!("1")));
     }
 
-    // A script that submits level 1 means it.
+    // Distribution level 1 from a script is taken literally.
     let mut own = event(SECRET, SECRET_TITLE, "tlp:green");
     (own["distribution"], own["locked"]) = (json!("1"), json!(true));
     bench.ask(&key, "POST", "/events/add/metadata:1", &json!({ "Event": own })).await;
@@ -217,7 +217,7 @@ async fn no_tombstone_tells_of_what_the_reader_could_never_see() {
     }
 }
 
-/// MISP would change its own group of that UUID as the description says.
+/// MISP would overwrite its own sharing group of that UUID with the description.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sharing_group_that_the_hubs_are_not_in_is_not_described_to_a_server() {
     let bench = Bench::open().await;
@@ -240,7 +240,7 @@ async fn a_protected_event_without_creator_and_with_uuids_that_misp_rejects_is_s
         let mut peer = Peer::new(&bench, AccountKind::Organisation, reads_feed);
         let held = peer.sync(&bench).await;
         assert_eq!(values_in(&held), [0, 1, 2, 3]);
-        // Offered back under its mapped UUID, it is no new event.
+        // When offered back under its mapped UUID, the event is recognised.
         let key = bench.account(AccountKind::Organisation, &["publishes"]);
         let offer = json!([{ "Event": held }]);
         assert_eq!(bench.ask(&key, "POST", "/events/filterEventIdsForPush", &offer).await.1, "[]");

@@ -1,4 +1,4 @@
-//! Sightings: reported and read as far as the attribute is served, and named as far as it is somebody's business.
+//! Sightings are visible only with their attribute, and their source only to those who may know it.
 
 use super::*;
 
@@ -31,7 +31,7 @@ async fn a_sighting_is_seen_where_its_attribute_is() {
     let shop = bench.add("Shop", AccountKind::Constituent, &["need to know"], None).key.unwrap();
     assert_eq!(sighted_at(&bench, &grid).await, "0");
 
-    // Of something hidden nobody can report more than of something that is not there.
+    // Reporting a hidden value gives the same response as reporting an unknown one.
     let (absent, refusal) = ask(&bench, &grid, "/sightings/add", json!({ "value": "layer9.example.org" })).await;
     assert_eq!(
         (absent, ask(&bench, &grid, "/sightings/add", json!({ "value": value(2) })).await),
@@ -59,7 +59,7 @@ async fn a_sighting_is_seen_where_its_attribute_is() {
     };
     let owned =
         |pairs: &[(&str, &str)]| pairs.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect::<Vec<_>>();
-    // The hub's organisation knows whom it serves; constituents hear of themselves, and of the hub for everybody else.
+    // The hub's organisation sees all sources. A constituent sees its own name, and the hub's name for all others.
     assert_eq!(
         reported(&pulled(&bench, &system).await),
         owned(&[("CERT Example", "sensor 1"), ("Grid SOC", "sensor 2")])
@@ -67,7 +67,7 @@ async fn a_sighting_is_seen_where_its_attribute_is() {
     assert_eq!(reported(&pulled(&bench, &grid).await), owned(&[("Grid SOC", "sensor 2")]));
     assert_eq!(reported(&pulled(&bench, &shop).await), owned(&[("AT at.hub.example", "")]));
 
-    // Inside the event where that is asked for, and on every list.
+    // Sightings are included in events and lists on request.
     let (_, event) = ask(&bench, &grid, &format!("/events/view/{LAYERED}"), json!({ "includeSightings": 1 })).await;
     assert_eq!(event["Event"]["Attribute"][0]["Sighting"][0]["uuid"], green["Sighting"]["uuid"]);
     let (_, found) =
@@ -86,7 +86,7 @@ async fn a_sighting_is_seen_where_its_attribute_is() {
         );
     }
 
-    // Its organisation takes it back, and nobody else.
+    // Only the reporting organisation can delete a sighting.
     let delete = format!("/sightings/delete/{}", green["Sighting"]["id"].as_str().unwrap());
     assert_eq!(ask(&bench, &shop, &delete, json!({})).await.0, StatusCode::NOT_FOUND);
     assert_eq!(ask(&bench, &grid, &delete, json!({})).await.0, StatusCode::OK);
@@ -111,7 +111,7 @@ async fn a_server_pushes_each_sighting_once() {
     assert_eq!(ask(&bench, &misp, &save, all.clone()).await.1["success"], "1 sightings added.");
     assert_eq!(ask(&bench, &misp, &save, json!({ "Sighting": all })).await.1["saved"], json!(false));
     assert_eq!(ask(&bench, &misp, &filter, json!(names)).await.1, json!(names[..2]));
-    // What stands on a hidden attribute is not here.
+    // Sightings of hidden attributes are treated as absent.
     assert_eq!(ask(&bench, &grid, &filter, json!(names)).await.1, json!(names[..1]));
     for (target, body, status) in [
         (format!("/sightings/bulkSaveSightings/{SECRET}"), all.clone(), StatusCode::NOT_FOUND),

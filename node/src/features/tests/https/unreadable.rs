@@ -1,4 +1,4 @@
-//! A hub that has lost its data keys says so wherever somebody looks.
+//! A hub that has lost its data keys reports that in every interface.
 
 use super::*;
 

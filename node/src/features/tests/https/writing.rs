@@ -1,4 +1,4 @@
-//! Drafts, contributions and later versions: their organisation works on them, others learn of what is published.
+//! Drafts, contributions and new versions are visible only to their organisation until they are published.
 
 use cresset_gateway::storage::Storage;
 use cresset_hub::publish::hold;
@@ -32,7 +32,7 @@ impl Bench {
         (parts.status, serde_json::from_str(&text).unwrap_or(Value::Null))
     }
 
-    /// What a call that works answers.
+    /// Sends a POST request, asserts success, and returns the response.
     pub(super) async fn done(&self, key: &str, target: &str, body: Value) -> Value {
         let (status, answer) = self.call(key, "POST", target, body).await;
         assert_eq!(status, StatusCode::OK, "{target}: {answer}");
@@ -71,7 +71,7 @@ async fn a_draft_is_for_its_organisation_and_there_for_those_whom_policy_serves(
         list.as_array().unwrap().iter().filter(|line| line["uuid"] == DRAFT).count()
     };
     assert_eq!((listed(&colleague, "/events").await, listed(&stranger, "/events").await), (1, 0));
-    // What servers ask that pull.
+    // The requests of a pulling server.
     for target in ["/events/index/minimal:1", "/events/index/published:1"] {
         assert_eq!(listed(&server, target).await, 0, "{target}");
     }
@@ -79,7 +79,7 @@ async fn a_draft_is_for_its_organisation_and_there_for_those_whom_policy_serves(
     assert_eq!(bench.call(&server, "GET", &pulled, Value::Null).await.0, StatusCode::NOT_FOUND);
 }
 
-/// Every change that can be asked for, of an event and of an attribute.
+/// Every request that modifies an event or an attribute.
 fn changes(event: &str, attribute: &str) -> Vec<(String, Value)> {
     vec![
         (format!("/events/edit/{event}"), json!({ "info": "mine" })),
@@ -133,7 +133,7 @@ async fn an_event_goes_from_draft_to_draft_and_others_see_what_is_published() {
     assert_eq!(values(&bench.view(&reader).await.unwrap()), ["a.example", "https://b.example/"]);
     assert_eq!(bench.view(&writer).await.unwrap()["published"], true);
 
-    // The next version is a draft beside what is out.
+    // The next version is a draft, and readers still see the published version.
     bench.done(&writer, &format!("/attributes/delete/{ATTRIBUTE}"), json!({})).await;
     assert_eq!(values(&bench.view(&writer).await.unwrap()), ["https://b.example/"]);
     assert_eq!(values(&bench.view(&reader).await.unwrap()).len(), 2);
@@ -172,7 +172,7 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     bench.done(&constituent, &format!("/events/edit/{DRAFT}"), changed).await;
     let second = waiting().remove(0);
     let order = |id: u64| PublishContribution { id, group: None, to: None, dry_run: false };
-    // What an operator looked at is what goes out: the text before the change has another number.
+    // An edit changes the contribution's id, so an operator can publish only the text that they reviewed.
     assert_eq!(
         hub.submissions.publish_contribution(OPERATOR, order(first.id)).await.unwrap_err().kind,
         cresset_hub::error::ErrorKind::NotFound
@@ -184,7 +184,7 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     assert_eq!(bench.view(&reader).await.unwrap()["Orgc"]["name"], "Grid SOC");
     assert_eq!(bench.view(&constituent).await.unwrap()["published"], true);
     assert!(waiting().is_empty());
-    // A restart reads whose it is.
+    // The owner survives a restart.
     let uuid = cresset_protocol::ids::ObjectUuid::parse_hyphenated(DRAFT).unwrap();
     let store = &bench.alone.node.services.store;
     let known = ContributionQueue::new(Storage::new(store.clone()).contributions()).about(&uuid).unwrap().remove(0);
@@ -194,7 +194,7 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     );
 }
 
-/// Labels of the hub's own organisation are not for those whom it serves: only the event's author sees it.
+/// Policy hides the event from constituents, but its author can still read it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_author_sees_what_policy_shows_to_others_only() {
     let bench = Bench::open().await;
@@ -253,7 +253,7 @@ async fn a_server_pushes_new_events_and_newer_versions_of_its_own() {
     assert_eq!(wanted("1790000100").await, json!([DRAFT]));
     assert_eq!(push(&edit, &event).await.0, StatusCode::OK);
     assert_eq!(wanted("1790000100").await, json!([]));
-    // Another server would refuse an event in which nothing lives, and keep the attribute.
+    // A server would reject an event with only deleted attributes, and so keep the attribute.
     let pulled = format!("/events/view/{DRAFT}/deleted[]:0/deleted[]:1/excludeLocalTags:1");
     let pulled = bench.call(&server, "GET", &pulled, Value::Null).await.1;
     assert_eq!(values(&pulled["Event"]), ["a.example", "All that was shared here until 2026-09-21 was deleted."]);
@@ -265,12 +265,12 @@ async fn a_server_pushes_new_events_and_newer_versions_of_its_own() {
 }
 
 impl Bench {
-    /// What an organisation's own book says of the draft.
+    /// The draft's entries in the contribution queue.
     fn known(&self) -> Vec<Entry> {
         self.alone.node.contributions.queue.about(&uuid_of(DRAFT)).unwrap()
     }
 
-    /// Titles of the versions that are out.
+    /// Titles of the published versions.
     fn out(&self) -> Vec<String> {
         let versions = self.alone.node.services.store.objects.object_versions(&uuid_of(DRAFT)).unwrap();
         versions.into_iter().map(|record| record.title).collect()
@@ -305,7 +305,7 @@ async fn what_its_author_corrects_while_it_is_on_hold_does_not_go_out() {
     assert!(bench.out().is_empty());
 }
 
-/// Only values on warning lists are held: what an operator takes back as a false positive is the author's again.
+/// An event is held for a value on a warning list. If an operator cancels the publish, the author gets the draft back.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_held_for_a_listed_value_keeps_its_document() {
     let folder = tempfile::tempdir().unwrap();
@@ -330,7 +330,7 @@ async fn what_is_held_for_a_listed_value_keeps_its_document() {
     assert_eq!(bench.out(), ["Beacons"]);
 }
 
-/// Lists look at copies, one after the other, while authors go on.
+/// Listings work on copies of entries, which can become stale while authors keep editing.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     let bench = Bench::configured(|config| config.publish.hold = 600).await;
@@ -347,7 +347,7 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     assert_eq!(bench.view(&writer).await.unwrap()["info"], "Second");
 }
 
-/// The keys of documents are in no backup.
+/// Backups do not contain the keys of drafts.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_draft_that_came_back_without_its_document_locks_no_event() {
     let bench = Bench::open().await;
@@ -379,7 +379,7 @@ async fn a_stop_after_publishing_leaves_no_event_without_an_owner() {
     second["published"] = json!(false);
     bench.done(&writer, "/events/add", second.clone()).await;
     let draft = bench.known().remove(0).contribution;
-    // A claim that comes to nothing changes nothing.
+    // Releasing an unused claim restores the previous state.
     let before = bench.alone.node.contributions.claim(&draft).unwrap();
     bench.alone.node.contributions.disclaim(&draft, before).unwrap();
     assert_eq!(bench.known()[0].contribution, draft);
@@ -410,7 +410,7 @@ async fn events_of_an_earlier_release_keep_their_owner() {
     assert_eq!(bench.out(), ["First", "Second"]);
 }
 
-/// Constituents get national events before the hub does.
+/// A constituent may learn a national event's UUID before the hub has the event.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_draft_reserves_nothing_against_other_organisations() {
     let bench = Bench::open().await;
@@ -425,7 +425,7 @@ async fn a_draft_reserves_nothing_against_other_organisations() {
         bench.done(key, "/events/add", squat(uuid)).await;
     }
     bench.done(&owner, "/events/add", event(DRAFT, "Official", "tlp:green")).await;
-    // Hidden from both, whose drafts must not tell.
+    // The event is hidden from both authors, and their drafts must not reveal it.
     bench.publish(event(SECRET, SECRET_TITLE, "tlp:red")).await;
     for author in [&squatter, &owner] {
         let handed_in = bench.done(author, &format!("/events/publish/{SECRET}"), Value::Null).await;
@@ -442,7 +442,7 @@ async fn a_draft_reserves_nothing_against_other_organisations() {
     assert_eq!(bench.out(), ["Official", "Second"]);
 }
 
-/// The same UUID in two organisations: the one that published counts, for those who see it.
+/// If two organisations use the same UUID, the published event takes precedence for those who can see it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_of_others_stands_in_the_place_of_a_draft() {
     let bench = Bench::open().await;
@@ -468,7 +468,7 @@ async fn an_event_of_others_stands_in_the_place_of_a_draft() {
     let listed = bench.call(&author, "GET", "/events", Value::Null).await.1;
     let [line] = listed.as_array().unwrap().as_slice() else { panic!("{listed}") };
     assert_eq!((&line["info"], &line["Contribution"]["state"]), (&json!("Official"), &json!("overtaken")));
-    // Who does not see the draft hears nothing of it.
+    // The draft is not mentioned to accounts that cannot see it.
     assert!(bench.view(&colleague).await.unwrap()["Contribution"].is_null());
     let listed = bench.call(&colleague, "GET", "/events", Value::Null).await.1;
     assert!(listed[0]["info"] == "Official" && listed[0]["Contribution"].is_null(), "{listed}");
@@ -486,7 +486,7 @@ async fn an_event_of_others_stands_in_the_place_of_a_draft() {
     }
     let offer = json!([{ "Event": { "uuid": DRAFT, "timestamp": "99999999999" } }]);
     assert_eq!(bench.done(&author, "/events/filterEventIdsForPush", offer).await, json!([]));
-    // A tag is a note on the event that they see.
+    // A tag becomes a local tag on the published event.
     let tag = json!({ "uuid": DRAFT, "tag": "case:7" });
     assert!(
         bench.done(&author, "/tags/attachTagToObject", tag).await["message"].as_str().unwrap().starts_with("Local")
@@ -519,7 +519,7 @@ async fn a_hidden_event_keeps_nobody_from_its_uuid() {
         let (status, hidden) = told(key, SECRET, is_published).await;
         assert_eq!((status, &hidden), (StatusCode::OK, &told(key, UNKNOWN, is_published).await.1));
     }
-    // It cannot go out. Its author hears that an operator decides, and the operator why.
+    // The event cannot be published. The author learns only that an operator decides; the operator sees why.
     let added = bench.done(&publisher, "/events/add", event(SECRET, "Mine", "tlp:green")).await;
     assert_eq!(
         (&added["Event"]["info"], &added["Event"]["Contribution"]["state"]),
@@ -529,7 +529,7 @@ async fn a_hidden_event_keeps_nobody_from_its_uuid() {
     assert!(waiting.len() == 1 && waiting[0].taken, "{waiting:?}");
 }
 
-/// An answer without the second in which it was made.
+/// A response with its timestamps removed.
 fn without_moments(text: &str) -> String {
     fn clear(value: &mut Value) {
         match value {
@@ -546,7 +546,7 @@ fn without_moments(text: &str) -> String {
     answer.to_string()
 }
 
-/// By halving the time that it offers, a server would find out when a colleague's event was changed.
+/// Otherwise a server could find a hidden event's timestamp by binary search.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_caller_does_not_see_is_wanted_whatever_its_time() {
     let bench = Bench::open().await;
@@ -571,7 +571,7 @@ mod slow {
         let reader = bench.account(AccountKind::Person, &["need to know"]);
         let stranger = bench.stranger(&["contributes", "need to know"]);
         bench.done(&writer, "/events/add", draft()).await;
-        // Published by an operator: nobody behind the hub owns it, and the stranger does not see it.
+        // An operator published this event: no account owns it, and the other organisation cannot see it.
         bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
         for hidden in [DRAFT, SECRET] {
             for ((target, body), (nowhere, nothing)) in
@@ -592,7 +592,7 @@ mod slow {
             bench.done(&stranger, "/events/filterEventIdsForPush", offers).await,
             json!([DRAFT, SECRET, UNKNOWN])
         );
-        // A visible one is refused by name: only its owner changes it.
+        // Editing a visible event fails explicitly, because only its owner may change it.
         bench.publish(layered()).await;
         let (status, refused) =
             bench.call(&stranger, "POST", &format!("/events/edit/{LAYERED}"), json!({ "info": "mine" })).await;

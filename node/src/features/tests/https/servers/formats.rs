@@ -41,7 +41,7 @@ async fn each_chosen_format_arrives_and_is_emptied_when_it_is_withdrawn() {
                 assert!(held.contains(expected) == is_served && !held.contains("red-canary"), "{format:?}: {held}");
             }
         }
-        // What a server has got is taken back whatever the configuration says by then.
+        // A withdrawal reaches the servers even if the format has been disabled since.
         bench.serve_formats(&[]);
         bench.withdraw(&object);
         for peer in &mut peers {
