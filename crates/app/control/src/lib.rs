@@ -1,4 +1,4 @@
-//! The control API: HTTP and JSON over a Unix socket, whose directory is the access control.
+//! The control API: HTTP and JSON over a Unix socket. The permissions of the socket's directory control access.
 //!
 //! Each topic is a folder: `mod.rs` has its service and routes, `types` its requests and responses, and `commands` and `text` its
 //! command line. The console calls the same services. The crate is internal to the node: its API may change in any release.
@@ -99,7 +99,7 @@ pub struct Control {
 }
 
 impl Control {
-    /// Gives each topic its services.
+    /// Builds the service of each topic.
     pub fn new(
         services: &Services,
         contributions: &Arc<Contributions>,

@@ -22,7 +22,7 @@ use crate::{
 };
 
 impl Control {
-    /// The control routes that belong to no feature. Requests of data subjects also search `data`.
+    /// The control routes that belong to no feature. `data` is the feature data that data-subject requests also search.
     pub fn routes(
         &self,
         services: &Services,

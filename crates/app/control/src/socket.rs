@@ -1,4 +1,4 @@
-//! The control socket: who may reach it, and whether somebody else already answers there.
+//! Binds the control socket, after checking its directory's permissions and that no other hub uses it.
 
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixStream as BlockingStream;
@@ -23,7 +23,7 @@ impl Drop for SocketFile {
     }
 }
 
-/// Takes the socket for this process.
+/// Binds the socket, replacing a stale socket file.
 pub fn claim(path: &Path) -> Result<(UnixListener, SocketFile), SocketError> {
     let at = |source| SocketError::Io { path: path.to_owned(), source };
     check_directory(path)?;
@@ -40,7 +40,7 @@ pub fn claim(path: &Path) -> Result<(UnixListener, SocketFile), SocketError> {
     Ok((listener, file))
 }
 
-/// Whoever can write the directory can put another socket there, so it must not be everybody.
+/// Rejects a world-writable directory, in which any user could replace the socket.
 fn check_directory(path: &Path) -> Result<(), SocketError> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let at = |source| SocketError::Io { path: directory.to_owned(), source };
@@ -54,16 +54,16 @@ fn check_directory(path: &Path) -> Result<(), SocketError> {
     Ok(())
 }
 
-/// Why the socket cannot be had.
+/// Why the control socket cannot be bound.
 #[derive(Debug, Error)]
 pub enum SocketError {
-    /// Another daemon answers.
+    /// Another hub is listening on the socket.
     #[error("another hub is already running at `{}`", .0.display())]
     Taken(PathBuf),
-    /// Something else is in the place.
+    /// The path exists and is not a socket.
     #[error("`{}` exists and is not a socket", .0.display())]
     NoSocket(PathBuf),
-    /// Everybody may write the directory.
+    /// The directory is world-writable.
     #[error("`{}` is writable by all users (mode {mode:o})", path.display())]
     Directory {
         /// The directory.
@@ -71,12 +71,12 @@ pub enum SocketError {
         /// Its mode.
         mode: u32,
     },
-    /// The system refused.
+    /// An I/O error.
     #[error("cannot use `{}`", path.display())]
     Io {
         /// Socket or directory.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -87,7 +87,7 @@ impl SocketError {
         match self {
             Self::Taken(_) => "stop it first, or give this one another [api] socket and data_dir",
             Self::NoSocket(_) => "move it away, or choose another [api] socket",
-            Self::Directory { .. } => "the directory is the access control: give it mode 0750",
+            Self::Directory { .. } => "the directory's permissions control access to the hub: give it mode 0750",
             Self::Io { .. } => "[api] socket needs a directory that this user may write",
         }
     }

@@ -82,7 +82,7 @@ pub(super) fn isolating() -> Vec<Case> {
         Case::new("peer block EE --reason test", Prints("status", "peer unblock EE")),
         Case::new("crl import issuing.crl", Prints("--json peers", "\"connected\"")),
         Case::new("release stop --reason test", Prints("status", "releases are stopped")),
-        Case::new("leave --confirm $ID --reason test --out departure", Prints("leave --dry-run", "by order of"))
+        Case::new("leave --confirm $ID --reason test --out departure", Prints("leave --dry-run", "as requested by"))
             .with_id("leave --dry-run", "/domain"),
     ]
 }

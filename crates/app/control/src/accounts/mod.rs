@@ -19,7 +19,7 @@ use serde::Deserialize;
 
 use self::types::AccountTable;
 
-/// All assets of a large organisation.
+/// Maximum request size; enough for all assets of a large organisation.
 const ASSETS_BYTES_MAX: usize = 8 << 20;
 
 type Admin = State<Arc<AccountAdmin>>;

@@ -27,7 +27,7 @@ pub enum BenignCommand {
         #[command(flatten)]
         terms: TermsArguments,
     },
-    /// Let values into block lists although they are known as benign.
+    /// Allow values in block lists even though they are known to be benign.
     Allow {
         /// The values. Resolvers block an allowed domain with all its subdomains.
         #[arg(value_name = "VALUE", required = true)]
@@ -37,7 +37,7 @@ pub enum BenignCommand {
     },
     /// Add MISP warning lists, or replace those with the same names.
     Import {
-        /// A `list.json`, a folder of lists, or a copy of misp-warninglists.
+        /// A `list.json`, a directory of lists, or a copy of misp-warninglists.
         #[arg(value_name = "PATH", required = true)]
         paths: Vec<PathBuf>,
         #[command(flatten)]
@@ -52,7 +52,7 @@ pub enum BenignCommand {
         #[arg(long, value_name = "TEXT", default_value = "no longer needed")]
         reason: String,
     },
-    /// List the entries and warning lists that are in force.
+    /// List the active entries and warning lists.
     List,
 }
 
@@ -61,7 +61,7 @@ pub struct TermsArguments {
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     reason: String,
-    /// Let it expire after this time, such as `12h` or `90d` [default: never].
+    /// Expire after this time, such as `12h` or `90d` [default: never].
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
     expires: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! Operators' entries and warning lists for the guard against blocking benign values.
+//! Routes for the allowlist that keeps benign values out of block lists.
 
 pub mod commands;
 pub mod types;
@@ -20,9 +20,8 @@ use tokio::task::block_in_place;
 
 use self::types::{BenignAnswer, BenignOrder, Change};
 
-/// Ten thousand values of ordinary length.
+/// Maximum request size; enough for ten thousand values of typical length.
 pub(crate) const ORDER_BYTES_MAX: usize = 4 << 20;
-/// Values that the record of an order names.
 const RECORDED_VALUES_MAX: usize = 20;
 
 /// The query of `POST /v1/benign/lists`, whose body is a MISP warning list.
@@ -34,7 +33,7 @@ pub struct ImportQuery {
     expires_in_s: Option<u64>,
 }
 
-/// The service behind these routes.
+/// Manages the allowlist of benign values.
 #[derive(Clone)]
 pub struct BenignValues {
     pub(super) benign: Arc<Benign>,
@@ -69,10 +68,10 @@ async fn import(
 }
 
 impl BenignValues {
-    /// Carries out an order, and records who gave it. It blocks.
+    /// Applies a change and records the operator who made it. Blocks the thread.
     pub fn change(&self, caller: Caller, order: BenignOrder) -> Result<BenignAnswer, ServiceError> {
         if order.values.is_empty() {
-            return Err(ServiceError::usage("the order names no value"));
+            return Err(ServiceError::usage("the request contains no values"));
         }
         let (uid, terms) = terms(caller, order.reason, order.expires_in_s)?;
         let (verb, entries) = match order.order {
@@ -84,7 +83,7 @@ impl BenignValues {
         Ok(BenignAnswer { entries, ..BenignAnswer::default() })
     }
 
-    /// Imports a warning list, and records who did. It blocks.
+    /// Imports a warning list and records the operator who did so. Blocks the thread.
     pub fn import(
         &self,
         caller: Caller,
@@ -111,7 +110,7 @@ impl BenignValues {
     }
 }
 
-/// The values of an order as its record names them.
+/// Lists the first values of a request, for the record of the operator action.
 pub(crate) fn recorded_values<'a>(mut values: impl Iterator<Item = &'a str>) -> String {
     let named = Vec::from_iter(values.by_ref().take(RECORDED_VALUES_MAX)).join(", ");
     match values.count() {

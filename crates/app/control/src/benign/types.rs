@@ -1,4 +1,4 @@
-//! Operators' entries and warning lists for the guard against blocking benign values.
+//! Requests and responses for the allowlist of benign values.
 
 use cresset_hub::benign::Entry;
 use serde::{Deserialize, Serialize};
@@ -8,31 +8,31 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 pub struct BenignOrder {
     pub order: Change,
-    /// Values in any spelling; to remove a list, its name.
+    /// The values, in any notation, or the names of lists to remove.
     pub values: Vec<String>,
-    /// Why; it is recorded.
+    /// The reason, which is recorded.
     pub reason: String,
     /// Seconds until the entries expire.
     pub expires_in_s: Option<u64>,
 }
 
-/// What an order does with its values.
+/// The change to make to the allowlist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Change {
-    /// Guards them.
+    /// Keeps the values out of block lists.
     Add,
-    /// Lets them be listed although they are guarded.
+    /// Allows the values in block lists even though they are known to be benign.
     Allow,
-    /// Removes their entries.
+    /// Removes the entries for the values.
     Remove,
 }
 
-/// The entries that are in force, or those that an order changed.
+/// The active entries, or the entries that a request changed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BenignAnswer {
     pub entries: Vec<Entry>,
-    /// The names of the lists of `[publish] warninglists`; only in the answer to `GET`.
+    /// Names of the lists in `[publish] warninglists`; only in the response to `GET`.
     #[serde(default)]
     pub configured_lists: Vec<String>,
     /// What the operator should know about the change.

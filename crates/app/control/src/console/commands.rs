@@ -1,4 +1,4 @@
-//! `cresset console`: the way into the web console.
+//! `cresset console`: creates sign-in links for the web console.
 
 use clap::Subcommand;
 use cresset_api::client::Client;
@@ -9,7 +9,7 @@ use super::types::{Link, LinkRequest};
 
 #[derive(Debug, Subcommand)]
 pub enum ConsoleCommand {
-    /// Print a link that signs a person in, once and within ten minutes.
+    /// Print a single-use sign-in link that is valid for ten minutes.
     Link {
         /// Name or id of a person's or auditor's account [default: the only one].
         account: Option<String>,

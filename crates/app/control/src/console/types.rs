@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Whom a link is for.
+/// A request for a sign-in link.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LinkRequest {
@@ -10,15 +10,15 @@ pub struct LinkRequest {
     pub account: Option<String>,
 }
 
-/// A link that signs somebody in.
+/// A sign-in link.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Link {
-    /// It works once.
+    /// The single-use URL.
     pub url: String,
     /// Id of the account.
     pub account: String,
     /// Name of the person.
     pub name: String,
-    /// When it stops working, in POSIX seconds.
+    /// Expiry time, in POSIX seconds.
     pub expires: u64,
 }

@@ -39,7 +39,6 @@ pub enum ContactsCommand {
     },
 }
 
-/// The file that an operator writes.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ContactsFile {
@@ -71,7 +70,7 @@ fn copy(client: &Client, to: &str, out: &Path, output: Output) -> Outcome {
     files::write_hex(out, &answer.file)?;
     output.finish(&answer, |answer| {
         format!(
-            "Contacts of {} hubs, encrypted to `{}`, are in {}: it opens them with `cresset-pki associate open`.\n",
+            "Contacts of {} hubs, encrypted to `{}`, are in {}. The recipient opens them with `cresset-pki associate open`.\n",
             answer.hubs,
             clean(&answer.to),
             out.display()
@@ -82,7 +81,7 @@ fn copy(client: &Client, to: &str, out: &Path, output: Output) -> Outcome {
 fn text(answer: &ContactsAnswer) -> String {
     let mut text: String = answer.hubs.iter().map(hub).collect();
     if answer.hubs.is_empty() {
-        text.push_str("No hub has stated contacts.\n");
+        text.push_str("No hub has published contacts.\n");
     }
     if answer.waiting > 0 {
         text.push_str(&format!("This hub's newest contacts are on their way to {} hubs.\n", answer.waiting));

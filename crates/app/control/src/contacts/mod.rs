@@ -25,7 +25,7 @@ use data_encoding::HEXLOWER;
 
 use self::types::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, CopyQuery, HubContacts};
 
-/// The service behind these routes.
+/// Manages the duty contacts of all hubs.
 #[derive(Clone)]
 pub struct Contacts {
     pub(super) store: Arc<Store>,
@@ -44,22 +44,21 @@ async fn list(State(control): State<Contacts>) -> Answer<ContactsAnswer> {
     Ok(Json(control.contacts()?))
 }
 
-/// States this hub's contacts, confirms or destroys them.
 async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAnswer> {
     let body = read(body, CONTACTS_BYTES_MAX).await?;
-    // The parser's words may repeat what was sent.
+    // Discard the parser's error, which may quote the personal data in the request.
     let order: ContactsOrder =
-        serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid request about contacts"))?;
+        serde_json::from_slice(&body).map_err(|_| ServiceError::usage("invalid contacts request"))?;
     let contacts = match order {
         ContactsOrder::State { contacts } if contacts.is_empty() => {
             return Err(ServiceError::usage("the contact list is empty")
-                .hint("`cresset contacts erase` destroys them")
+                .hint("to remove all contacts, run `cresset contacts erase`")
                 .into());
         }
         ContactsOrder::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
         ContactsOrder::Renew => match control.own_card()? {
             Some(card) if !card.contacts.is_empty() => card.contacts,
-            _ => return Err(ServiceError::not_found_text("this hub has stated no contacts").hint(STATE).into()),
+            _ => return Err(ServiceError::not_found_text("this hub has not set any contacts").hint(STATE).into()),
         },
         ContactsOrder::Erase => Vec::new(),
     };
@@ -69,7 +68,7 @@ async fn order(State(control): State<Contacts>, body: Body) -> Answer<ContactsAn
     Ok(Json(control.contacts()?))
 }
 
-/// All contacts for a member without a log, if its role may read them.
+/// Encrypts all contacts for an associate member, if its role may read them.
 async fn copy(State(control): State<Contacts>, Params(query): Params<CopyQuery>) -> Answer<CopyAnswer> {
     let CopyQuery { to } = query;
     let snapshot = control.log.membership.snapshot();
@@ -92,11 +91,11 @@ async fn copy(State(control): State<Contacts>, Params(query): Params<CopyQuery>)
     Ok(Json(CopyAnswer { to: copy.to.clone(), hubs: directory.cards.len(), file: HEXLOWER.encode(&copy.to_bytes()) }))
 }
 
-/// Contacts that nobody has confirmed for so long are worth a warning.
+/// Age at which unconfirmed contacts cause a warning.
 const CONFIRM_SECONDS: u64 = 180 * 86_400;
 
 impl Contacts {
-    /// Everybody's contacts, by country.
+    /// The contacts of all hubs, sorted by country.
     pub fn contacts(&self) -> Result<ContactsAnswer, ServiceError> {
         let roster = self.log.membership.snapshot().roster.clone();
         let mut hubs = Vec::new();
@@ -114,7 +113,6 @@ impl Contacts {
         Ok(ContactsAnswer { hubs, waiting: contacts::waiting(&self.sync)? })
     }
 
-    /// What a person should do about this hub's contacts.
     pub(super) fn contacts_warning(&self, now: UnixSeconds) -> Option<String> {
         match self.own_card() {
             Ok(Some(card)) if card.contacts.is_empty() => None,

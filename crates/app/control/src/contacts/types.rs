@@ -3,18 +3,18 @@
 use cresset_protocol::membership::contacts::Contact;
 use serde::{Deserialize, Serialize};
 
-/// A person or desk, in answers, requests and the file that `cresset contacts state` reads.
+/// A person or team, as in responses, requests and the file that `cresset contacts state` reads.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ContactEntry {
     /// Role id, for example `duty-officer`.
     pub role: String,
-    /// Name of the person or desk.
+    /// Name of the person or team.
     pub name: String,
-    /// International numbers.
+    /// Phone numbers in international format.
     #[serde(default)]
     pub phones: Vec<String>,
-    /// Addresses.
+    /// E-mail addresses.
     #[serde(default)]
     pub emails: Vec<String>,
     /// For example `24/7`.
@@ -27,20 +27,20 @@ pub struct ContactEntry {
 /// `GET /v1/contacts`
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ContactsAnswer {
-    /// This hub and all others of which contacts are held.
+    /// All hubs whose contacts are stored here, including this hub.
     pub hubs: Vec<HubContacts>,
-    /// Hubs to which this one's newest contacts are still to be sent.
+    /// Number of hubs that have not yet received this hub's latest contacts.
     pub waiting: usize,
 }
 
 /// Contacts of one hub.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct HubContacts {
-    /// Two letters.
+    /// Two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
-    /// POSIX seconds at which the hub last said that they are right.
+    /// When the hub last confirmed the contacts, in POSIX seconds.
     pub confirmed: u64,
     /// The contacts.
     pub contacts: Vec<ContactEntry>,
@@ -50,14 +50,14 @@ pub struct HubContacts {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ContactsOrder {
-    /// Put these in the place of all that this hub stated before.
+    /// Replace this hub's contacts.
     State {
-        /// All of them.
+        /// The complete new list.
         contacts: Vec<ContactEntry>,
     },
-    /// They are still right.
+    /// Confirm that the contacts are still correct.
     Renew,
-    /// Destroy them here and at every hub.
+    /// Erase the contacts here and at every other hub.
     Erase,
 }
 
@@ -72,9 +72,9 @@ pub struct CopyQuery {
 /// All contacts, encrypted to an associate.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct CopyAnswer {
-    /// Its name.
+    /// Name of the associate.
     pub to: String,
-    /// Hubs in it.
+    /// Number of hubs in the file.
     pub hubs: usize,
     /// The file, hexadecimal.
     pub file: String,

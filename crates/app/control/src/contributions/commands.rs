@@ -1,4 +1,4 @@
-//! `cresset contribution`: what accounts of the national side hand in.
+//! `cresset contribution`: reviews the documents that accounts have submitted.
 
 use std::path::PathBuf;
 
@@ -14,13 +14,13 @@ use super::types::ContributionAnswer;
 
 #[derive(Debug, Subcommand)]
 pub enum ContributionCommand {
-    /// List the waiting items, oldest first.
+    /// List the pending contributions, oldest first.
     List,
     /// Show a contribution.
     Show {
         /// Its number in `cresset contribution list`.
         id: u64,
-        /// Also save the event to a file, for example to make a plan for approval.
+        /// Also save the document to a file, for example to make a plan for approval.
         #[arg(long, short, value_name = "FILE")]
         out: Option<PathBuf>,
     },
@@ -38,7 +38,7 @@ pub enum ContributionCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Refuse a contribution. Its author sees the reason.
+    /// Reject a contribution. The author of a MISP event sees the reason; any other document is deleted.
     Refuse {
         /// Its number in `cresset contribution list`.
         id: u64,

@@ -1,4 +1,4 @@
-//! What accounts have submitted for the operators to publish.
+//! Contributions: documents that accounts submit for an operator to publish.
 
 pub mod commands;
 pub mod text;
@@ -32,14 +32,14 @@ use self::types::{ContributedUnit, ContributionAnswer, ReplacedObject};
 use crate::objects::label;
 use crate::review::cases::value;
 
-/// The service behind these routes.
+/// Lists, publishes and rejects contributions.
 #[derive(Clone)]
 pub struct Submissions {
     pub(super) log: Arc<LocalLog>,
     pub(super) publisher: Arc<Publisher>,
     /// MISP events.
     pub(super) contributions: Arc<Contributions>,
-    /// All other formats. No number is in both.
+    /// All other formats. Ids are unique across both queues.
     pub(super) submissions: Arc<SubmissionQueue>,
     pub(super) orders: Orders,
 }
@@ -73,7 +73,7 @@ async fn refuse(State((control, accounts)): Service, caller: Caller, body: Body)
 }
 
 impl Submissions {
-    /// Everything that waits for an operator.
+    /// Lists the pending contributions, oldest first.
     pub fn contributions(&self, accounts: &Accounts) -> Result<ContributionList, ServiceError> {
         let mut list = self.contributions.waiting(accounts)?;
         for (number, submission) in self.submissions.waiting()? {
@@ -83,7 +83,7 @@ impl Submissions {
         Ok(list)
     }
 
-    /// One of them with its document.
+    /// Returns a contribution with its document and units.
     pub fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionAnswer, ServiceError> {
         let (mut summary, native) = self.document(accounts, id)?;
         let replaces = self.replaced_by(accounts, &summary, &native)?;
@@ -97,7 +97,7 @@ impl Submissions {
         Ok(ContributionAnswer { summary, units: units.collect(), native, replaces })
     }
 
-    /// What one of them would replace now.
+    /// The stored objects that publishing the contribution would replace.
     pub fn replaced(&self, accounts: &Accounts, id: u64) -> Result<Vec<ReplacedObject>, ServiceError> {
         let (summary, native) = self.document(accounts, id)?;
         self.replaced_by(accounts, &summary, &native)
@@ -131,7 +131,7 @@ impl Submissions {
         Ok(self.publisher.replaced_by(summary.media_type.as_deref(), native)?.into_iter().map(describe).collect())
     }
 
-    /// One of them with its document, unparsed.
+    /// Returns a contribution with its unparsed document.
     pub fn document(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
         let number = QueueNumber(id);
         Ok(match self.submissions.get(number)? {
@@ -140,7 +140,7 @@ impl Submissions {
         })
     }
 
-    /// Publishes one like any other document.
+    /// Publishes a contribution like any other document.
     pub async fn publish_contribution(
         &self,
         caller: Caller,
@@ -157,7 +157,7 @@ impl Submissions {
         Ok(report)
     }
 
-    /// Publishes one exactly as a plan file says.
+    /// Publishes a contribution according to a plan file.
     pub async fn publish_planned(&self, caller: Caller, id: u64, plan: Vec<u8>) -> Result<PublishAnswer, ServiceError> {
         let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
             self.submissions.publish_planned(caller.uid, QueueNumber(id), plan).await?
@@ -168,7 +168,7 @@ impl Submissions {
         Ok(report)
     }
 
-    /// Refuses one. The author of a MISP event reads the reason; any other document is destroyed.
+    /// Rejects a contribution. The author of a MISP event can read the reason; any other document is destroyed.
     pub fn refuse_contribution(
         &self,
         accounts: &Accounts,

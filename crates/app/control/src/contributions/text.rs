@@ -1,4 +1,4 @@
-//! What waits for an operator, in words.
+//! Text output of `cresset contribution`.
 
 use cresset_api::Table;
 use cresset_hub::text::{clean, time};
@@ -6,23 +6,22 @@ use cresset_misp::contributions::{ContributionList, ContributionSummary};
 
 use super::types::ContributionAnswer;
 
-/// Replaced objects that are named.
 const REPLACED_MAX: usize = 20;
 
-/// Everything that waits.
+/// Renders the pending contributions.
 pub fn list(answer: &ContributionList) -> String {
     if answer.contributions.is_empty() {
-        return "No contribution waits.\n".to_owned();
+        return "No contributions are pending.\n".to_owned();
     }
     let mut table = Table::headed(0, &["id", "since", "organisation", "account", "event"]);
     for line in &answer.contributions {
         let title = if line.taken { format!("{} (UUID taken)", line.title) } else { line.title.clone() };
         table.row([&line.id.to_string(), &time(line.since), &line.organisation, &line.account, &title]);
     }
-    format!("{}\n`cresset contribution show ID` has the rest.\n", table.render())
+    format!("{}\n`cresset contribution show ID` shows the details.\n", table.render())
 }
 
-/// One of them: what is in it, and what can be done.
+/// Renders a contribution's content and the possible next steps.
 pub fn one(answer: &ContributionAnswer) -> String {
     let ContributionSummary { id, event, version, title, account, organisation, since, taken, media_type } =
         &answer.summary;
@@ -38,13 +37,13 @@ pub fn one(answer: &ContributionAnswer) -> String {
         facts.row(["", &format!("and {} more; --json lists all", answer.replaces.len() - REPLACED_MAX)]);
     }
     if *taken {
-        facts.row(["UUID", "taken by an object of somebody else: refuse this one. Its author may not see the other, so do not tell of it"]);
+        facts.row(["UUID", "already used by another owner's object: reject this contribution. Do not mention that object to the author, who may not be allowed to see it"]);
     }
     let mut units = Table::headed(0, &["unit", "tlp", "what", "value"]);
     for one in &answer.units {
         units.row([&format!("#{}", one.unit.position), &one.unit.tlp, &one.unit.label, &one.value]);
     }
-    let refusal = if media_type.is_some() { "deletes it" } else { "tells its author why not" };
+    let refusal = if media_type.is_some() { "deletes it" } else { "rejects it and tells its author why" };
     format!(
         "{}\n{}\nWhat you can do\n\
          * `cresset contribution publish {id} --dry-run` says who would get what\n\
@@ -55,12 +54,11 @@ pub fn one(answer: &ContributionAnswer) -> String {
     )
 }
 
-/// One that was refused.
 pub(crate) fn refused(line: &ContributionSummary) -> String {
     let event = clean(&line.event);
     let account = clean(&line.account);
     match line.media_type {
-        None => format!("{event}: refused. {account} reads the reason.\n"),
+        None => format!("{event}: refused. {account} can read the reason.\n"),
         Some(_) => {
             format!("{event}: refused and deleted. Tell {account} why: only MISP clients can read the reason.\n")
         }

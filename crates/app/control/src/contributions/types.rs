@@ -1,4 +1,4 @@
-//! What accounts have submitted for the operators to publish.
+//! Responses about contributions.
 
 use cresset_hub::publish::response::UnitLabel;
 use cresset_misp::contributions::ContributionSummary;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// `GET /v1/contributions/{id}`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ContributionAnswer {
-    /// What it is.
+    /// The contribution's metadata.
     pub summary: ContributionSummary,
     /// Its units, marked as they would be for a release.
     pub units: Vec<ContributedUnit>,
@@ -18,23 +18,23 @@ pub struct ContributionAnswer {
     pub replaces: Vec<ReplacedObject>,
 }
 
-/// Something stored of which a contribution has a new version.
+/// A stored object that a contribution would replace with a new version.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReplacedObject {
     /// Its STIX id, or the UUID of a whole object.
     pub id: String,
-    /// UUID of the stored object that has it.
+    /// UUID of the stored object that contains it.
     pub object: String,
-    /// Its owner, in words.
+    /// Display name of its owner.
     pub owner: String,
-    /// Whether that is somebody other than the contributor, so that the contribution cannot be published.
+    /// Whether the owner is not the contributor, in which case the contribution cannot be published.
     pub foreign: bool,
 }
 
-/// A unit with what an analyst recognises it by.
+/// A unit of a contribution, with its value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ContributedUnit {
-    /// Which.
+    /// Position, TLP label and type of the unit.
     pub unit: UnitLabel,
     /// Its value.
     pub value: String,

@@ -1,4 +1,4 @@
-//! What a backup of a hub is made of, and how it is named; with and without a daemon.
+//! Creates and names backups. Used both by the running hub and by offline commands.
 
 use std::path::Path;
 
@@ -12,10 +12,11 @@ use cresset_provenance::{Store, StoreError};
 
 use super::types::BackupAnswer;
 
-/// Folders of small files beside the database: roster and certificates, wrapped keys, accounts.
+/// Directories next to the database that are also backed up: roster and certificates, wrapped keys, accounts.
 const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
 
-/// The POSIX time of the last complete backup, for monitoring: a file beside the database, or a cursor that the next writer on PostgreSQL sees.
+/// Name under which the time of the last complete backup is stored for monitoring: a file next to the database, or on PostgreSQL a
+/// cursor, which survives a failover.
 const LAST_BACKUP: &str = "last-backup";
 
 /// When the last complete backup was made.
@@ -47,7 +48,7 @@ pub fn back_up(
     let paths = FOLDERS.map(|folder| (folder, store.path().with_file_name(folder)));
     let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
     folders.extend(data_dir.software_keys().folders());
-    // A store that takes no writes must still be backed up. If it matters, the copying of attachments fails with the same cause.
+    // A store that rejects writes must still be backed up. If the error matters, copying the attachments reports it again.
     let _ = cresset_attachments::backup::remember(store, directory);
     let Backup { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
     let copied = cresset_attachments::backup::back_up(store, attachments, directory);
@@ -61,39 +62,40 @@ pub fn back_up(
         warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
     }
     if let Err(error) = copy_to_backups(store, directory) {
-        warnings.push(format!("a restore of an earlier backup would not learn what was erased since: {error}"));
+        warnings.push(format!("restoring an earlier backup could bring back data that was erased since: {error}"));
     }
     if let Err(error) = journal::back_up(data_dir.fence_dir(), directory) {
-        warnings.push(format!("a restore of an earlier backup may undo the orders given since: {error}"));
+        warnings.push(format!("restoring an earlier backup may undo later operator actions: {error}"));
     }
     let loss = unreadable::summary(store.unreadable());
     warnings.extend(loss.map(|loss| format!("{loss}, in this backup too; keep the earlier backups")));
     warnings.extend(other_key_copies(directory, &name)?.iter().map(|copy| {
         format!(
-            "{} holds data keys of earlier backups that this hub no longer has. Erasures do not reach it: delete it with those backups",
+            "{} holds data keys of earlier backups that this hub no longer has. Erasures do not apply to it: delete it with those backups",
             copy.display()
         )
     }));
-    // Only now, so that a disk without room for the attachments still gets the suppression list.
+    // Fail only now, so that the suppression list is copied even if the attachments do not fit on the disk.
     let copied = copied?;
     let made = answer(directory, &name, &manifest, new_bytes + copied.new_bytes);
     Ok(BackupAnswer { warnings, files: made.files + copied.files, bytes: made.bytes + copied.bytes, ..made })
 }
 
-/// What the operator must repeat if the journal is lost. Ask before the hub starts, which begins a new one.
+/// Warns which actions the operator must repeat if the journal is lost. Call it before the hub starts and creates a new journal.
 pub fn journal_warning(fence_dir: &Path) -> Option<String> {
     (!journal::has_survived(fence_dir)).then(|| {
         format!(
-            "the journal in {} is missing or incomplete, so orders given after the newest backup may be undone. Withdrawals, rosters \
-             and suspensions come back if another hub has received them. Repeat every other change made with `account`, `benign`, \
-             `blocklist`, `crl`, `leave`, `legal-hold`, `match`, `peer`, `policy`, `release`, `sites`, `subject` or \
-             `transfer import-roster`, and to subscriptions. To keep the journal next time, put `[log] fence_dir` on another disk",
+            "the journal in {} is missing or incomplete, so operator actions after the newest backup may be undone. \
+             Withdrawals, rosters and suspensions come back if another hub has received them. Repeat every other change made \
+             with `account`, `benign`, `blocklist`, `crl`, `leave`, `legal-hold`, `match`, `peer`, `policy`, `release`, \
+             `sites`, `subject` or `transfer import-roster`, and to subscriptions. To keep the journal next time, put `[log] \
+             fence_dir` on another disk",
             fence_dir.display()
         )
     })
 }
 
-/// What a restore did not bring back, and what it may have brought back against the operator's will.
+/// Warnings about data that a restore did not recover, and about later decisions that it undid.
 pub fn restore_warnings(restored: &Restored, data_dir: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
     if !restored.manifest.has_data_keys() && !data_dir.join("erase/kek").exists() {
@@ -103,7 +105,7 @@ pub fn restore_warnings(restored: &Restored, data_dir: &Path) -> Vec<String> {
                 .to_owned(),
         );
     }
-    // Layout 1 had neither.
+    // Backup layout 1 contained neither the accounts nor the software keys.
     if restored.manifest.layout == 1 && !data_dir.join("national").exists() {
         warnings.push(
             "this backup has no accounts and no HTTPS certificate: add the accounts again and give clients the new certificate. Nor has \
@@ -112,8 +114,8 @@ pub fn restore_warnings(restored: &Restored, data_dir: &Path) -> Vec<String> {
         );
     }
     warnings.push(
-        "what waited for a person at the time of the backup waits again: repeat any later `review drop`, `review answer`, \
-         `contribution refuse` and `withdrawals confirm`"
+        "items that were pending at the time of the backup are pending again: repeat any later `review drop`, `review \
+         answer`, `contribution refuse` and `withdrawals confirm`"
             .to_owned(),
     );
     if restored.data_keys {
@@ -135,7 +137,7 @@ pub fn restore_warnings(restored: &Restored, data_dir: &Path) -> Vec<String> {
     warnings
 }
 
-/// A backup as the API gives it.
+/// Builds the API response for a backup.
 pub fn answer(directory: &Path, name: &str, manifest: &BackupManifest, new_bytes: u64) -> BackupAnswer {
     BackupAnswer {
         directory: directory.display().to_string(),
@@ -149,7 +151,7 @@ pub fn answer(directory: &Path, name: &str, manifest: &BackupManifest, new_bytes
     }
 }
 
-/// Names sort by time.
+/// Returns a backup name that sorts chronologically.
 fn name_at(now: UnixSeconds) -> String {
     let time = i64::try_from(now.0).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     time.map_or_else(|| format!("{:020}", now.0), |time| time.strftime("%Y-%m-%dT%H%M%SZ").to_string())

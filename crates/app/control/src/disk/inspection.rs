@@ -1,4 +1,4 @@
-//! What a look through the store needs to know of the roster, and its report in wire types; with and without a daemon.
+//! Checks and repairs the store, and converts the reports to API types. Used both by the running hub and by offline commands.
 
 use cresset_attachments::Damage;
 use cresset_crypto::Verifier;
@@ -12,7 +12,7 @@ use cresset_provenance::{Store, StoreError, StoreOptions};
 
 use super::types::{ATTACHMENT_PART, FsckAnswer, FsckFinding, RepairAnswer};
 
-/// Whose keys sign what.
+/// The roster data that a store check needs to verify signatures.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
     /// All logs of the consortium.
@@ -22,7 +22,7 @@ pub struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Looks through an open store.
+    /// Checks an open store.
     pub fn look(self, store: &Store, progress: &(dyn Fn(Progress<'_>) + Sync)) -> Result<FsckReport, StoreError> {
         let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
         store.fsck(&self.plan(&is_signed, progress))
@@ -40,7 +40,7 @@ impl Scope<'_> {
             Store::repair_with(path, &StoreOptions::default(), &self.plan(&is_signed, progress), Some(keys))?;
         if repair.lost_something() {
             let leaves = match store.logs.log_size(&self.own) {
-                // Its first leaf was lost: the log comes back whole, or not at all.
+                // The first leaf was lost, so the log must be recovered as a whole.
                 Err(StoreError::UnknownLog { .. }) => 0,
                 size => size?.0,
             };
@@ -65,7 +65,7 @@ impl Scope<'_> {
     }
 }
 
-/// A report as the API gives it.
+/// Builds the API response for a store check.
 pub fn answer(store: &Store, report: &FsckReport) -> FsckAnswer {
     FsckAnswer {
         leaves: report.leaves,
@@ -80,7 +80,7 @@ pub fn answer(store: &Store, report: &FsckReport) -> FsckAnswer {
     }
 }
 
-/// What a repair did, with what is left.
+/// Builds the API response for a repair, including the remaining findings.
 pub fn repair_answer(store: &Store, repair: &Repair, discarded: u64) -> FsckAnswer {
     let corrected = repair.corrected.iter().map(|byte| format!("{}:{}", byte.file, byte.offset));
     let done = RepairAnswer {
@@ -105,7 +105,7 @@ fn finding_answer(store: &Store, finding: &Finding) -> FsckFinding {
     }
 }
 
-/// An own attachment whose file is not as it was written.
+/// The finding for a missing or damaged file of one of this hub's attachments.
 pub(super) fn attachment_finding((id, damage): (ObjectUuid, Damage)) -> FsckFinding {
     let fault = match damage {
         Damage::Missing => Fault::Missing,

@@ -23,13 +23,13 @@ use parking_lot::Mutex;
 use self::inspection::{Scope, answer, attachment_finding};
 use self::types::{BackupAnswer, BackupRequest, DiskState, FsckState};
 
-/// The service behind these routes.
+/// Checks and backs up the store.
 #[derive(Clone)]
 pub struct Disk {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) attachments: Arc<Attachments>,
-    /// The look that is under way, or the last one.
+    /// The state of the running or most recent check.
     pub(super) inspection: Arc<Mutex<FsckState>>,
 }
 
@@ -37,12 +37,10 @@ pub(crate) fn routes(disk: Disk) -> Router {
     Router::new().route("/v1/fsck", get(state).post(begin)).route("/v1/backup", post(backup)).with_state(disk)
 }
 
-/// How far the look through the store is, and what the last one found.
 async fn state(State(control): State<Disk>) -> Json<FsckState> {
     Json(control.inspection.lock().clone())
 }
 
-/// Begins to look through the store, unless that is under way.
 async fn begin(State(control): State<Disk>) -> Json<FsckState> {
     let mut state = control.inspection.lock();
     if !state.running {
@@ -79,7 +77,6 @@ async fn begin(State(control): State<Disk>) -> Json<FsckState> {
     Json(state.clone())
 }
 
-/// Writes a backup into a directory on this machine.
 async fn backup(State(Disk { store, log, attachments, .. }): State<Disk>, body: Body) -> Answer<BackupAnswer> {
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = absolute(&request.directory)?;
@@ -88,13 +85,13 @@ async fn backup(State(Disk { store, log, attachments, .. }): State<Disk>, body: 
     Ok(Json(made.await?))
 }
 
-/// What is said about own attachments whose file is missing, and what to do.
+/// The message and remedy for missing files of this hub's attachments.
 pub fn missing_attachments(count: u64) -> Option<(String, &'static str)> {
     let remedy = "`cresset log fsck` names them; copy their files back from attachments/ in a backup directory";
     (count > 0).then(|| (format!("the content of {count} own attachment(s) is missing"), remedy))
 }
 
-/// Free space below which the disk is worth a warning, and a fault.
+/// Free space below which a warning is reported, and below which the check fails.
 pub const DISK_WARN_BYTES: u64 = 10 << 30;
 pub const DISK_FAIL_BYTES: u64 = 1 << 30;
 
@@ -109,20 +106,20 @@ impl Disk {
         backup::last_time(&self.store)
     }
 
-    /// The disk in words, with what to do.
+    /// The state of the disk, with a remedy if it has a problem.
     pub fn disk(&self) -> DiskState {
         let gaps = self.store.logs.gaps().map_or(0, |gaps| gaps.len());
         DiskState::Faulty(match self.store.trouble() {
             Some(DiskTrouble::Full) => {
-                "full: nothing is logged until there is room again; what is stored is served".to_owned()
+                "full: nothing is logged until space is freed; stored data is still served".to_owned()
             }
             Some(DiskTrouble::Damaged { detail }) => {
                 format!("damaged: stop the node and run `cresset log fsck --repair` ({detail})")
             }
             Some(DiskTrouble::Refused { detail }) => {
                 format!(
-                    "refuses writes: look at the disk; the node tries again by itself. If this comes back, stop it and run `cresset log fsck --repair` \
-                     ({detail})"
+                    "refuses writes: check the disk; the node retries automatically. If this recurs, stop the node and run \
+                     `cresset log fsck --repair` ({detail})"
                 )
             }
             None if gaps > 0 => format!("{gaps} damaged ranges are being fetched again from peers"),
@@ -130,17 +127,16 @@ impl Disk {
         })
     }
 
-    /// What is stored and cannot be read.
+    /// Counts the stored items that cannot be read.
     pub fn unreadable(&self) -> Unreadable {
         self.store.unreadable()
     }
 
-    /// The same in words, with what to do.
     pub(super) fn unreadable_warning(&self) -> Option<String> {
         unreadable::summary(self.unreadable()).map(|summary| format!("{summary}: {}", unreadable::REMEDY))
     }
 
-    /// Trouble with the disk, for metrics.
+    /// The disk's problem as a metric label.
     pub(super) fn disk_trouble(&self) -> Option<&'static str> {
         self.store.trouble().map(|trouble| match trouble {
             DiskTrouble::Full => "full",

@@ -1,4 +1,4 @@
-//! Answers about the disk in words.
+//! Text output of store checks, backups and restores.
 
 use cresset_api::Table;
 use cresset_api::output::{bytes, warnings};
@@ -6,18 +6,21 @@ use cresset_hub::text::clean;
 
 use super::types::{ATTACHMENT_PART, BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer};
 
-/// A look through the store, or a repair of it.
+/// Renders the result of a store check or repair.
 pub fn fsck(answer: &FsckAnswer) -> String {
     let mut text = answer.repair.as_ref().map(repair).unwrap_or_default();
     text.push_str(&format!(
-        "Looked at {} leaves, {} signed heads, {} openings, {} envelopes, {} objects.\n",
+        "Checked {} leaves, {} signed heads, {} openings, {} envelopes, {} objects.\n",
         answer.leaves, answer.heads, answer.openings, answer.envelopes, answer.objects
     ));
     if let Some(reason) = &answer.not_decrypted {
-        text.push_str(&format!("Payloads were not decrypted, so a wrong data key would not show: {}\n", clean(reason)));
+        text.push_str(&format!(
+            "Payloads were not decrypted, so a wrong data key would go undetected: {}\n",
+            clean(reason)
+        ));
     }
     if answer.findings.is_empty() {
-        text.push_str("Everything is as it was written.\n");
+        text.push_str("No damage found.\n");
         return text;
     }
     let mut table = Table::headed(0, &["log", "part", "leaves", "is", "remedy"]);
@@ -28,14 +31,17 @@ pub fn fsck(answer: &FsckAnswer) -> String {
     text.push_str(&table.render());
     if answer.findings.iter().any(FsckFinding::is_lost_key) {
         text.push_str(&format!(
-            "{} objects cannot be read. If their data keys are lost, a backup from before the loss brings all of them back: move db/ \
-             and erase/ aside and run `cresset restore`. `--repair --discard-unreadable` gives up those that nobody has.\n",
+            "{} objects cannot be read. If their data keys are lost, a backup from before the loss recovers all of them: \
+             move db/ and erase/ aside and run `cresset restore`. `--repair --discard-unreadable` discards those that cannot \
+             be recovered.\n",
             answer.unreadable_objects
         ));
     }
     text.push_str(match &answer.repair {
         None if answer.findings.iter().all(|finding| finding.part == ATTACHMENT_PART) => "",
-        Some(_) => "Start the node: what peers have comes back by itself, and is refused until then.\n",
+        Some(_) => {
+            "Start the node: it fetches the missing data from its peers, and does not serve that data until then.\n"
+        }
         None => "Stop the node and run `cresset log fsck --repair`.\n",
     });
     text
@@ -43,13 +49,13 @@ pub fn fsck(answer: &FsckAnswer) -> String {
 
 fn repair(repair: &RepairAnswer) -> String {
     let mut text = format!(
-        "Put {} wrong bytes right, dropped {} unreadable stretches, found {} things wrong after that.\n",
+        "Corrected {} bytes, dropped {} unreadable ranges, then found {} problems.\n",
         repair.corrected.len(),
         repair.dropped.len(),
         repair.found
     );
     if repair.discarded > 0 {
-        text.push_str(&format!("Gave up {} unreadable objects and documents.\n", repair.discarded));
+        text.push_str(&format!("Discarded {} unreadable objects and documents.\n", repair.discarded));
     }
     if let Some(path) = &repair.set_aside {
         text.push_str(&format!("The damaged database is in {}; delete it when all is well.\n", clean(path)));
@@ -65,7 +71,7 @@ fn range(finding: &FsckFinding) -> String {
     }
 }
 
-/// A backup that was made.
+/// Renders the result of a backup.
 pub fn backup(answer: &BackupAnswer) -> String {
     format!(
         "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n\
@@ -80,20 +86,19 @@ pub fn backup(answer: &BackupAnswer) -> String {
     )
 }
 
-/// A backup that was restored, and what comes next.
+/// Renders the result of a restore, with the next steps.
 pub fn restored(answer: &BackupAnswer, fenced: bool) -> String {
     let fence = if fenced {
-        "The fence of this machine is newer than the backup, so that the node knows that it was restored"
+        "The fence on this machine is newer than the backup, so the node knows that it was restored"
     } else {
-        "There is no fence, so that the node takes itself for restored"
+        "There is no fence, so the node assumes that it was restored"
     };
     let rolled_back = answer.rolled_back.iter().map(|note| format!("  - {note}\n")).collect::<Vec<_>>().concat();
     format!(
-        "Restored {} files with {} signed leaves of the own log from {}/{}\n\
-         {fence}: it signs nothing until a majority of the hubs has told it the newest head of its log, and takes back \
-         from them what the backup lacks. Start it with `systemctl start cresset` while peers can be reached, and watch \
-         `cresset status`. The guide docs/guides/recovery.md has the rest.\n\
-         These are as old as the backup:\n{rolled_back}{}",
+        "Restored {} files with {} signed leaves of this hub's log from {}/{}\n{fence}: it signs nothing until a majority \
+         of the hubs has reported the newest head of its log, and fetches from them what the backup lacks. Start it with \
+         `systemctl start cresset` while peers can be reached, and watch `cresset status`. See docs/guides/recovery.md for \
+         details.\nThese are as old as the backup:\n{rolled_back}{}",
         answer.files,
         answer.signed_size,
         clean(&answer.directory),

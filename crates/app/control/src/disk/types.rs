@@ -3,24 +3,24 @@
 use cresset_provenance::fsck::{Fault, Part};
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/fsck` tells how far a look through the store is; `POST` begins one, unless one is under way.
+/// The progress of a store check. `GET /v1/fsck` returns it; `POST` starts a check, unless one is running.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FsckState {
-    /// Whether one is under way.
+    /// Whether a check is running.
     pub running: bool,
-    /// What is being looked at.
+    /// The part of the store that is being checked.
     pub part: String,
-    /// Leaves, envelopes or objects seen of it.
+    /// Number of leaves, envelopes or objects checked in that part.
     pub done: u64,
-    /// How many there are, where that is known beforehand.
+    /// Total number of items in that part, if known in advance.
     pub total: Option<u64>,
-    /// What the last one found.
+    /// The result of the last check.
     pub report: Option<FsckAnswer>,
-    /// Why the last one could not look at all.
+    /// The error that aborted the last check.
     pub failure: Option<String>,
 }
 
-/// What a look through the store found.
+/// The result of a store check.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FsckAnswer {
     /// Leaves hashed.
@@ -31,30 +31,30 @@ pub struct FsckAnswer {
     pub openings: u64,
     /// Envelopes compared with their headers.
     pub envelopes: u64,
-    /// Objects looked at.
+    /// Objects checked.
     pub objects: u64,
-    /// What is wrong; empty if everything is as it was written.
+    /// The problems found; empty if the store is intact.
     pub findings: Vec<FsckFinding>,
     /// Objects that cannot be read, because their data key or their content is lost.
     #[serde(default)]
     pub unreadable_objects: u64,
-    /// Why payloads were looked for but not decrypted.
+    /// Why payloads were checked only for presence, and not decrypted.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub not_decrypted: Option<String>,
-    /// What a repair did before that.
+    /// The repair that preceded the check.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub repair: Option<RepairAnswer>,
 }
 
-/// The `part` of a finding about the file of an attachment, which no repair of the store brings back.
+/// The `part` of a finding about an attachment file, which a store repair cannot recover.
 pub const ATTACHMENT_PART: &str = "attachment";
 
-/// One thing that is wrong.
+/// A problem found in the store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FsckFinding {
     /// Origin of the log that it belongs to.
     pub log: Option<String>,
-    /// What it is: `leaves`, `tiles`, `envelopes`...
+    /// The affected part of the store, such as `leaves`, `tiles` or `envelopes`.
     pub part: String,
     /// First leaf that it concerns.
     pub first: Option<u64>,
@@ -62,14 +62,14 @@ pub struct FsckFinding {
     pub end: Option<u64>,
     /// `unreadable`, `missing` or `wrong`.
     pub fault: String,
-    /// What brings it back.
+    /// How to recover the data.
     pub remedy: String,
-    /// Whether only a backup has it.
+    /// Whether the data can be recovered only from a backup.
     pub backup_only: bool,
 }
 
 impl FsckFinding {
-    /// Whether it is about objects that are there and cannot be decrypted.
+    /// Whether the finding concerns objects that are present but cannot be decrypted.
     pub fn is_lost_key(&self) -> bool {
         self.part == Part::Objects.to_string() && self.fault == Fault::Unreadable.to_string()
     }
@@ -78,15 +78,15 @@ impl FsckFinding {
 /// What a repair did.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RepairAnswer {
-    /// Wrong bytes that their checksums put right, as `file:offset`.
+    /// Bytes that were corrected using their checksums, as `file:offset`.
     pub corrected: Vec<String>,
-    /// Families in which a stretch of rows was unreadable and dropped.
+    /// Column families from which an unreadable range of rows was dropped.
     pub dropped: Vec<String>,
     /// Findings before the repair.
     pub found: usize,
-    /// The damaged database, if a copy took its place.
+    /// Path of the damaged database, if it was replaced by a copy.
     pub set_aside: Option<String>,
-    /// Unreadable objects and documents that were given up.
+    /// Number of unreadable objects and documents that were discarded.
     #[serde(default)]
     pub discarded: u64,
 }
@@ -95,34 +95,34 @@ pub struct RepairAnswer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BackupRequest {
-    /// Absolute path. Earlier backups there are built upon.
+    /// Absolute path. The backup is incremental if the directory has earlier ones.
     pub directory: String,
 }
 
 /// A backup, made or restored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BackupAnswer {
-    /// Where it is.
+    /// The backup directory.
     pub directory: String,
-    /// Its folder there.
+    /// Name of this backup's subdirectory.
     pub name: String,
-    /// Its files.
+    /// Number of files.
     pub files: u64,
-    /// Their length in bytes.
+    /// Total size in bytes.
     pub bytes: u64,
     /// Bytes that earlier backups did not have.
     pub new_bytes: u64,
-    /// Leaves of the own log under the last signed head.
+    /// Size of this hub's log at its last signed checkpoint.
     pub signed_size: u64,
     /// What the backup lacks, or what the restore did not bring back.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// After a restore: the data that is as old as the backup, each with what follows from that.
+    /// After a restore: each kind of data that was rolled back, with the consequence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rolled_back: Vec<String>,
 }
 
-/// Whether the store takes writes.
+/// Whether the store accepts writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DiskState {

@@ -1,21 +1,21 @@
-//! The files that `cresset publish` takes from a folder.
+//! Selects the files that `cresset publish` reads from a directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use cresset_api::CommandError;
 
-/// Files of one folder. The largest public MISP feeds have a few thousand.
+/// Maximum number of files in a directory. The largest public MISP feeds have a few thousand.
 const FILES_MAX: usize = 200_000;
-/// What a file must end in, before an optional `.gz`.
+/// Accepted extensions, before an optional `.gz`.
 const JSON: &[&str] = &[".json", ".jsonl", ".ndjson"];
 const RULES: &[&str] = &[".yml", ".yaml", ".yar", ".yara"];
 const LISTS: &[&str] = &[".csv", ".tsv", ".txt", ".xlsx", ".ods"];
 /// The index of a MISP feed. Its `hashes.csv` is left out by its extension.
 const MANIFEST: &str = "manifest.json";
 
-/// The JSON files directly in a folder, or if there are none its rule files, with those of its subfolders. Lists and signed files
-/// are taken only if `--format` asks for them: any folder may have notes that are meant for nobody.
+/// Returns the JSON files directly in a directory or, if there are none, all rule files below it. Lists and other files are
+/// included only if `--format` asks for them, because any directory may contain private notes.
 pub(crate) fn files_in(folder: &Path, format: Option<&str>) -> Result<Vec<PathBuf>, CommandError> {
     let choices: &[(&[&str], bool)] = match format.map(str::to_lowercase).as_deref() {
         None => &[(JSON, false), (RULES, true)],
@@ -33,7 +33,7 @@ pub(crate) fn files_in(folder: &Path, format: Option<&str>) -> Result<Vec<PathBu
     }
     let hint = "name the folder that has the *.json, *.jsonl or *.ndjson files, or the Sigma or YARA rules; for a folder of \
                 lists add `--format list`";
-    Err(CommandError::input(folder, "it has no event files", hint))
+    Err(CommandError::input(folder, "it has no files to publish", hint))
 }
 
 fn walk(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<PathBuf>, CommandError> {

@@ -17,25 +17,28 @@ use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{Context, IntakeError};
 use cresset_interop::{About, ColumnChoice, Formats, Layout, ListDate, ListOptions, WithLayout, hold_list, misp};
 
-/// Text that is sent in one request, and kept in memory between check and request; a larger file goes alone.
+/// Maximum bytes per request, and kept in memory between checking and sending. A larger file is sent alone.
 const BATCH_BYTES: usize = 16 << 20;
 
-/// What the publisher says about the files.
+/// Options that describe the files to publish.
 #[derive(Clone, Debug, Default, Args)]
 pub struct FileOptions {
     /// Read the files as this format: misp, stix, csaf, intelmq, list, sigma, yara, or file to share them unchanged [default: by content].
     #[arg(long, value_name = "FORMAT")]
     pub(crate) format: Option<String>,
-    /// Title of a list, a rule file or a signed file [default: its file name].
+    /// Title of a list, a rule file or a file shared unchanged [default: its file name].
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
     /// Code page of a list that is not Unicode, such as windows-1250 or iso-8859-2 [default: detected].
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     pub(crate) encoding: Option<String>,
-    /// With --format file: release a file that the hub cannot read for labels, such as an archive, a scan or an encrypted document. Read it yourself first.
+    /// With --format file: publish a file that the hub cannot inspect for TLP labels, such as an archive, a scan or an encrypted
+    /// document. Check it yourself first.
     #[arg(long, requires = "format")]
     pub(crate) not_inspected: bool,
-    /// Say what a column of a list means, by its header or number: indicator, type, comment, label, victim, detection, benign, reference, category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain. Repeatable. Never overrides a sign of restriction.
+    /// Set the meaning of a list column, by header or number: indicator, type, comment, label, victim, detection, benign,
+    /// reference, category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain. Repeatable.
+    /// Never overrides a restriction found in the column.
     #[arg(long = "column", value_name = "NAME=MEANING", value_parser = column)]
     pub(crate) columns: Vec<String>,
     /// When the values of a list were seen, for those without a date (2026-03-04, 2026-03-04T12:00:00Z) [default: now].
@@ -43,54 +46,52 @@ pub struct FileOptions {
     pub(crate) seen: Option<String>,
 }
 
-/// Checks `--seen`, and keeps its text for the commands that are suggested.
+/// Validates `--seen`, but keeps the original text for use in suggested commands.
 fn seen(text: &str) -> Result<String, String> {
     text.parse::<ListDate>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
 }
 
-/// Checks a `--column`, and keeps its text for the commands that are suggested.
+/// Validates `--column`, but keeps the original text for use in suggested commands.
 fn column(text: &str) -> Result<String, String> {
     text.parse::<ColumnChoice>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
 }
 
-/// Checks an `--encoding`.
 fn encoding(text: &str) -> Result<String, String> {
     text.parse::<CodePage>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
 }
 
-/// Checked files, those of one format together.
+/// Validated files, grouped by format.
 pub struct Documents {
     formats: Formats,
     options: FileOptions,
     pub(crate) files: Vec<Document>,
-    /// Files that fail alone.
+    /// Errors of invalid files that do not stop the others.
     pub(crate) failed: Vec<CommandError>,
 }
 
 #[derive(Default)]
 pub struct Document {
     pub(crate) path: PathBuf,
-    /// As `--format` names it.
+    /// The format's name in `--format`.
     pub(crate) format: &'static str,
-    /// As a request names it.
+    /// The format's media type in a request.
     pub(crate) media_type: Option<&'static str>,
     pub(crate) objects: usize,
-    /// What of the file is left out.
+    /// Notes about skipped parts of the file.
     pub(crate) notes: Vec<String>,
-    /// What became of each column and line of a list.
+    /// How each column and line of a list was interpreted.
     pub(crate) layout: Option<Layout>,
-    /// What the list beside it names.
+    /// The objects from which the file was derived, as listed in its sidecar file.
     inputs: Option<Inputs>,
-    /// Whether it waits for a review because of its unread text.
+    /// Whether the file is held for review because it contains unrecognised text.
     is_held: bool,
     takes_sequence: bool,
     bytes: usize,
-    /// Its text, unless it is read again when its turn comes.
+    /// The cached content; `None` if the file is read again before sending.
     text: Option<Vec<u8>>,
 }
 
 impl Document {
-    /// Whether it is a list with text that the hub does not understand.
     pub(crate) fn has_unread_text(&self) -> bool {
         self.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
@@ -101,7 +102,7 @@ impl Document {
 }
 
 impl Documents {
-    /// Reads and checks each file, and each file in a folder. With MISP files one bad file stops all; otherwise it fails alone.
+    /// Reads and validates all files. If there are MISP files, one invalid file aborts the command; otherwise only that file fails.
     pub fn check(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
         let mut all =
             Self { formats: Formats::default(), options: options.clone(), files: Vec::new(), failed: Vec::new() };
@@ -159,7 +160,7 @@ impl Documents {
         Ok((imported, layout))
     }
 
-    /// Makes the lists with text that the hub does not understand wait for a review.
+    /// Holds every list that contains unrecognised text for review.
     pub(crate) fn hold_unread(&mut self) {
         for document in self.files.iter_mut().filter(|document| document.has_unread_text()) {
             document.is_held = true;
@@ -167,7 +168,7 @@ impl Documents {
         }
     }
 
-    /// All files as the one request that a plan covers.
+    /// Returns all files as one batch, because a plan covers exactly one request.
     pub(crate) fn one_batch(&mut self) -> Result<Range<usize>, CommandError> {
         if !self.failed.is_empty() {
             return Err(self.failed.remove(0));
@@ -186,7 +187,6 @@ impl Documents {
         }
     }
 
-    /// The files of each request.
     pub(crate) fn batches(&self) -> Vec<Range<usize>> {
         let mut batches = Vec::<Range<usize>>::new();
         let mut bytes = 0;
@@ -207,7 +207,7 @@ impl Documents {
         batches
     }
 
-    /// Appends some files to the beginning of a request, as a sequence of JSON texts.
+    /// Appends the files of a batch to `body`, as a sequence of JSON texts.
     pub fn body(&self, mut body: Vec<u8>, batch: Range<usize>) -> Result<Vec<u8>, CommandError> {
         let start = body.len();
         for document in self.files.get(batch).unwrap_or_default() {
@@ -222,7 +222,7 @@ impl Documents {
                 None => {
                     let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
                     let (imported, layout) = imported.map_err(|error| refused(path, &error))?;
-                    // The publisher has decided about the text of the first reading.
+                    // The user's decision applies only to the content that was first read.
                     if layout != document.layout {
                         return Err(CommandError::input(
                             path,
@@ -251,7 +251,7 @@ impl Documents {
         self.files.get(file)?.media_type
     }
 
-    /// The inputs that are listed beside a file. The files of one request have the same.
+    /// The inputs listed in a file's sidecar file. All files of a batch have the same inputs.
     pub(crate) fn inputs(&self, file: usize) -> Option<&Inputs> {
         self.files.get(file)?.inputs.as_ref()
     }
@@ -266,7 +266,7 @@ fn about<'a>(options: &'a FileOptions, path: &'a Path) -> About<'a> {
     About { format: options.format.as_deref(), title: options.title.as_deref(), file_name }
 }
 
-/// Passes a document through its format's intake, as the hub will.
+/// Validates a document in the same way as the hub will.
 fn checked(path: &Path, (imported, layout): WithLayout<'_>) -> Result<Document, IntakeError> {
     let media_type = imported.stated_media_type();
     let format = imported.format;
@@ -339,7 +339,7 @@ mod tests {
         let error = check(&feed, None).err().unwrap().to_string();
         assert!(error.ends_with("b.json`: invalid JSON: unexpected `}` (line 3, column 1)"), "{error}");
         let empty = folder(&[("notes.txt", "")]);
-        assert!(check(&empty, None).err().unwrap().to_string().contains("no event files"));
+        assert!(check(&empty, None).err().unwrap().to_string().contains("no files to publish"));
     }
 
     #[test]

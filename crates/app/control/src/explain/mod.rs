@@ -1,4 +1,4 @@
-//! Why a hub gets what it gets of an object.
+//! Explains which units of an object a hub receives, and why.
 
 pub(crate) mod reasons;
 pub mod text;
@@ -19,7 +19,7 @@ use cresset_provenance::Store;
 
 use self::types::{ExplainAnswer, ExplainQuery};
 
-/// The service behind these routes.
+/// Explains policy decisions.
 #[derive(Clone)]
 pub struct Explainer {
     pub(super) store: Arc<Store>,

@@ -1,4 +1,4 @@
-//! Explanations: of a published object from its records, of a document from its plan.
+//! Builds explanations: from the release records for a published object, and from the plan for an unpublished document.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ use super::types::{ExplainAnswer, ExplainQuery, ExplainedObject, ExplainedRule, 
 use crate::objects::label;
 
 impl Explainer {
-    /// Explains what a hub got of an object, or would get of a document.
+    /// Explains which units a hub received from an object, or would receive from a document.
     pub async fn explain(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
         let subject = self.subject(&query, document)?;
         let recipient = self.recipient(&query.hub)?;
@@ -46,7 +46,7 @@ impl Explainer {
         .await
     }
 
-    /// Looks for ways for a hub to get the rest, under the roster and policy in force.
+    /// Finds changes that would let a hub receive the withheld units, under the current roster and policy.
     pub async fn why_not(&self, query: ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainAnswer, ServiceError> {
         let subject = self.subject(&query, document)?;
         let recipient = self.recipient(&query.hub)?;
@@ -74,10 +74,12 @@ impl Explainer {
             (Some(native), None) => Ok(Subject::Document(native, self.publisher.order(&query.addressing())?)),
             (None, Some(uuid)) if !query.is_addressed() => {
                 let uuid = ObjectUuid::parse_hyphenated(uuid);
-                uuid.map(Subject::Published).map_err(|_| ServiceError::usage("`object` has to be a UUID"))
+                uuid.map(Subject::Published).map_err(|_| ServiceError::usage("`object` must be a UUID"))
             }
-            _ => Err(ServiceError::usage("something published is explained as it was addressed then")
-                .hint("name the document itself to try another addressing")),
+            _ => Err(ServiceError::usage(
+                "a published object can be explained only with the recipients that it was addressed to",
+            )
+            .hint("to try other recipients, pass the file instead of the UUID")),
         }
     }
 
@@ -86,15 +88,14 @@ impl Explainer {
         let snapshot = self.log.membership.snapshot();
         let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
         if hub.id == control.log.me {
-            return Err(ServiceError::usage("that is this hub itself, which has everything of its own"));
+            return Err(ServiceError::usage("that is this hub itself: name another hub"));
         }
         Ok(Recipient { control, snapshot, hub })
     }
 }
 
-/// What somebody asks about.
 enum Subject {
-    /// An object of this hub that went out.
+    /// An object that this hub has published.
     Published(ObjectUuid),
     /// A document as it would be published.
     Document(Vec<u8>, PublishOrder),
@@ -106,7 +107,6 @@ fn plan_file(control: &Explainer, file: Vec<u8>, order: &PublishOrder) -> Result
     Ok(publish::plan(&control.publisher, &native, order)?)
 }
 
-/// The hub that somebody asks about.
 struct Recipient {
     control: Explainer,
     snapshot: Arc<Snapshot>,
@@ -120,7 +120,8 @@ impl Recipient {
         ExplainAnswer { country, domain, objects, cut_short: false }
     }
 
-    /// Each unit by the newest release that gave it to the hub, else by the newest one: a later publish takes nothing back.
+    /// Explains each unit by the newest release that sent it to the hub, or else by the newest release. A later publish never
+    /// revokes a unit.
     fn explain_published(&self, published: &Published) -> Result<ExplainedObject, ServiceError> {
         let decided = self.decided(published);
         let labels = labels(&published.units);
@@ -138,7 +139,7 @@ impl Recipient {
         Ok(ExplainedObject { published: true, ..object(&newest.table, &labels, answers) })
     }
 
-    /// The releases that decided on this hub, with its place in their tables.
+    /// The releases that contain a decision for this hub, each with the hub's index among the recipients.
     fn decided<'a>(&self, published: &'a Published) -> Vec<(&'a Release, usize)> {
         published.releases.iter().filter_map(|release| Some((release, self.place(&release.table)?))).collect()
     }
@@ -171,7 +172,7 @@ impl Recipient {
         Ok(object(table, &labels, explained.into_iter().map(|one| answer(one, &labels)).collect()))
     }
 
-    /// The units that the hub does not get, with what would help. `given` are those that it has, if the object is out.
+    /// The withheld units, with the changes that would release them. `given` is what the hub already has of a published object.
     fn ways(
         &self,
         planned: &Planned,
@@ -227,7 +228,7 @@ impl Recipient {
     }
 }
 
-/// The engine that a table was decided with: the one in force, or one made again of the bundles that this hub keeps.
+/// The engine that made a decision: the current engine, or one rebuilt from the stored policy bundles.
 fn engine_of(control: &Explainer, table: &ReleaseAudit) -> Result<Arc<Engine>, ServiceError> {
     let in_force = control.policy.current();
     if in_force.bundles() == table.bundles {
@@ -239,8 +240,8 @@ fn engine_of(control: &Explainer, table: &ReleaseAudit) -> Result<Arc<Engine>, S
     };
     let bundles: Vec<PolicyBundle> = table.bundles.iter().map(bundle).collect::<Result<_, ServiceError>>()?;
     Engine::with_bundles(&bundles).map(Arc::new).map_err(|_| {
-        ServiceError::usage("that was decided by another version of this program")
-            .hint("`cresset export` writes its record down; the `cresset-audit` of that version reads it")
+        ServiceError::usage("the decision was made by another version of this program")
+            .hint("export its record with `cresset export`, and read it with that version of `cresset-audit`")
     })
 }
 
@@ -248,7 +249,7 @@ fn labels(units: &Units) -> Vec<UnitLabel> {
     units.iter().enumerate().map(|(at, unit)| label(at, &unit)).collect()
 }
 
-/// An object that is not published, with answers for all of its units or for those alone that a hub does not get.
+/// Builds the explanation of an object, with `published` unset. `answers` covers all units, or only the withheld ones.
 fn object(table: &ReleaseAudit, labels: &[UnitLabel], mut answers: Vec<ExplainedUnits>) -> ExplainedObject {
     answers.sort_by_key(|answer| answer.units.first().map(|unit| unit.position));
     let held: usize = answers.iter().filter(|answer| !answer.released).map(|answer| answer.units.len()).sum();

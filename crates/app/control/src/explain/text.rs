@@ -1,4 +1,4 @@
-//! Decisions in words: by which rule a hub gets something or not, and what would change that.
+//! Text output of `cresset policy explain` and `why-not`.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::types::{ExplainAnswer, ExplainedObject, ExplainedRule, ExplainedUnits};
 
-/// Each answer with its rule and the inputs that decided.
+/// Renders each decision with its rule and decisive inputs.
 pub fn reasons(answer: &ExplainAnswer) -> String {
     let objects = answer.objects.iter().map(|object| {
         let mut text = heading(answer, object);
@@ -24,7 +24,7 @@ pub fn reasons(answer: &ExplainAnswer) -> String {
     objects.collect::<Vec<_>>().join("\n")
 }
 
-/// What the hub does not get, and what would have to be different.
+/// Renders the withheld units, and the changes that would release them.
 pub(crate) fn ways(answer: &ExplainAnswer) -> String {
     let objects = answer.objects.iter().map(|object| {
         let mut text = heading(answer, object);
@@ -44,7 +44,7 @@ pub(crate) fn ways(answer: &ExplainAnswer) -> String {
     let mut text = objects.collect::<Vec<_>>().join("\n");
     if answer.cut_short {
         text.push_str(
-            "\nThat was much to ask: not every way was tried. Name one object, or one with fewer markings.\n",
+            "\nThe search limit was reached, so not every change was tried. Name one object, or one with fewer markings.\n",
         );
     }
     text
@@ -67,7 +67,7 @@ fn units(one: &ExplainedUnits) -> String {
     format!("{}; {tlp}", labels.join(", "))
 }
 
-/// The rule that speaks first in full, the others by name.
+/// Renders the deciding rule in full, and the other matching rules by id.
 fn why(one: &ExplainedUnits) -> String {
     let mut table = Table::new(8);
     let mut reasons = one.reasons.iter();
@@ -91,7 +91,7 @@ fn why(one: &ExplainedUnits) -> String {
     table.render()
 }
 
-/// As a case of `cresset policy test` writes them.
+/// Formats inputs in the syntax of `cresset policy test` cases.
 pub(crate) fn inputs(inputs: &BTreeMap<String, Value>) -> String {
     let one = |(name, value): (&String, &Value)| match value {
         Value::Null => format!("no {name}"),

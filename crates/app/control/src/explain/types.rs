@@ -1,4 +1,4 @@
-//! Why a hub gets what it gets of an object.
+//! Requests and responses of `/v1/explain` and `/v1/why-not`.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,7 @@ use cresset_hub::publish::response::UnitLabel;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// `GET /v1/explain?hub=&object=` about something published; `POST` with `publish`'s parameters and a document as body. `/v1/why-not`
-/// takes the same.
+/// The query of `/v1/explain` and `/v1/why-not`. `GET` explains the published `object`; `POST` explains the document in the body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExplainQuery {
@@ -39,7 +38,7 @@ impl ExplainQuery {
         PublishQuery { media_type, group, to, only: self.only, lane: self.lane, ..PublishQuery::default() }
     }
 
-    /// Whether it says how.
+    /// Whether any addressing option is set.
     pub fn is_addressed(&self) -> bool {
         self.group.is_some() || self.to.is_some() || self.only || self.lane != Lane::Normal
     }
@@ -48,18 +47,18 @@ impl ExplainQuery {
 /// What one hub gets, and why.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExplainAnswer {
-    /// Two letters.
+    /// The hub's two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
     /// Each object of the document.
     pub objects: Vec<ExplainedObject>,
-    /// So much was asked about that ways were not looked for to the end.
+    /// Whether the search for changes stopped early at its limit.
     #[serde(default)]
     pub cut_short: bool,
 }
 
-/// One object.
+/// The explanation for one object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExplainedObject {
     /// Hyphenated UUID.
@@ -70,27 +69,27 @@ pub struct ExplainedObject {
     pub units: usize,
     /// Units that the hub has, or would get.
     pub released: usize,
-    /// Whether it is out.
+    /// Whether the object is already published.
     pub published: bool,
-    /// Answers, each for all units that fare alike. `why-not` has those alone that the hub does not get.
+    /// One entry per group of units with the same decision. `why-not` lists only withheld units.
     pub answers: Vec<ExplainedUnits>,
 }
 
-/// Units that fare alike, and why.
+/// A group of units with the same decision, and its reasons.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExplainedUnits {
     /// The units.
     pub units: Vec<UnitLabel>,
     /// Whether the hub gets them.
     pub released: bool,
-    /// When a release decided so, POSIX seconds.
+    /// Time of the release decision, in POSIX seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decided_at: Option<u64>,
-    /// The rules that decided, the one that speaks first in front.
+    /// The matching rules, with the deciding rule first.
     pub reasons: Vec<ExplainedRule>,
-    /// What is done to them before they go.
+    /// Obligations that are applied to the units before release.
     pub obligations: Vec<String>,
-    /// Ways for the hub to get them, of `why-not`: everything in one of them has to be so. Empty if none was found.
+    /// For `why-not`: alternative sets of changes, each of which would release the units. Empty if none was found.
     pub ways: Vec<Vec<String>>,
 }
 
@@ -99,7 +98,7 @@ pub struct ExplainedUnits {
 pub struct ExplainedRule {
     /// Its id.
     pub id: String,
-    /// What it says.
+    /// The rule's description.
     pub words: String,
     /// Article of the consortium agreement.
     #[serde(default, skip_serializing_if = "Option::is_none")]

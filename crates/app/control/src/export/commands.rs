@@ -13,12 +13,13 @@ use cresset_protocol::ids::UnixSeconds;
 use super::text;
 use super::types::{ExportRequest, Titles};
 
-/// Hubs confirm a leaf a little over a minute after they get it.
+/// Default wait for confirmations. Hubs confirm a leaf a little over a minute after they receive it.
 const WAIT_S: u64 = 120;
 
 #[derive(Debug, Args)]
 pub struct ExportArguments {
-    /// A new signed archive, if the name ends in `.tar`, else a new directory, which 0.1.0 can also audit. The running hub writes it, so it must be allowed to.
+    /// Where to write the bundle: a signed archive if PATH ends in `.tar`, otherwise a directory, which 0.1.0 can also audit. PATH
+    /// must be new, and the running hub must be allowed to write there.
     #[arg(value_name = "PATH")]
     pub(crate) directory: PathBuf,
     /// Export the private records of this earlier generation of the hub's log instead of the current one.
@@ -36,7 +37,7 @@ pub struct ExportArguments {
     /// First wait up to this long, at most 5m, for connected hubs to confirm the newest leaves [default: 2m; 0 with --json].
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
     pub(crate) wait: Option<u64>,
-    /// Add the titles of the released objects, except TLP:RED ones. The auditor sees them as this hub's unverified word.
+    /// Add the titles of the released objects, except TLP:RED ones. The auditor cannot verify them.
     #[arg(long)]
     pub(crate) titles: bool,
     /// Also add titles that are TLP:RED.
@@ -46,7 +47,7 @@ pub struct ExportArguments {
 
 pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {
     let directory = &arguments.directory;
-    // A script gets its bundle at once, and reads `confirmation`.
+    // With `--json` the default is not to wait: a script can check `confirmation` instead.
     let wait_s = arguments.wait.or((!output.json).then_some(WAIT_S)).filter(|seconds| *seconds > 0);
     let request = ExportRequest {
         directory: files::absolute(directory)?.to_string_lossy().into_owned(),
@@ -60,7 +61,7 @@ pub fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outc
     };
     if let Some(seconds) = wait_s.filter(|_| !output.json) {
         eprintln!(
-            "If the newest leaves are not confirmed yet, this waits up to {}. `--wait 0` does not.",
+            "If the newest leaves are not confirmed yet, this waits up to {}. `--wait 0` skips the wait.",
             span(seconds)
         );
     }

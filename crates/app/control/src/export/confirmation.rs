@@ -34,7 +34,7 @@ impl LogConfirmation {
         self.majority.unwrap_or(1)
     }
 
-    /// The rule, how far it is met, and what to do, as sentences with options in backticks.
+    /// Sentences that explain the confirmation rule, the current state and what to do. Options are in backticks.
     pub fn explanation(&self) -> Vec<String> {
         let of = self.of;
         let rule = match self.majority {
@@ -73,7 +73,7 @@ impl LogConfirmation {
     }
 }
 
-/// Unconfirmed leaves that are looked at. Those beyond count as waiting for a confirmation.
+/// Maximum number of unconfirmed leaves to examine. Later leaves are assumed to need confirmation.
 const LEAVES_MAX: u64 = 1_024;
 
 /// The confirmations of one log at one moment.
@@ -84,17 +84,17 @@ pub struct Votes<'l> {
 }
 
 impl<'l> Votes<'l> {
-    /// As this hub knows them now.
+    /// Reads the confirmations that this hub currently knows.
     pub fn of(local: &'l LocalLog, log: &LogId) -> Result<Self, StoreError> {
         let confirmations = local.logs().confirmations(&local.membership.snapshot(), log)?;
         Ok(Self { local, log: *log, confirmations })
     }
 
-    /// How far they confirm the first `size` leaves. Leaves that are dated after `until` need no confirmation.
+    /// Computes how far the first `size` leaves are confirmed. Leaves dated after `until` need no confirmation.
     pub fn extent(&self, size: u64, until: Option<UnixSeconds>) -> Result<LogConfirmation, StoreError> {
         let majority = self.confirmations.majority();
         let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);
-        // The last confirmed leaf gives the time if no other follows it.
+        // Include the last confirmed leaf, whose time is needed if no leaf follows it.
         let start = confirmed_size.saturating_sub(1);
         let end = size.min(confirmed_size + LEAVES_MAX);
         let entries = self.local.logs().entries(&self.log, start..end)?;
@@ -122,7 +122,7 @@ impl<'l> Votes<'l> {
         })
     }
 
-    /// Without its opening, as in another hub's log, any PRIVATE leaf may be one.
+    /// Whether a leaf may be a periodic slot. Without its opening, as in another hub's log, any PRIVATE leaf may be.
     fn may_be_slot(&self, index: u64, leaf: &Leaf) -> Result<bool, StoreError> {
         if leaf.kind != LeafKind::Private {
             return Ok(false);

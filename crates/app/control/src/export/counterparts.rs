@@ -1,5 +1,5 @@
-//! Which private records concern some other hubs: releases to them, the withdrawals of those, what they were served, and receipts and
-//! transfers of their objects.
+//! Selects the private records that concern given hubs: releases to them, withdrawals of those releases, their fetches, and
+//! receipts and transfers of their objects.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use cresset_protocol::log::slot::SlotAudit;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::{Store, StoreError};
 
-/// Follows one log and says of each private record whether it concerns the hubs.
+/// A stateful filter that decides whether each private record of a log concerns the given hubs.
 pub(super) struct Counterparts<'s> {
     store: &'s Store,
     log: LogId,
@@ -39,7 +39,7 @@ impl<'s> Counterparts<'s> {
         }
     }
 
-    /// Must be asked in the order of the log. A record that cannot be read is left out, since it may be about anybody.
+    /// Call this in log order. An unreadable record is excluded, because it could concern any hub.
     pub(super) fn concerns(&mut self, index: LeafIndex, leaf: &Leaf, opening: &Opening) -> Result<bool, StoreError> {
         let audit = self.store.logs.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
         Ok(match RecordKind::of_share(&opening.share) {
@@ -48,7 +48,7 @@ impl<'s> Counterparts<'s> {
                 self.releases.extend(is_to_them.then_some(leaf.commitment));
                 is_to_them
             }
-            // All views of the release: a replay counts them.
+            // Include all views of the release, because a replay counts them.
             Some(RecordKind::Publish) => {
                 let is_shown = PublishAudit::decode(&audit).is_ok_and(|view| self.releases.contains(&view.release));
                 self.views.extend(is_shown.then_some(index));
@@ -66,7 +66,7 @@ impl<'s> Counterparts<'s> {
         })
     }
 
-    /// Whether a Transfer record lists an object of theirs, or the withdrawal of one that an earlier record listed.
+    /// Whether a Transfer record lists an object of the given hubs, or withdraws one that an earlier record listed.
     fn passes_on(&mut self, items: &[Item]) -> bool {
         let mut is_theirs = false;
         for item in items {

@@ -46,7 +46,7 @@ use self::readme::Readme;
 use self::titles::TitlesFile;
 use self::types::{ExportAnswer, ExportRequest, Titles, WAIT_S_MAX};
 
-/// The service behind these routes.
+/// Exports audit bundles.
 #[derive(Clone)]
 pub struct Export {
     pub(super) store: Arc<Store>,
@@ -55,7 +55,6 @@ pub struct Export {
     pub(super) catalog: Arc<Catalog>,
 }
 
-/// What a valid request names.
 struct Resolved {
     path: PathBuf,
     period: Period,
@@ -77,7 +76,7 @@ impl Export {
         let control = self.clone();
         let asked = request.clone();
         let resolved = blocking(move || control.resolve(&asked)).await?;
-        // Nobody should wait for an export that then fails on its directory.
+        // Skip the wait if the export will fail anyway because its directory is not empty.
         let is_occupied = std::fs::read_dir(&resolved.path).is_ok_and(|mut entries| entries.next().is_some());
         if let Some(seconds) = request.wait_s.filter(|_| resolved.own == self.lifecycle.log.id && !is_occupied) {
             wait::until_confirmed(&self.lifecycle, resolved.period.until, Duration::from_secs(seconds)).await?;
@@ -130,7 +129,7 @@ impl Export {
                 Ok(is_shown)
             },
         };
-        // Before the bundle's sizes are fixed, so that it has every confirmation that is counted here.
+        // Read before the bundle's log sizes are fixed, so that the bundle contains every confirmation counted here.
         let votes = Votes::of(log, &own)?;
         let mut bundle = store.write_bundle(destination, &scope, selection)?;
         timestamps::export(store, &mut bundle)?;
@@ -144,7 +143,7 @@ impl Export {
             }
         }
 
-        // cresset-audit 0.1.0 calls a directory with an unlisted file INVALID, so what it can read stays as it was.
+        // cresset-audit 0.1.0 rejects a directory with an unlisted file, so full directory bundles keep the old layout.
         let mut signed = false;
         let partners = partners::files(&self.lifecycle, &self.catalog)?;
         if !request.archive && is_whole && !partners.is_empty() {
@@ -154,7 +153,8 @@ impl Export {
             partners.iter().try_for_each(|(path, chain)| bundle.add_unlisted(path, chain))?;
             let ids = hubs.iter().map(|hub| hub.id).collect();
             let statement = ExportStatement { manifest: bundle.digest(), log: log.id, period, hubs: ids };
-            // An audit matters most when the token is lost or the hub has left, and the logs prove themselves.
+            // Signing is optional: an audit matters most when the token is lost or the hub has left, and the logs are signed
+            // anyway.
             match audit_bundle::sign(&self.lifecycle, &statement, scope.created) {
                 Ok(signature) => {
                     bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
@@ -180,7 +180,7 @@ impl Export {
         Ok(ExportAnswer { directory: request.directory, files, leaves, signed, warnings, confirmation, titles })
     }
 
-    /// Reads with a cache of its own, which ends with the export: no title outlives its object in memory.
+    /// Uses a separate cache that is dropped after the export, so that no title stays in memory after its object is erased.
     fn titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: Titles) -> Result<TitlesFile, ServiceError> {
         let Lifecycle { log, publisher, .. } = &*self.lifecycle;
         let sources = publisher.detectors.sources.clone();
@@ -189,7 +189,7 @@ impl Export {
         Ok(TitlesFile::of(&access, objects, wanted)?)
     }
 
-    /// Other hubs' opening backups cannot be narrowed, so only a whole bundle has them.
+    /// Other hubs' backups of openings cannot be filtered, so only a full bundle includes them.
     fn scope(&self, own: LogId, is_whole: bool) -> Result<BundleScope, ServiceError> {
         let Lifecycle { membership, log, .. } = &*self.lifecycle;
         let has_auditor = membership.snapshot().associates.iter().any(|member| member.role.may_read(Matter::Openings));
@@ -219,7 +219,6 @@ impl Export {
         Ok(if hubs.iter().any(|hub| hub.id == self.lifecycle.me) { Vec::new() } else { hubs })
     }
 
-    /// The log of one generation of this hub.
     fn own_generation(&self, generation: u32) -> Result<LogId, ServiceError> {
         let manifests = self
             .store

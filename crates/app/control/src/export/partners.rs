@@ -7,11 +7,11 @@ use cresset_hub::catalog::Catalog;
 use cresset_hub::lifecycle::Lifecycle;
 use cresset_provenance::StoreError;
 
-/// The warning for a bundle that cannot have them.
+/// The warning for a bundle whose format cannot include the partners' rosters.
 pub(super) const LEFT_OUT: &str = "a directory does not hold the partners' rosters, which the auditor needs to verify imports; for \
                                    an archive, choose a name that ends in .tar";
 
-/// Path and content of a file for each partner that any roster version has named this hub for.
+/// The path and content of one file for each partner that any roster version assigns to this hub.
 pub(super) fn files(lifecycle: &Lifecycle, catalog: &Catalog) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
     let mut entries = BTreeMap::new();
     for (_, roster) in lifecycle.membership.all_rosters() {

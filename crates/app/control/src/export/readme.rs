@@ -10,7 +10,6 @@ use super::types::Titles;
 
 pub(super) const PATH: &str = "README.txt";
 
-/// What the README says about one archive.
 pub(super) struct Readme<'r> {
     pub(super) file_name: &'r str,
     pub(super) exporter: &'r str,

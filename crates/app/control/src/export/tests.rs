@@ -18,7 +18,7 @@ async fn publish(node: &TestNode, number: u8, version: u64, title: &str, label: 
     node.services.publisher.publish(None, event.to_string().into_bytes(), query).await.unwrap();
 }
 
-/// The answer, and the titles in the bundle if it has their file.
+/// Returns the response, and the bundle's titles if it has a titles file.
 async fn export(node: &TestNode, request: ExportRequest) -> (ExportAnswer, Option<Vec<String>>) {
     let directory = tempfile::tempdir().unwrap();
     let request = ExportRequest { directory: directory.path().display().to_string(), ..request };

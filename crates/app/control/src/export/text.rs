@@ -7,7 +7,7 @@ use cresset_hub::text::clean;
 use super::confirmation::LogConfirmation;
 use super::types::ExportAnswer;
 
-/// A written bundle.
+/// Renders the result of an export.
 pub fn export(answer: &ExportAnswer) -> String {
     let directory = clean(&answer.directory);
     let signed = match (answer.signed, answer.warnings.is_empty()) {

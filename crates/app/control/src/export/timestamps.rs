@@ -1,11 +1,11 @@
-//! The time stamps of a log, as a bundle has them.
+//! Adds a log's trusted time stamps to an audit bundle.
 
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_provenance::export::UnfinishedBundle;
 use cresset_provenance::{Store, StoreError};
 use cresset_timestamp::DIRECTORY;
 
-/// Adds the tokens over the bundle's leaves.
+/// Adds the time-stamp tokens that cover the bundle's leaves.
 pub fn export(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreError> {
     let logs: Vec<_> = bundle.logs().iter().map(|listed| (listed.log, listed.size)).collect();
     for (log, size) in logs {

@@ -1,4 +1,4 @@
-//! The titles of released objects, which an operator may add to a bundle. Nothing proves them, so the manifest does not list their file.
+//! The titles of released objects, which an operator may add to a bundle. They are unverifiable, so the manifest omits their file.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,6 @@ use super::types::Titles;
 pub(super) const PATH: &str = "titles.jsonl";
 const BYTES_MAX: usize = 256 << 20;
 
-/// The content of the file.
 #[derive(Default)]
 pub(super) struct TitlesFile {
     pub(super) text: String,
@@ -26,8 +25,8 @@ pub(super) struct TitlesFile {
 }
 
 impl TitlesFile {
-    /// The current titles, as a person of the hub's own organisation reads them. A withdrawn or erased object has none, and neither has
-    /// one under embargo. Reading TLP:RED goes into the access log.
+    /// Reads the current titles with the permissions of a person in the hub's organisation. Withdrawn, erased and embargoed objects
+    /// are skipped. TLP:RED reads are recorded in the access log.
     pub(super) fn of(access: &Access, objects: &BTreeSet<ObjectUuid>, wanted: Titles) -> Result<Self, StoreError> {
         let client = Client { cleared: wanted == Titles::WithRed, ..Client::new(ClientKind::Person) };
         let principal = Principal {

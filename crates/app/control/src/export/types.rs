@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::confirmation::LogConfirmation;
 
-/// Longest wait for confirmations, in seconds. The export itself must still end before its client gives up.
+/// Maximum wait for confirmations, in seconds. It leaves time for the export to finish before the client times out.
 pub const WAIT_S_MAX: u64 = 300;
 
 cresset_hub::states! {
@@ -12,7 +12,7 @@ cresset_hub::states! {
     Titles {
         /// All but those that are TLP:RED.
         WithoutRed = "without-red",
-        /// Those as well.
+        /// All titles, including TLP:RED ones.
         WithRed = "with-red",
     }
 }
@@ -38,7 +38,7 @@ pub struct ExportRequest {
     /// Leave out private records that concern none of these hubs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hubs: Vec<String>,
-    /// First wait up to so many seconds until the log is confirmed as far as it reaches now.
+    /// First wait up to this many seconds for the log's current leaves to be confirmed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_s: Option<u64>,
     /// Add the titles of the objects whose releases the bundle shows.

@@ -12,8 +12,8 @@ use super::confirmation::{LogConfirmation, Votes};
 
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Returns when the own log is confirmed as far as it is signed now, when too few hubs are connected for that, or when the time is up.
-/// What is logged meanwhile is not waited for: a busy hub would never be done.
+/// Waits until the currently signed leaves are confirmed, too few hubs are connected to confirm them, or the timeout expires. Later
+/// leaves are ignored, or a busy hub would never finish.
 pub(super) async fn until_confirmed(
     lifecycle: &Lifecycle,
     until: Option<UnixSeconds>,
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn waiting_needs_enough_states_that_have_confirmed_or_are_connected() {
         let states = |codes: &[&str]| codes.iter().map(|code| (*code).to_owned()).collect::<Vec<_>>();
-        // Of four, one has confirmed, and three must.
+        // One of four Member States has confirmed, and three are needed.
         let extent = LogConfirmation {
             of: 4,
             majority: Some(3),

@@ -9,7 +9,7 @@ use cresset_protocol::ids::UnixSeconds;
 
 use super::types::ImpactAnswer;
 
-/// Releases that text shows; `--json` has all.
+/// Maximum number of releases in the text output; `--json` lists all.
 const RELEASES_SHOWN: usize = 20;
 
 #[derive(Debug, Args)]
@@ -25,7 +25,7 @@ pub fn run(client: &Client, arguments: &ImpactArguments, output: Output) -> Outc
     output.finish(&ask(client, arguments)?, text)
 }
 
-/// What a hub was given since a moment.
+/// Fetches what was released to a hub since a given time.
 pub fn ask(client: &Client, arguments: &ImpactArguments) -> Result<ImpactAnswer, CommandError> {
     let query = Query::default().with("hub", Some(&arguments.hub)).with("since", arguments.since.map(|time| time.0));
     Ok(client.get_with("/v1/impact", query)?)
@@ -55,11 +55,10 @@ fn text(answer: &ImpactAnswer) -> String {
         )
     };
     text.push_str(&gaps(answer));
-    text.push_str("What other hubs released to it, each of them can tell.\n");
+    text.push_str("Ask the other hubs what they released to it.\n");
     text
 }
 
-/// What the figures leave open.
 pub(crate) fn gaps(answer: &ImpactAnswer) -> String {
     let mut text = String::new();
     if answer.waiting > 0 {
@@ -69,7 +68,7 @@ pub(crate) fn gaps(answer: &ImpactAnswer) -> String {
         ));
     }
     if answer.unreadable > 0 {
-        text.push_str(&format!("NOT COMPLETE: {} records are not here, each of which may have released more; `cresset recover` brings them back.\n", answer.unreadable));
+        text.push_str(&format!("NOT COMPLETE: {} records are missing, and may contain further releases; `cresset recover` brings them back.\n", answer.unreadable));
     }
     text
 }

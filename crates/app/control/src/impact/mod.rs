@@ -26,7 +26,6 @@ pub(crate) fn routes(logs: Logs) -> Router {
     Router::new().route("/v1/impact", get(impact)).with_state(logs)
 }
 
-/// Everything that a hub was given since a moment.
 async fn impact(
     State(Logs { log: local, store }): State<Logs>,
     Params(query): Params<ImpactQuery>,
@@ -60,13 +59,11 @@ async fn impact(
     }))
 }
 
-/// Leaves read at a time.
 const ENTRIES_PER_READ: usize = 1_024;
 
 /// Marking and personal-data class, ascending by strictness.
 type Class = (Tlp, IdentifierRole);
 
-/// What was found so far.
 #[derive(Default)]
 struct Impact {
     /// Units and releases of each class.
@@ -76,7 +73,7 @@ struct Impact {
 }
 
 impl Impact {
-    /// Reads the RELEASE records of one generation. What is not here may have released anything, and is counted.
+    /// Reads the RELEASE records of one log generation. Missing records are counted, because they could have released anything.
     fn read(&mut self, store: &Store, log: &LogEntry, hub: &HubId, since: UnixSeconds) -> Result<(), StoreError> {
         let size = match store.logs.log_size(&log.id) {
             Err(StoreError::UnknownLog { .. }) => {

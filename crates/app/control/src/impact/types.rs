@@ -18,19 +18,19 @@ pub struct ImpactQuery {
 /// What this hub released to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ImpactAnswer {
-    /// Two letters.
+    /// The hub's two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
-    /// POSIX seconds.
+    /// Start of the period, in POSIX seconds.
     pub since: u64,
-    /// By marking and whose personal data it may be, the strictest first.
+    /// Totals by TLP label and personal-data class, strictest first.
     pub classes: Vec<ImpactClass>,
     /// Each release, oldest first.
     pub releases: Vec<ImpactRelease>,
-    /// Private leaves and whole generations that cannot be read here: what they may have given out is unknown.
+    /// Number of private leaves and log generations that cannot be read, and may contain further releases.
     pub unreadable: u64,
-    /// Deliveries that still wait for the hub: it does not have them yet.
+    /// Number of deliveries that are still queued for the hub.
     pub waiting: u64,
 }
 
@@ -39,11 +39,11 @@ pub struct ImpactAnswer {
 pub struct ImpactClass {
     /// Effective TLP.
     pub tlp: String,
-    /// Whose identifiers they may be: `victim`, `bystander`, `unknown`, or `none` for anybody who needs protection.
+    /// Whom the units may identify: `victim`, `bystander`, `unknown`, or `none` if nobody needs protection.
     pub personal: String,
     /// Units.
     pub units: u64,
-    /// Releases that hold some of them.
+    /// Number of releases that contain such units.
     pub releases: u64,
 }
 
@@ -62,7 +62,7 @@ pub struct ImpactRelease {
     pub index: u64,
     /// Units that the hub got.
     pub units: u64,
-    /// The same by TLP.
+    /// Number of units per TLP label.
     pub markings: BTreeMap<String, u64>,
     /// Strictest TLP among them.
     pub tlp: String,

@@ -10,7 +10,7 @@ use cresset_hub::text::clean;
 
 use super::types::{Hold, LeavingAnswer, LeavingRequest};
 
-/// How often the daemon is asked how far it is.
+/// Interval at which the hub is polled for progress.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -54,7 +54,7 @@ pub fn run(client: &Client, arguments: &LeaveArguments, output: Output) -> Outco
     output.finish(&answer, |answer| farewell(answer, arguments))
 }
 
-/// Gives the order and waits for the end. Interrupted, it goes on in the daemon; the same command follows it again.
+/// Sends the request and waits for completion. If interrupted, the hub carries on, and the same command resumes waiting.
 fn follow(client: &Client, order: &LeavingRequest) -> Result<LeavingAnswer, ClientError> {
     let mut answer: LeavingAnswer = client.post("/v1/leaving", order)?;
     let mut said = String::new();
@@ -62,7 +62,7 @@ fn follow(client: &Client, order: &LeavingRequest) -> Result<LeavingAnswer, Clie
         let left: u64 = answer.objects.iter().map(|held| held.objects).sum();
         let now = match &answer.trouble {
             Some(trouble) => format!("waiting: {}", clean(trouble)),
-            None => format!("destroying what is held of others: {left} objects, {} envelopes", answer.envelopes),
+            None => format!("destroying other hubs' data: {left} objects, {} envelopes", answer.envelopes),
         };
         if now != said {
             eprintln!("{now}");
@@ -77,7 +77,7 @@ fn follow(client: &Client, order: &LeavingRequest) -> Result<LeavingAnswer, Clie
 fn plan(answer: &LeavingAnswer, holds: &[Hold]) -> String {
     if let Some(word) = &answer.ordered {
         let so_far = if answer.closed.is_some() { "has left" } else { "is leaving" };
-        return format!("{} {so_far}, by order of user {}: {}\n", answer.domain, word.uid, clean(&word.reason));
+        return format!("{} {so_far}, as requested by user {}: {}\n", answer.domain, word.uid, clean(&word.reason));
     }
     let mut table = Table::new(2);
     for held in &answer.objects {
@@ -85,16 +85,21 @@ fn plan(answer: &LeavingAnswer, holds: &[Hold]) -> String {
     }
     table.row([&answer.envelopes.to_string(), "encrypted envelopes that it keeps for others to fetch"]);
     table.row([&answer.backups.to_string(), "encrypted backups that it keeps for other hubs"]);
-    table.row([&answer.contacts.to_string(), "hubs' names and contacts of people"]);
+    table.row([&answer.contacts.to_string(), "contact lists of other hubs"]);
     table.row([&answer.audience_keys.to_string(), "keys of other hubs' audiences"]);
     table.row([&answer.encryption_keys.to_string(), "encryption keys of its own, with which others reach it"]);
     let kept: String = holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, clean(&hold.ground))).collect();
-    let kept =
-        if kept.is_empty() { "  nothing: name what the law makes you keep with --hold\n".to_owned() } else { kept };
+    let kept = if kept.is_empty() {
+        "  nothing: use --hold for objects that you are legally required to keep\n".to_owned()
+    } else {
+        kept
+    };
     let waiting = match answer.deliveries {
         0 => String::new(),
         some => {
-            format!("{some} deliveries of this hub have not arrived; they go on until the officers list it as gone.\n")
+            format!(
+                "{some} deliveries of this hub are pending; they are retried until the officers record that it has left.\n"
+            )
         }
     };
     format!(
@@ -111,7 +116,7 @@ fn farewell(answer: &LeavingAnswer, arguments: &LeaveArguments) -> String {
     let last = answer.closed.as_ref().map_or(0, |closed| closed.index);
     let kept = match answer.holds.len() {
         0 => "Nothing of other hubs is left here.".to_owned(),
-        some => format!("Of other hubs only {some} objects are left here, on the legal grounds that its log names."),
+        some => format!("Only {some} objects of other hubs remain here, on the legal grounds recorded in the log."),
     };
     format!(
         "{} has left; leaf {last} ends its log. {kept}\n\nNext:\n  1. Send {file} to the officers: `cresset-pki roster next --left FILE`.\n  2. Let this \

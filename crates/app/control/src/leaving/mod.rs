@@ -29,10 +29,10 @@ use self::types::{ClosedLog, HeldOf, Hold, LeavingAnswer, LeavingRequest};
 use crate::limits::COUNTED_MAX;
 use crate::log::Logs;
 
-/// An order with a ground for every hold that there may be.
+/// Maximum request size; enough for the maximum number of legal holds with their grounds.
 const ORDER_BYTES_MAX: usize = 16 << 20;
 
-/// The service behind these routes.
+/// Handles this hub's departure from the consortium.
 #[derive(Clone)]
 pub struct Leave {
     pub(super) store: Arc<Store>,
@@ -50,10 +50,10 @@ async fn how_far(State(control): State<Leave>) -> Answer<LeavingAnswer> {
     Ok(Json(control.leaving().await?))
 }
 
-/// Orders this hub to leave. Repeating it changes nothing.
+/// Starts leaving the consortium. Idempotent.
 async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answer<LeavingAnswer> {
     let request: LeavingRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    let uid = caller.uid.ok_or_else(|| ServiceError::usage("the system does not say who asks"))?;
+    let uid = caller.uid.ok_or_else(|| ServiceError::usage("cannot determine the caller's user id"))?;
     if control.log.leaving.is_ordered() {
         return Ok(Json(control.leaving().await?));
     }
@@ -75,16 +75,16 @@ async fn leave(State(control): State<Leave>, caller: Caller, body: Body) -> Answ
 }
 
 impl Leave {
-    /// The others have to hear of it, and only a hub that signs can say anything.
+    /// Leaving must be announced to the other hubs, so this hub must be able to sign and must not be suspended.
     fn can_leave(&self) -> Result<(), ServiceError> {
         let writes = self.log.state.standing() == LogStatus::Writer && self.log.writer.status().gate_open;
         if !writes {
             let why = status::signing(&self.log);
             return Err(ServiceError::usage(format!("this hub cannot end its log now; it is {why}"))
-                .hint("where that does not end, ask the officers to remove the hub"));
+                .hint("if this persists, ask the officers to remove the hub"));
         }
         if !self.log.membership.snapshot().may_receive(&self.log.me) {
-            return Err(ServiceError::usage("this hub is suspended: no other hub would take its last word")
+            return Err(ServiceError::usage("this hub is suspended: no other hub would accept its final log entries")
                 .hint("ask the officers to reinstate or to remove it"));
         }
         Ok(())
@@ -106,7 +106,7 @@ impl Leave {
         checked.collect()
     }
 
-    /// What this hub holds of others, and how far it is with leaving.
+    /// Reports the progress of leaving, and how much data of other hubs is still stored.
     pub async fn leaving(&self) -> Result<LeavingAnswer, ServiceError> {
         let control = self.clone();
         let held =

@@ -3,15 +3,15 @@
 use cresset_api::orders::GateWord;
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/leaving`: the order to leave. There is no way back.
+/// `POST /v1/leaving`: the request to leave, which cannot be undone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeavingRequest {
     /// Domain of this hub, so that nobody leaves by mistake.
     pub confirm: String,
-    /// Why; recorded.
+    /// The reason, which is recorded.
     pub reason: String,
-    /// What is kept all the same.
+    /// Objects to keep on legal grounds.
     #[serde(default)]
     pub holds: Vec<Hold>,
 }
@@ -26,15 +26,15 @@ pub struct Hold {
     pub ground: String,
 }
 
-/// `GET /v1/leaving`, and the answer to the order: what is held of others, and how far this hub is.
+/// The response of `/v1/leaving`: the progress of leaving, and how much data of other hubs is still stored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeavingAnswer {
     /// Domain of this hub.
     pub domain: String,
-    /// By whose order it leaves, if it does.
+    /// Who requested the departure, if anybody has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ordered: Option<GateWord>,
-    /// Objects of others that are here, by the domain of their hub.
+    /// Number of stored objects per other hub.
     pub objects: Vec<HeldOf>,
     /// What is kept on legal grounds.
     pub holds: Vec<Hold>,
@@ -42,7 +42,7 @@ pub struct LeavingAnswer {
     pub envelopes: u64,
     /// Backups that are kept for others.
     pub backups: u64,
-    /// Hubs whose people are known by name here.
+    /// Number of other hubs whose contacts are stored.
     pub contacts: u64,
     /// Audience keys of others.
     pub audience_keys: u64,
@@ -50,7 +50,7 @@ pub struct LeavingAnswer {
     pub encryption_keys: u64,
     /// Own deliveries that have not arrived.
     pub deliveries: u64,
-    /// Why it does not go on, if so.
+    /// The problem that blocks progress, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
     /// The end of the log, once it is signed.
@@ -58,12 +58,12 @@ pub struct LeavingAnswer {
     pub closed: Option<ClosedLog>,
 }
 
-/// Objects of one hub.
+/// The number of stored objects from one hub.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldOf {
     /// Its domain.
     pub hub: String,
-    /// How many.
+    /// Number of objects.
     pub objects: u64,
 }
 

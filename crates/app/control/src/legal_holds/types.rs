@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Subcommand)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum LegalHoldOrder {
-    /// Keep an object from being destroyed. Once withdrawn, it is still not served.
+    /// Protect an object from destruction. If it is withdrawn, it is kept but no longer served.
     Add {
         /// UUID of the object.
         #[arg(id = "uuid", value_name = "UUID")]
@@ -32,7 +32,7 @@ pub struct LegalHoldsAnswer {
     pub holds: Vec<LegalHoldAnswer>,
 }
 
-/// One of them.
+/// An active legal hold.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LegalHoldAnswer {
     pub object: String,

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use super::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 
-/// How long one request of `--follow` waits for a change. A hub that stops lets it finish.
+/// How long each `--follow` request waits for a change. Short, because a hub waits for open requests when it shuts down.
 const FOLLOW_WAIT_S: u64 = 2;
 
 #[derive(Debug, Args)]
@@ -75,7 +75,7 @@ fn follow(client: &Client, arguments: &ListArguments, output: Output) -> Outcome
         }
         let mut out = io::stdout().lock();
         if out.write_all(std::mem::take(&mut lines).as_bytes()).and_then(|()| out.flush()).is_err() {
-            // The reader has gone, as `head` does.
+            // The reader closed the pipe, as `head` does.
             return Ok(ExitCode::Ok);
         }
         (after, wait_s) = (page.next.unwrap_or(page.latest), FOLLOW_WAIT_S);
@@ -152,7 +152,7 @@ fn row(object: &ListedObject) -> String {
     columns([&stored, &from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])
 }
 
-/// The cells FROM and TITLE. An origin does not fit into FROM, which only gets a mark.
+/// The FROM and TITLE cells. An imported object's origin is too wide for FROM, which gets a `*`, so it prefixes the title.
 pub(crate) fn marked(from: &str, imported_from: Option<&str>, title: &str) -> (String, String) {
     match imported_from {
         Some(origin) => (format!("{from}*"), format!("[from {origin}] {title}")),
@@ -166,7 +166,7 @@ pub(crate) fn minute(seconds: u64) -> String {
     time.unwrap_or_default().strftime("%Y-%m-%d %H:%M").to_string()
 }
 
-/// The widths are fixed, since `--follow` cannot know the rows to come.
+/// Column widths are fixed, because `--follow` cannot measure future rows.
 pub(crate) fn columns(cells: [&str; 5]) -> String {
     let [stored, from, tlp, uuid, title] = cells.map(clean);
     format!("{stored:<16}  {from:<4}  {tlp:<12}  {uuid:<36}  {title}\n")

@@ -25,9 +25,7 @@ use serde::Deserialize;
 
 use self::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 
-/// Longest wait for a change.
 const WAIT_S_MAX: u64 = 300;
-/// Rows of the change feed that are read at a time.
 const FEED_PAGE: usize = 256;
 
 /// The parameters of `GET /v1/objects`.
@@ -45,7 +43,7 @@ pub struct ListQuery {
     cursor: Option<String>,
     /// List the changes after this cursor instead, oldest first.
     after: Option<String>,
-    /// With `after`: wait this long for the first of them.
+    /// With `after`: seconds to wait for the first change.
     wait_s: Option<u64>,
 }
 
@@ -56,7 +54,6 @@ pub struct ObjectList {
     pub(super) membership: Arc<Membership>,
 }
 
-/// A request with its names resolved.
 struct Filter {
     since: u64,
     origins: Option<Origins>,
@@ -106,7 +103,7 @@ impl ObjectList {
         }
     }
 
-    /// Current versions from a position back, or from the newest.
+    /// Lists current versions backwards from a cursor, or from the newest.
     fn older(&self, filter: &Filter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
         let head = self.catalog.head()?;
         let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
@@ -114,7 +111,7 @@ impl ObjectList {
         let mut objects = Vec::new();
         let mut before = Some(from.unwrap_or(head));
         let mut next = None;
-        // Once every object with the tag has been seen, the rest of the feed has nothing.
+        // Stop early once every object with the tag has been seen.
         while let Some(position) = before.filter(|_| tagged.as_ref().is_none_or(|tagged| !tagged.is_empty())) {
             let page = self.catalog.feed(position, FEED_PAGE).backwards().next_page()?;
             before = (page.more && page.next > oldest).then_some(page.next);
@@ -137,7 +134,7 @@ impl ObjectList {
         Ok(ListResponse { objects, next, latest: self.catalog.encode_cursor(head)? })
     }
 
-    /// Changes after a position, which moves past them.
+    /// Lists the changes after a cursor, and advances the cursor.
     fn newer(&self, filter: &Filter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
         let mut objects = Vec::new();
         let mut more = true;
@@ -152,13 +149,13 @@ impl ObjectList {
         Ok(ListResponse { objects, next: more.then(|| latest.clone()), latest })
     }
 
-    /// `None` if the filter rejects the change, or a later one has overtaken it.
+    /// Returns `None` if the filter rejects the change, or a later change supersedes it.
     fn listed(&self, filter: &Filter, change: &Change) -> Result<Option<ListedObject>, ServiceError> {
         let record = &change.record;
         let tlp = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok().map(|marking| marking.tlp);
         let is_stored = change.kind == ChangeKind::Stored;
         let is_wanted = filter.accepts(record, &self.catalog)
-            // Label and tags go with an erased object: whoever follows a list hears of every removal that may concern it.
+            // An erased object has no label or tags left to filter on, so removals always pass.
             && (!is_stored || filter.tlps.as_ref().is_none_or(|tlps| tlp.is_some_and(|tlp| tlps.contains(&tlp))));
         if !is_wanted {
             return Ok(None);
@@ -215,7 +212,7 @@ impl ObjectList {
         Ok(self.catalog.candidates_each(&[Term::Tag(tag.clone())])?.pop().flatten())
     }
 
-    /// For an object with more tags than its summary has.
+    /// Looks a tag up in the index, for an object whose summary does not list all of its tags.
     fn is_indexed_under(&self, record: &ObjectRecord, tag: &str) -> Result<bool, ServiceError> {
         let uuid = record.object.uuid;
         let terms = vec![vec![Term::Tag(tag.to_owned())]];
@@ -282,7 +279,7 @@ impl ObjectList {
 }
 
 impl Filter {
-    /// Time, origin and format: what a record keeps when it is erased.
+    /// Checks time, origin and format: the fields that a record keeps after erasure.
     fn accepts(&self, record: &ObjectRecord, catalog: &Catalog) -> bool {
         let is_from = |origins: &Origins| match origins {
             Origins::Only(hubs) => hubs.contains(&record.origin),
@@ -292,7 +289,7 @@ impl Filter {
             && self.origins.as_ref().is_none_or(is_from)
             && match &self.media_type {
                 Some(media_type) => record.format.eq_ignore_ascii_case(media_type),
-                // Every hub answers an alert twice, which would bury everything else.
+                // Hide messages by default: every hub sends two for each alert, which would flood the list.
                 None => {
                     record.format != MESSAGE_MEDIA_TYPE
                         && catalog.formats.category(&record.format) != Category::Internal

@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 
-/// Objects on a page, unless the request says otherwise, and at most.
+/// The default and maximum page size.
 pub const LIMIT: usize = 50;
 
 pub const LIMIT_MAX: usize = 1_000;
@@ -15,7 +15,7 @@ pub struct ListResponse {
     pub objects: Vec<ListedObject>,
     /// The cursor of the next page in the same direction; `None` on the last.
     pub next: Option<String>,
-    /// As `after`, this lists what happens after this response.
+    /// Pass this cursor as `after` to list later changes.
     pub latest: String,
 }
 
@@ -32,7 +32,7 @@ pub enum ObjectChange {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListedObject {
     pub change: ObjectChange,
-    /// As `after`, this lists what happened after this change.
+    /// Pass this cursor as `after` to list the changes after this one.
     pub cursor: String,
     pub uuid: String,
     pub version: u64,

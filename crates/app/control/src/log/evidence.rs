@@ -1,4 +1,4 @@
-//! `cresset evidence`: which logs signed two histories, and the proof as files.
+//! `cresset evidence`: lists forked logs and writes the proofs to files.
 
 use std::path::PathBuf;
 
@@ -32,7 +32,7 @@ pub fn run(client: &Client, arguments: &EvidenceArguments, output: Output) -> Ou
     Ok(ExitCode::Ok)
 }
 
-/// Origin and sizes, with nothing in it that a file system or a shell would take for something else.
+/// A file name made of the origin and sizes, without characters that are special to file systems or shells.
 fn file_name(item: &EvidenceItem) -> String {
     let [older, newer] = item.sizes;
     let plain = |character: char| character.is_ascii_alphanumeric() || ".-".contains(character);

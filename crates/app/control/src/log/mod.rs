@@ -34,12 +34,11 @@ use self::types::{
     TilesRequest,
 };
 
-/// Leaves of one log answer.
 const LOG_LEAVES_MAX: u64 = 1_000;
 
 const LOG_LEAVES: u64 = 20;
 
-/// The service behind these routes.
+/// Reads logs and builds proofs.
 #[derive(Clone)]
 pub struct Logs {
     pub(super) store: Arc<Store>,
@@ -60,7 +59,6 @@ async fn log(State(control): State<Logs>, Params(query): Params<LogQuery>) -> An
     Ok(Json(control.stretch(&control.log_or_own(origin.as_deref())?, from, limit.unwrap_or(LOG_LEAVES))?))
 }
 
-/// Logs that signed two histories, with the proof.
 async fn evidence(State(control): State<Logs>) -> Answer<EvidenceAnswer> {
     let directory = control.log.membership.snapshot().directory.clone();
     let mut evidence = Vec::new();
@@ -140,7 +138,7 @@ impl Logs {
         }
     }
 
-    /// Other Member States whose HEADS leaves name a head of this log that includes the leaf.
+    /// Finds the other Member States that have confirmed a leaf in their HEADS leaves.
     pub(super) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
         let log = Confirmations::of(&self.store, &self.log.membership.snapshot(), log)?;
 

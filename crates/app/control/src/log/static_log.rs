@@ -41,13 +41,12 @@ pub fn prove(client: &Client, arguments: &ProveArguments) -> Outcome {
     let proof = proof(client, arguments.log.as_deref(), arguments.index)?;
     match &arguments.out {
         Some(file) => files::write(file, proof.as_bytes())?,
-        // A reader that has gone away is no fault of ours.
+        // Ignore a closed pipe.
         None => drop(std::io::stdout().lock().write_all(proof.as_bytes())),
     }
     Ok(ExitCode::Ok)
 }
 
-/// The proof file of a leaf.
 pub(crate) fn proof(client: &Client, log: Option<&str>, index: u64) -> Result<String, CommandError> {
     let query = Query::default().with("index", Some(index)).with("origin", log);
     let answer: ProofAnswer = client.get_with("/v1/proof", query)?;

@@ -5,7 +5,6 @@ use cresset_hub::text::{clean, time};
 
 use super::types::{Anchoring, EvidenceAnswer, LogAnswer, TilesAnswer};
 
-/// How firmly a leaf is anchored.
 pub(crate) fn anchoring(anchoring: &Anchoring) -> String {
     if anchoring.confirmed_by.is_empty() {
         return anchoring.level.to_string();
@@ -14,7 +13,7 @@ pub(crate) fn anchoring(anchoring: &Anchoring) -> String {
     format!("{} by {} of {} other Member States ({by})", anchoring.level, anchoring.confirmed_by.len(), anchoring.of)
 }
 
-/// A stretch of a log.
+/// Renders a range of log entries.
 pub fn log(answer: &LogAnswer) -> String {
     let mut facts = Table::new(0);
     facts.row(["log", &answer.origin]);
@@ -31,10 +30,10 @@ pub fn log(answer: &LogAnswer) -> String {
     format!("{}\n{}", facts.render(), leaves.render())
 }
 
-/// Enough to tell leaves apart; `--json` has all of it.
+/// Hash digits to show; enough to distinguish leaves. `--json` has the full hash.
 const HASH_DIGITS: usize = 12;
 
-/// List hubs whose log forked, and export the proof.
+/// Renders the list of forked logs.
 pub fn evidence(answer: &EvidenceAnswer) -> String {
     if answer.evidence.is_empty() {
         return "No log is known to have signed two histories.\n".to_owned();
@@ -48,10 +47,9 @@ pub fn evidence(answer: &EvidenceAnswer) -> String {
     table.render()
 }
 
-/// A log as static files.
 pub(crate) fn tiles(answer: &TilesAnswer) -> String {
     format!(
-        "Wrote {} with {} leaves to {}: {} files are new, {} were there.\n",
+        "Wrote {} with {} leaves to {}: {} files are new, {} existed already.\n",
         clean(&answer.origin),
         answer.size,
         clean(&answer.directory),

@@ -3,12 +3,12 @@
 use cresset_hub::log::anchoring::Level;
 use serde::{Deserialize, Serialize};
 
-/// How firmly a leaf is anchored.
+/// How far a leaf is signed and confirmed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Anchoring {
     /// The level.
     pub level: Level,
-    /// Other Member States whose logs name a head that includes it.
+    /// Other Member States that have confirmed the leaf.
     pub confirmed_by: Vec<String>,
     /// Other Member States with an active hub.
     pub of: usize,
@@ -22,22 +22,22 @@ pub struct LogQuery {
     pub origin: Option<String>,
     /// First index; the tail if absent.
     pub from: Option<u64>,
-    /// At most this many.
+    /// Maximum number of leaves.
     pub limit: Option<u64>,
 }
 
-/// A stretch of one log.
+/// A range of entries from one log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LogAnswer {
     /// Origin line.
     pub origin: String,
     /// Hexadecimal log id.
     pub log_id: String,
-    /// Size held.
+    /// Number of leaves stored here.
     pub size: u64,
     /// Hexadecimal root of that size.
     pub root: String,
-    /// The newest note.
+    /// The newest signed checkpoint.
     pub note: Option<String>,
     /// The leaves asked for.
     pub leaves: Vec<LeafAnswer>,
@@ -56,7 +56,7 @@ pub struct LeafAnswer {
     pub urgent: bool,
     /// Hexadecimal leaf hash.
     pub leaf_hash: String,
-    /// What this hub knows of its opening, for people; never a payload.
+    /// A human-readable summary of the opening, if this hub has it. Never contains a payload.
     pub summary: Option<String>,
 }
 
@@ -67,14 +67,14 @@ pub struct EvidenceAnswer {
     pub evidence: Vec<EvidenceItem>,
 }
 
-/// Proof against one log.
+/// Proof that a log has forked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EvidenceItem {
     /// Origin of the log.
     pub origin: String,
     /// Hexadecimal log id.
     pub log_id: String,
-    /// Both histories have so many leaves in common; absent if nobody has shown it.
+    /// Number of leaves that both histories share; absent if the fork point is not proven.
     pub common: Option<u64>,
     /// Sizes of the two checkpoints, the smaller first.
     pub sizes: [u64; 2],
@@ -92,7 +92,7 @@ pub struct TilesRequest {
     pub origin: Option<String>,
 }
 
-/// What was written.
+/// The result of a tile export.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TilesAnswer {
     /// The directory.
@@ -103,7 +103,7 @@ pub struct TilesAnswer {
     pub size: u64,
     /// Files written now.
     pub written: u64,
-    /// Files that were there.
+    /// Files that existed already.
     pub kept: u64,
 }
 

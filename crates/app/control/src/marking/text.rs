@@ -1,4 +1,4 @@
-//! Labels of a document in words: what holds for it, which elements differ, what to put right.
+//! Output of `cresset marking`: a document's marking, the elements that differ from it, and warnings.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
 use serde::Serialize;
 
-/// Answer of `cresset marking`.
+/// The output of `cresset marking`.
 #[derive(Debug, Serialize)]
 pub struct MarkingAnswer {
     documents: Vec<DocumentView>,
@@ -19,7 +19,7 @@ pub struct MarkingAnswer {
 struct DocumentView {
     format: &'static str,
     name: String,
-    /// Null where a document cannot have a marking and each element counts for itself.
+    /// Null if the format has markings only on individual elements.
     marking: Option<MarkingView>,
     elements: Vec<ElementView>,
     warnings: Vec<String>,
@@ -37,11 +37,11 @@ struct MarkingView {
     pap: &'static str,
     /// The whole marking in a line.
     words: String,
-    /// Nobody stated a TLP.
+    /// Whether the TLP is the default because no label was given.
     is_default: bool,
-    /// Why a person has to look before it goes anywhere.
+    /// Why the element needs review before release.
     held: Option<&'static str>,
-    /// Null is no limit, an empty list is nobody outside the own organisation.
+    /// Null means unrestricted; an empty list means the hub's own organisation only.
     sharing_groups: Option<Vec<String>>,
 }
 
@@ -82,7 +82,7 @@ impl MarkingView {
     }
 }
 
-/// The answer for people: elements with equal markings stand together.
+/// Renders the markings, grouping elements with equal markings.
 pub fn text(answer: &MarkingAnswer) -> String {
     answer.documents.iter().map(document).collect::<Vec<_>>().join("\n")
 }
@@ -91,7 +91,7 @@ fn document(document: &DocumentView) -> String {
     let own = document
         .marking
         .as_ref()
-        .map_or("no marking of its own, each member counts for itself", |own| own.words.as_str());
+        .map_or("no marking of its own, each member is marked separately", |own| own.words.as_str());
     let mut out = format!("{} {}: {}\n", document.format, clean(&document.name), clean(own));
     let mut alike: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for element in &document.elements {
@@ -112,10 +112,9 @@ fn document(document: &DocumentView) -> String {
     out + &warnings.render()
 }
 
-/// Warnings that a person reads at once.
+/// Maximum number of warnings to print.
 const LINES_MAX: usize = 20;
 
-/// Names that a person reads at once.
 const NAMES_MAX: usize = 4;
 
 fn some_of(names: &[&str]) -> String {
@@ -126,7 +125,7 @@ fn some_of(names: &[&str]) -> String {
     }
 }
 
-/// A marking in a line. What everybody expects is left out.
+/// Describes a marking in one line, omitting default values.
 fn words(marking: &Marking) -> String {
     let mut parts = vec![match (marking.held, marking.tlp_is_default) {
         (Some(reason), _) => format!("{}, held for review: {}", marking.tlp, reason_words(reason)),
@@ -168,8 +167,8 @@ fn reason_code(reason: HeldReason) -> &'static str {
 
 fn reason_words(reason: HeldReason) -> &'static str {
     match reason {
-        HeldReason::UnknownLabel => "a label that is not known",
-        HeldReason::LookAlikeLabel => "a label that only looks like one",
+        HeldReason::UnknownLabel => "an unknown label",
+        HeldReason::LookAlikeLabel => "text that resembles a label",
         HeldReason::Classified => "a classification mark",
         HeldReason::UnknownRole => "nobody stated whose identifier it is",
     }
@@ -210,10 +209,7 @@ mod tests {
     #[test]
     fn a_label_that_only_looks_right_is_explained() {
         let text = shown(serde_json::json!({ "source.ip": "192.0.2.1", "tlp": "gr\u{1b}een" }));
-        assert!(
-            text.starts_with("IntelMQ event: TLP:RED, held for review: a label that only looks like one"),
-            "{text}"
-        );
+        assert!(text.starts_with("IntelMQ event: TLP:RED, held for review: text that resembles a label"), "{text}");
         assert!(text.contains("  !  label `gr\\u{1b}een` of event is not written"), "{text}");
     }
 

@@ -22,7 +22,7 @@ pub struct ShowArguments {
     /// Also write a proof (C2SP tlog-proof) that the object is in its publisher's log.
     #[arg(long, value_name = "FILE")]
     pub(crate) proof: Option<PathBuf>,
-    /// Also save its content as this hub holds it: the rule file, the signed file or the JSON document.
+    /// Also save its content as stored here: the rule file, the file shared unchanged, or the JSON document.
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
     /// Convert it to a STIX bundle or a MISP event, and report what is lost. Without `--out` the result goes to standard output.

@@ -37,7 +37,7 @@ fn convert(catalog: &Catalog, uuid: &str, format: &str) -> Result<Conversion, Se
     converted(&catalog.formats, view, record.stored, format)
 }
 
-/// A view in the format `stix` or `misp`. `stored` is when its object came to this hub.
+/// Converts a view to `stix` or `misp`. `stored` is the time at which this hub stored the object.
 pub fn converted(
     formats: &Formats,
     view: VerifiedView,

@@ -26,10 +26,9 @@ use cresset_provenance::objects::ObjectRecord;
 use self::types::{ObjectAnswer, ObjectInput, ObjectQuery, ObjectSummary};
 use crate::log::Logs;
 
-/// Longest wait for an object, in seconds.
 const WAIT_S_MAX: u64 = 300;
 
-/// The service behind these routes.
+/// Reads stored objects.
 #[derive(Clone)]
 pub struct Objects {
     pub(super) store: Arc<Store>,
@@ -51,7 +50,7 @@ async fn object(
 }
 
 impl Objects {
-    /// The newest version of an object that this hub holds, rebuilt, with its proof; waits for it where asked to.
+    /// Returns the newest stored version of an object with its proof, optionally waiting for it to arrive.
     pub async fn object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectAnswer, ServiceError> {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
@@ -91,7 +90,7 @@ impl Objects {
     fn newest(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<ObjectRecord, ServiceError> {
         self.catalog.current(uuid)?.live().filter(|record| record.object.version >= version).ok_or_else(|| {
             ServiceError::not_found("the object")
-                .hint("`cresset list` shows what is here; `cresset search VALUE` finds objects by what they hold")
+                .hint("`cresset list` shows the stored objects; `cresset search VALUE` finds objects by indicator")
         })
     }
 

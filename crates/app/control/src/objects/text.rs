@@ -7,10 +7,9 @@ use cresset_hub::text::{clean, time};
 use super::types::ObjectAnswer;
 use crate::log::text::anchoring;
 
-/// Inputs that the text lists.
 const INPUTS_SHOWN_MAX: usize = 64;
 
-/// One object: where it stands, its units, its native form.
+/// Renders an object: its metadata, units and original document.
 pub fn object(answer: &ObjectAnswer) -> String {
     let summary = &answer.summary;
     let mut facts = Table::new(0);
@@ -38,7 +37,7 @@ pub fn object(answer: &ObjectAnswer) -> String {
     for unit in &answer.units {
         units.row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);
     }
-    // JSON strings escape control characters by themselves; what reorders text is made visible line by line.
+    // JSON already escapes control characters; `clean` below also exposes bidirectional overrides.
     let native = match file.map(String::from_utf8) {
         None => serde_json::to_string_pretty(&answer.native).unwrap_or_default(),
         Some(Ok(text)) if text.is_empty() => "The content is withheld.".to_owned(),

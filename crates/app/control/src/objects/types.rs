@@ -13,7 +13,7 @@ use crate::log::types::Anchoring;
 pub struct Conversion {
     /// A STIX bundle or a MISP event, with the labels that apply to each part.
     pub native: Value,
-    /// What it lacks.
+    /// What the conversion could not express.
     pub losses: Vec<String>,
 }
 
@@ -44,7 +44,7 @@ pub struct ObjectSummary {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectQuery {
-    /// Wait this long for it to come from another hub.
+    /// Seconds to wait for the object to arrive from another hub.
     pub wait_s: Option<u64>,
     /// This version or a newer one.
     pub version: Option<u64>,
@@ -61,9 +61,9 @@ pub struct ObjectAnswer {
     pub native: serde_json::Value,
     /// Anchoring level of its leaf.
     pub anchoring: Anchoring,
-    /// Proof that the leaf is in the owner's log, verified just now.
+    /// Whether the leaf's inclusion in the owner's log was verified for this response.
     pub included: bool,
-    /// Its inputs: all of an own object, and of another hub's those that it names to this hub.
+    /// The objects that it is derived from. For another hub's object, only those that the owner disclosed to this hub.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub derived_from: Vec<ObjectInput>,
     /// Where it comes from, if it came by transfer. The summary then names the hub that imported it.

@@ -74,9 +74,9 @@ fn text(answer: &BrakeAnswer) -> String {
     match &answer.stopped {
         Some(word) => text.push_str(&format!("Releases are stopped by {}\n", by(word))),
         None if answer.blocked.is_empty() => {
-            text.push_str("Nothing is stopped: this hub releases, and deals with every hub.\n")
+            text.push_str("Nothing is stopped: releases are enabled, and no hub is blocked.\n")
         }
-        None => text.push_str("Releases go on.\n"),
+        None => text.push_str("Releases continue.\n"),
     }
     text
 }

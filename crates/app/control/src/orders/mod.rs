@@ -1,4 +1,4 @@
-//! Blocks, the emergency stop, and the record of operators' orders.
+//! Blocking peers, the emergency stop, and the record of operator actions.
 
 pub mod commands;
 

@@ -51,7 +51,7 @@ pub fn run(client: &Client, command: &PlanCommand, output: Output) -> Outcome {
     output.finish(&answer, plans::plan)
 }
 
-/// A plan with the document behind it, and the query that tells them apart.
+/// Builds a body from the plan followed by the document, and a query that gives the plan's length.
 fn read(plan: &Path, documents: &[PathBuf], options: &FileOptions) -> Result<(Query, Vec<u8>), CommandError> {
     let body = files::read(plan, PLAN_FILE_BYTES_MAX)?;
     if documents.is_empty() {

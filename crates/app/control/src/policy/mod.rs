@@ -31,10 +31,10 @@ use self::types::{
     RollbackRequest,
 };
 
-/// The changes up to an engine. Reading them again goes through every leaf that was logged since.
+/// The policy changes up to the given engine. Cached, because reading them scans the log.
 type History = (Arc<Engine>, Vec<Change>);
 
-/// The service behind these routes.
+/// Reads and changes the active policy.
 #[derive(Clone)]
 pub struct Policies {
     pub(super) store: Arc<Store>,
@@ -56,7 +56,6 @@ async fn in_force(State(control): State<Policies>) -> Answer<PolicyAnswer> {
     Ok(Json(control.policy()?))
 }
 
-/// What was in force when, and by whose order.
 async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
     let orders = control.orders.orders()?.orders;
     let mut changes = blocking(move || control.changes()).await?;
@@ -68,7 +67,7 @@ async fn history(State(control): State<Policies>) -> Answer<HistoryAnswer> {
 }
 
 async fn adopt(State(control): State<Policies>, caller: Caller, body: Body) -> Answer<PolicyAnswer> {
-    // JSON writes some characters longer than they are.
+    // Allow for JSON escaping.
     let request = read_json(body, 2 * BUNDLE_BYTES_MAX).await?;
     Ok(Json(control.adopt_policy(caller, request).await?))
 }
@@ -77,11 +76,11 @@ async fn roll_back(State(control): State<Policies>, caller: Caller, body: Body) 
     Ok(Json(control.roll_back_policy(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-/// How the records of orders about the policy begin.
+/// The prefix of recorded operator actions that change the policy.
 const ORDER: &str = "policy: ";
 
 impl Policies {
-    /// What is in force.
+    /// Returns the active policy.
     pub fn policy(&self) -> Result<PolicyAnswer, ServiceError> {
         let engine = self.policy.current();
         let bundles = engine.bundles().iter().map(|digest| describe(self, digest)).collect::<Result<_, _>>()?;
@@ -89,7 +88,7 @@ impl Policies {
         Ok(PolicyAnswer { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
     }
 
-    /// What was in force when, oldest first, without who ordered it. It blocks.
+    /// Lists the policy changes, oldest first, without their operators. Blocks the thread.
     pub fn changes(&self) -> Result<Vec<PolicyChange>, ServiceError> {
         let engine = self.policy.current();
         let mut known = self.history.lock();
@@ -108,7 +107,7 @@ impl Policies {
         changes.collect()
     }
 
-    /// Puts a national bundle in force.
+    /// Activates a national policy bundle.
     pub async fn adopt_policy(&self, caller: Caller, request: AdoptRequest) -> Result<PolicyAnswer, ServiceError> {
         let by = self.word(caller, request.reason)?;
         let control = self.clone();
@@ -123,7 +122,7 @@ impl Policies {
         self.policy()
     }
 
-    /// Takes the national bundle back.
+    /// Restores the previous national policy bundle.
     pub async fn roll_back_policy(
         &self,
         caller: Caller,
@@ -144,7 +143,7 @@ impl Policies {
         self.policy()
     }
 
-    /// Keeps the officers' bundle, and puts it in force if the roster names it.
+    /// Stores a consortium policy bundle, and activates it if the roster refers to it.
     pub(super) async fn import_policy(&self, bundle: PolicyBundle) -> Result<ImportedPolicy, ServiceError> {
         let digest = policy::import(&self.policy, &bundle)?;
         let agreed = self.log.membership.snapshot().roster.body().policy == Some(digest);
@@ -155,7 +154,7 @@ impl Policies {
         Ok(ImportedPolicy { name: bundle.name, version: bundle.version, digest: digest.to_string(), agreed })
     }
 
-    /// Records who wants a change that takes two people. What is in force stays.
+    /// Records the first of two required approvals. The active policy does not change yet.
     fn first_word(&self, what: &str, by: GateWord, until: UnixSeconds) -> Result<PolicyAnswer, ServiceError> {
         self.orders.record(OrderRecord { order: format!("first of two words: {what}"), by });
         Ok(PolicyAnswer { second_word_until: Some(until.0), ..self.policy()? })
@@ -171,7 +170,7 @@ fn said(by: &GateWord) -> OperatorApproval {
     OperatorApproval { uid: by.uid, about: String::new(), reason: by.reason.clone(), at: UnixSeconds(by.at) }
 }
 
-/// Name and text of a bundle; only the digest if it is not here.
+/// The name and text of a bundle, or only its digest if it is no longer stored.
 fn describe(control: &Policies, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
     let bundle = policy::stored(&control.store, digest)?;
     let title = bundle.as_ref().map(|bundle| BundleTitle {

@@ -1,4 +1,4 @@
-//! The policy in force in words.
+//! Text output of `cresset policy show` and `history`.
 
 use cresset_api::Table;
 use cresset_hub::text::{clean, time};
@@ -6,13 +6,12 @@ use cresset_policy::Layer;
 
 use super::types::{BundleName, BundleText, HistoryAnswer, PolicyAnswer};
 
-/// What is in force.
 pub(crate) fn in_force(answer: &PolicyAnswer) -> String {
     let mut table = Table::headed(0, &["layer", "bundle", "version", "digest"]);
     for BundleText { bundle, .. } in &answer.bundles {
         match &bundle.title {
             Some(title) => table.row([title.layer.name(), &title.name, &title.version.to_string(), &bundle.digest]),
-            None => table.row(["?", "not here any more", "", &bundle.digest]),
+            None => table.row(["?", "no longer stored", "", &bundle.digest]),
         }
     }
     let fault = answer.fault.as_ref().map(|fault| {
@@ -21,8 +20,8 @@ pub(crate) fn in_force(answer: &PolicyAnswer) -> String {
     });
     let waits = answer.second_word_until.map(|until| {
         format!(
-            "\nRecorded, and not carried out yet: rules in force want a second person, so this takes two users too.\nA second one must give the \
-             same order before {}.\n",
+            "\nRecorded, and not carried out yet: the active rules require a second person's approval.\nA second user must \
+             run the same command before {}.\n",
             time(until)
         )
     });
@@ -34,7 +33,6 @@ pub fn text(bundle: &BundleText) -> String {
     bundle.policies.lines().map(|line| clean(&line.replace('\t', "    ")) + "\n").collect()
 }
 
-/// Every change, oldest first.
 pub(crate) fn history(answer: &HistoryAnswer) -> String {
     let mut table = Table::headed(0, &["from leaf", "since", "above the baseline", "who and why"]);
     for change in &answer.changes {

@@ -4,7 +4,7 @@ use cresset_api::orders::GateWord;
 use cresset_policy::Layer;
 use serde::{Deserialize, Serialize};
 
-/// A consortium's policy bundle that this hub keeps now.
+/// A consortium policy bundle that was imported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ImportedPolicy {
     /// Its name.
@@ -17,17 +17,17 @@ pub struct ImportedPolicy {
     pub agreed: bool,
 }
 
-/// `GET /v1/policy`: what is in force.
+/// `GET /v1/policy`: the active policy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PolicyAnswer {
-    /// What evaluates it.
+    /// The version of the policy engine.
     pub engine: String,
-    /// Baseline, consortium, national, as far as there are any.
+    /// The baseline, consortium and national bundles, where present.
     pub bundles: Vec<BundleText>,
-    /// Why nothing is released under it, if so.
+    /// The policy error that blocks all releases, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
-    /// The order is not carried out yet: POSIX seconds until which a second user has to give the same one.
+    /// If the change awaits a second user's approval: the deadline, in POSIX seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_word_until: Option<u64>,
 }
@@ -35,23 +35,23 @@ pub struct PolicyAnswer {
 /// A bundle with its policies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BundleText {
-    /// Which.
+    /// The bundle's digest and name.
     pub bundle: BundleName,
     /// Cedar text.
     pub policies: String,
 }
 
-/// A bundle by name.
+/// Identifies a policy bundle.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BundleName {
     /// Digest, hexadecimal.
     pub digest: String,
-    /// What it calls itself; absent if the bundle is not here any more.
+    /// Its layer, name and version; absent if the bundle is no longer stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub title: Option<BundleTitle>,
 }
 
-/// What a bundle says of itself.
+/// The layer, name and version that a policy bundle declares.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BundleTitle {
     /// Its layer.
@@ -72,14 +72,14 @@ pub struct HistoryAnswer {
 /// A policy that came into force.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PolicyChange {
-    /// Its leaf; absent while that waits for the writer.
+    /// Index of its log entry; absent until that is written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
     /// When, POSIX seconds.
     pub at: u64,
     /// Its bundles, baseline first.
     pub bundles: Vec<BundleName>,
-    /// Who ordered it here and why; nobody where the roster or another program did.
+    /// The operator who made the change, and why; absent if a roster or another program version caused it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<GateWord>,
 }
@@ -94,11 +94,11 @@ pub struct AdoptRequest {
     pub version: Option<u64>,
     /// Cedar text.
     pub policies: String,
-    /// Why; recorded.
+    /// The reason, which is recorded.
     pub reason: String,
 }
 
-/// `POST /v1/policy/rollback`: goes back to what was in force before the national bundle of now.
+/// `POST /v1/policy/rollback`: restores the previous national bundle.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {

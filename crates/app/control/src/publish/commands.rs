@@ -23,7 +23,7 @@ use super::{text, unread};
 use crate::documents::{Documents, FileOptions};
 use crate::policy::commands::check;
 
-/// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
+/// A minimal valid document. If the hub rejects it too, the error lies in the options and not in a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
 
 #[derive(Debug, Args)]
@@ -36,7 +36,8 @@ pub struct PublishArguments {
     pub file: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) options: FileOptions,
-    /// For a list with text that the hub does not understand: ask (hold without a terminal), hold it for review, or warn and publish [default: as configured, else ask at a terminal and warn without one].
+    /// What to do if a list contains text that the hub does not understand: `ask` (holds if there is no terminal), `hold` it for
+    /// review, or `warn` and publish [default: as configured, else ask at a terminal and warn without one].
     #[arg(long, value_name = "ask|hold|warn")]
     pub(crate) unread_text: Option<UnreadText>,
     /// TLP for objects that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
@@ -54,25 +55,29 @@ pub struct PublishArguments {
     /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
     #[arg(long)]
     pub(crate) only: bool,
-    /// Priority.
+    /// Delivery priority. `urgent` overtakes bulk traffic, but never overrides a label.
     #[arg(long, value_enum, default_value = "normal")]
     pub(crate) lane: LaneArgument,
     /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
     pub(crate) hold: Option<u64>,
-    /// Every holder destroys it at this time (2027-06-30, 2027-06-30T12:00:00Z), and so does this hub.
+    /// Have all hubs, including this one, destroy the objects at this time (2027-06-30, 2027-06-30T12:00:00Z).
     #[arg(long, value_name = "TIME", conflicts_with = "plan")]
     pub(crate) destroy_by: Option<String>,
-    /// The same after a period (90d, 12h), or by a retention class of the configuration.
+    /// Have all hubs destroy the objects after a duration (90d, 12h), or as a configured retention class says.
     #[arg(long, value_name = "CLASS", conflicts_with = "plan")]
     pub(crate) retention: Option<String>,
-    /// Let other hubs learn by private matching that this hub has these values. It is stored here even if no other hub gets it.
+    /// Let other hubs learn by private matching that this hub has these values. The objects are stored here even if no other hub
+    /// receives them.
     #[arg(long, conflicts_with = "plan")]
     pub(crate) matchable: bool,
-    /// An object that this is derived from, as UUID or UUID@VERSION, or a file that lists them. Repeatable. The hub withdraws it when one of them is withdrawn. FILE.inputs beside a file adds inputs for that file. A new version keeps its inputs, unless you name others or `none`.
+    /// A source object, as UUID or UUID@VERSION, or a file that lists sources. Repeatable. When a source is withdrawn, the hub also
+    /// withdraws the derived object. FILE.inputs beside a file adds sources for that file. A new version keeps its sources, unless
+    /// you name others or `none`.
     #[arg(long, value_name = "UUID|LIST", conflicts_with = "plan")]
     pub(crate) derived_from: Vec<String>,
-    /// If it restricts more than five stored STIX files, withdraw their earlier versions without waiting for `cresset publish confirm`.
+    /// If this publish restricts more than five stored STIX files, withdraw their earlier versions without waiting for `cresset
+    /// publish confirm`.
     #[arg(long)]
     pub(crate) confirm_withdrawals: bool,
     /// Send only if the result still matches this plan file.
@@ -95,9 +100,9 @@ pub enum PublishCommand {
     Waiting,
     /// Cancel a publish that is on hold.
     Undo(UndoRequest),
-    /// Carry out the withdrawals that wait because one publish restricted many stored STIX files.
+    /// Confirm the withdrawals that are pending because one publish restricted many stored STIX files.
     Confirm(ConfirmWithdrawalsRequest),
-    /// Publish stored STIX files again without the restrictions that no stored object explains any more.
+    /// Republish stored STIX files without the restrictions that no stored object imposes any more.
     Reassess(ReassessRequest),
 }
 
@@ -118,15 +123,15 @@ pub fn run(client: &Client, arguments: &PublishArguments, configured: Option<Unr
     }
 }
 
-/// The answers to all requests of one command.
+/// The combined responses to all requests of one command.
 #[derive(Serialize)]
 struct Report {
     #[serde(flatten)]
     answer: PublishAnswer,
-    /// Each request is held by itself.
+    /// The holds of the second and later requests; each request gets its own hold.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     further_holds: Vec<HoldAnswer>,
-    /// What became of each file, unless all are MISP's.
+    /// The outcome per file. Empty if all files are valid MISP files.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     files: Vec<FileOutcome>,
 }
@@ -145,7 +150,7 @@ fn publish(client: &Client, arguments: &PublishArguments, configured: Option<Unr
     }
     let sender = Sender { client, arguments, documents: &documents, plan, policies, inputs };
     if is_all_or_nothing && batches.len() > 1 && !arguments.dry_run {
-        // The hub checks a request as a whole; across requests it takes a dry run.
+        // The hub validates only one request atomically, so validate all batches with a dry run first.
         batches.iter().try_for_each(|batch| sender.send_all(batch.clone(), true).map(drop))?;
     }
     let answer = PublishAnswer { objects: Vec::new(), plan: None, hold: None };
@@ -158,7 +163,7 @@ fn publish(client: &Client, arguments: &PublishArguments, configured: Option<Unr
         match send(&sender, batch.clone(), arguments.dry_run) {
             Ok(answer) => report.add(answer, &sender, batch),
             Err(error) if !is_all_or_nothing && !is_only_file && sender.is_fault_of_a_file(&error) => {
-                // Halving finds the files that the hub refuses, and the others go.
+                // Bisect to find the rejected files, and publish the others.
                 let middle = batch.start + batch.len() / 2;
                 match batch.len() {
                     1 => report.files.push(FileOutcome::failed(&sender.of_file(batch.start, error))),
@@ -166,7 +171,7 @@ fn publish(client: &Client, arguments: &PublishArguments, configured: Option<Unr
                 }
             }
             Err(error) if report.answer.objects.is_empty() => return Err(error),
-            // What is out by now is still reported.
+            // Still report what has already been published.
             Err(error) => {
                 failure = Some(error);
                 break;
@@ -187,7 +192,7 @@ fn publish(client: &Client, arguments: &PublishArguments, configured: Option<Unr
     let has_failed_file = report.files.iter().any(|file| file.error.is_some());
     let code = match exit_code(&report.answer) {
         _ if has_failed_file => ExitCode::Failure,
-        // Staying at home is what was asked for.
+        // With `--matchable`, storing the objects without releasing them is a success.
         ExitCode::NothingReleased if arguments.matchable => progress(&report.answer),
         code => code,
     };
@@ -218,14 +223,13 @@ impl Report {
     }
 }
 
-/// Sends files under the options of one command.
 struct Sender<'a> {
     client: &'a Client,
     arguments: &'a PublishArguments,
     documents: &'a Documents,
     plan: Option<Vec<u8>>,
     policies: Option<Source>,
-    /// Of every file.
+    /// The `--derived-from` inputs, which apply to every file.
     inputs: Option<Inputs>,
 }
 
@@ -249,13 +253,13 @@ impl Sender<'_> {
             .inspect_err(|_| self.policies.iter().for_each(|source| check::point_out(self.client, source)))
     }
 
-    /// The inputs of a request that begins with this file. A plan has its own.
+    /// The inputs of the batch that starts with `file`. A plan file already contains its inputs.
     fn inputs_of(&self, file: usize) -> Option<Inputs> {
         let own = self.documents.inputs(file).filter(|_| self.plan.is_none());
         inputs::union(self.inputs.iter().chain(own).cloned())
     }
 
-    /// As [`Self::send`], and an error names the first of several files that the hub refuses by itself.
+    /// Like [`Self::send`], but on error tries the files individually to name the first rejected one.
     fn send_all(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishAnswer, CommandError> {
         self.send(batch.clone(), dry_run).map_err(|error| {
             if batch.len() == 1 && self.documents.inputs(batch.start).is_some() && self.is_fault_of_a_file(&error) {
@@ -281,7 +285,7 @@ impl Sender<'_> {
         is_refusal && self.try_out(PROBE.to_vec(), None).is_ok()
     }
 
-    /// The hub's refusal, as an error of one file.
+    /// Attributes a rejection by the hub to one file.
     fn of_file(&self, file: usize, error: CommandError) -> CommandError {
         let CommandError::Client(ClientError::Refused(no)) = error else { return error };
         CommandError::Input { path: self.documents.path(file).to_owned(), cause: no.error, hint: no.hint }
@@ -308,7 +312,7 @@ impl Sender<'_> {
     }
 }
 
-/// The command that the hub suggests, with the file's name and the options that were given already.
+/// Adds the file name and the user's options to a command that the hub suggests.
 fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
     let mut words = Vec::new();
     let given = [
@@ -341,7 +345,6 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
     suggested.replacen("FILE", &words.join(" "), 1)
 }
 
-/// A word as a shell reads it back.
 fn quoted(word: &str) -> String {
     let is_plain = word.chars().all(|c| c.is_alphanumeric() || "-_./+,:=@".contains(c));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }

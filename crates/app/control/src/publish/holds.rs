@@ -17,7 +17,7 @@ use cresset_provenance::queues::QueueNumber;
 
 use super::types::{HoldsAnswer, UndoRequest};
 
-/// The service behind these routes.
+/// Lists and cancels held publishes.
 #[derive(Clone)]
 pub struct Holds {
     pub(crate) publisher: Arc<Publisher>,
@@ -36,7 +36,7 @@ async fn undo(State(control): State<Holds>, caller: Caller, body: Body) -> Answe
     Ok(Json(control.undo(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
-/// Objects that a record of an order names.
+/// Maximum number of objects listed in the record of an operator action.
 const OBJECTS_NAMED: usize = 3;
 
 impl Holds {
@@ -48,7 +48,7 @@ impl Holds {
         })
     }
 
-    /// Takes one back.
+    /// Cancels a held publish.
     pub fn undo(&self, caller: Caller, request: UndoRequest) -> Result<HoldAnswer, ServiceError> {
         let uid = caller.person()?;
         let reason = if request.reason.trim().is_empty() { String::new() } else { reason_of(request.reason)? };
@@ -61,7 +61,6 @@ impl Holds {
         Ok(answer)
     }
 
-    /// What people have to be told of publishes on hold.
     pub(crate) fn hold_warning(&self) -> Option<String> {
         match hold::list(&self.publisher) {
             Ok(holds) => {

@@ -30,7 +30,7 @@ use tokio::task::block_in_place;
 use self::types::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
 use crate::withdrawals::parse_uuid;
 
-/// The service behind these routes.
+/// Publishes documents for callers of the control API.
 #[derive(Clone)]
 pub struct Publishing {
     pub(super) publisher: Arc<Publisher>,
@@ -63,7 +63,7 @@ async fn publish(
     Ok(Json(control.publish(caller, body, query).await?))
 }
 
-/// Carries out the withdrawals that wait because one publish caused many.
+/// Confirms the withdrawals that are pending because a single publish caused many of them.
 async fn confirm(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<ConfirmWithdrawalsResponse> {
     let ConfirmWithdrawalsRequest { dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
@@ -76,7 +76,7 @@ async fn confirm(State(control): State<Publishing>, caller: Caller, body: Body) 
     Ok(Json(ConfirmWithdrawalsResponse { dry_run, objects: objects.iter().map(ObjectUuid::hyphenated).collect() }))
 }
 
-/// Lifts restrictions of stored STIX documents that no stored object explains.
+/// Lifts restrictions on stored STIX documents that no stored object imposes any more.
 async fn reassess(State(control): State<Publishing>, caller: Caller, body: Body) -> Answer<Reassessment> {
     let ReassessRequest { objects, all, dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;

@@ -8,14 +8,13 @@ use cresset_hub::text::{clean, time};
 
 use super::types::{ConfirmWithdrawalsResponse, HoldsAnswer};
 
-/// Everything on hold.
 pub(crate) fn holds(answer: &HoldsAnswer) -> String {
     if answer.holds.is_empty() {
         return "Nothing is on hold.\n".to_owned();
     }
     let mut table = Table::headed(0, &["id", "goes out", "by user", "object", "to"]);
     for hold in &answer.holds {
-        let due = if hold.refused.is_some() { "NOT BY ITSELF".to_owned() } else { time(hold.due) };
+        let due = if hold.refused.is_some() { "NOT SENT".to_owned() } else { time(hold.due) };
         let id = hold.id.to_string();
         let by = hold.by.map(|uid| uid.to_string()).unwrap_or_default();
         let more = if hold.objects.len() > 1 { format!(" and {} more", hold.objects.len() - 1) } else { String::new() };
@@ -25,12 +24,11 @@ pub(crate) fn holds(answer: &HoldsAnswer) -> String {
     let refused = answer.holds.iter().filter_map(|hold| Some((hold.id, hold.refused.as_ref()?)));
     let refused = refused.map(|(id, reason)| {
         let reason = clean(&reason.replace('\n', "; "));
-        format!("\n{id} did not go out: {reason}\nPublish the document again, and `cresset publish undo {id}`.\n")
+        format!("\n{id} did not go out: {reason}\nPublish the document again, then run `cresset publish undo {id}`.\n")
     });
     format!("{}{}", table.render(), refused.collect::<String>())
 }
 
-/// One that was taken back.
 pub(crate) fn undone(answer: &HoldAnswer) -> String {
     let names = |out: bool| -> String {
         let objects = answer.objects.iter().filter(|object| object.out == out);
@@ -40,10 +38,10 @@ pub(crate) fn undone(answer: &HoldAnswer) -> String {
     let out = names(true);
     let mut text = String::new();
     if !kept.is_empty() {
-        text.push_str(&format!("Taken back before it went out: {kept}.\n"));
+        text.push_str(&format!("Cancelled before it was sent: {kept}.\n"));
     }
     if !out.is_empty() {
-        text.push_str(&format!("Out already, and not taken back by this: {out}.\n"));
+        text.push_str(&format!("Already sent, so not cancelled: {out}.\n"));
     }
     text
 }
@@ -96,7 +94,7 @@ mod tests {
             "2026-09-21T14:18:20Z",
             "5f1c2d8e version 3 and 1 more",
             "EE LU",
-            "NOT BY ITSELF",
+            "NOT SENT",
             "7 did not go out: the policy changed; hint",
         ] {
             assert!(list.contains(part), "no `{part}` in\n{list}");
@@ -106,7 +104,7 @@ mod tests {
     #[test]
     fn nobody_is_told_that_something_came_back_which_is_out() {
         let text = undone(&hold(Some("the log refused the first object")));
-        assert!(text.contains("Taken back before it went out: 5f1c2d8e version 3.\nOut already"), "{text}");
-        assert!(!undone(&hold(None)).contains("Out already"));
+        assert!(text.contains("Cancelled before it was sent: 5f1c2d8e version 3.\nAlready sent"), "{text}");
+        assert!(!undone(&hold(None)).contains("Already sent"));
     }
 }

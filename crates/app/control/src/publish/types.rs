@@ -1,4 +1,4 @@
-//! Dealing with what a publish has done to other objects.
+//! Requests and responses that follow a publish: confirming withdrawals, reassessing objects and cancelling holds.
 
 use cresset_hub::publish::response::HoldAnswer;
 use serde::{Deserialize, Serialize};
@@ -12,10 +12,10 @@ pub struct ConfirmWithdrawalsRequest {
     pub dry_run: bool,
 }
 
-/// The response to it.
+/// The response of `POST /v1/publish/confirm`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConfirmWithdrawalsResponse {
-    /// Whether nothing was withdrawn.
+    /// Whether this was a dry run.
     pub dry_run: bool,
     /// Hyphenated UUIDs of the objects whose earlier versions are withdrawn.
     pub objects: Vec<String>,

@@ -1,4 +1,4 @@
-//! The one question of `cresset publish` about text in lists that the hub does not understand.
+//! The prompt that `cresset publish` shows when a list contains unrecognised text.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -7,7 +7,7 @@ use cresset_hub::text::clean;
 
 use crate::documents::Document;
 
-/// Whether the lists with such text wait for a review. A dry run shows the text in its warnings and asks nothing.
+/// Whether to hold lists with unrecognised text for review. A dry run only warns, and never prompts.
 pub(crate) fn must_hold(files: &[Document], mode: Option<UnreadText>, dry_run: bool) -> bool {
     let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     let agrees = || dry_run || ask(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);

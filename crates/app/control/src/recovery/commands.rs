@@ -26,10 +26,9 @@ fn gate_text(answer: &GateAnswer) -> String {
     let words = answer.words.iter().map(|word| format!("  user {}: {}\n", word.uid, clean(&word.reason)));
     let words: String = words.collect();
     match answer.until {
-        Some(until) => format!(
-            "Recorded:\n{words}A second user must say the same with `cresset gate open` before {}.\n",
-            time(until)
-        ),
+        Some(until) => {
+            format!("Recorded:\n{words}A second user must also run `cresset gate open` before {}.\n", time(until))
+        }
         None => format!("The gate is open; the hub signs from now on. Recorded:\n{words}"),
     }
 }
@@ -57,14 +56,11 @@ fn text(answer: &GenerationAnswer, arguments: &NextGenerationArguments) -> Strin
     table.row(["new log", &format!("{} ({})", answer.origin, answer.log_id)]);
     table.row(["continues", &format!("{} at size {}", answer.continues, answer.size)]);
     if answer.dropped > 0 {
-        table.row([
-            "dropped",
-            &format!("{} leaves; publishes among them are made again in the new log", answer.dropped),
-        ]);
+        table.row(["dropped", &format!("{} leaves; their objects are published again in the new log", answer.dropped)]);
     }
     format!(
-        "{}\nNext: send it to the officers, who list it with `cresset-pki roster next --generation FILE`. This hub goes on by \
-         itself once their roster arrives. Run `cresset backup` now: the new log has new keys.\n",
+        "{}\nNext: send it to the officers, who list it with `cresset-pki roster next --generation FILE`. This hub resumes \
+         automatically once their roster arrives. Run `cresset backup` now: the new log has new keys.\n",
         table.render()
     )
 }

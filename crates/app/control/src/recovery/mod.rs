@@ -30,7 +30,7 @@ pub(crate) fn routes(logs: Logs, lifecycle: Arc<Lifecycle>) -> Router {
         .with_state(lifecycle)
 }
 
-/// One operator's word that the log may be signed although its gate cannot open by itself.
+/// Records one operator's approval to override the start-up check. Signing starts after two approvals.
 async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Body) -> Answer<GateAnswer> {
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
@@ -41,7 +41,7 @@ async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Bod
         );
     }
     if log.writer.status().gate_open {
-        return Err(ServiceError::usage("the gate is open").into());
+        return Err(ServiceError::usage("the gate is open already").into());
     }
     let reason = reason_of(request.reason)?;
     let word = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
@@ -60,7 +60,6 @@ async fn gate(State(Logs { log, store }): State<Logs>, caller: Caller, body: Bod
     Ok(Json(answer))
 }
 
-/// Makes the request for the next generation of the own log.
 async fn generation(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<GenerationAnswer> {
     let request: GenerationRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let reason = match request.reason {

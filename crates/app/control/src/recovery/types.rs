@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/gate`: one person's word that the log may be signed although too few hubs confirm its newest head.
+/// `POST /v1/gate`: an operator's approval to sign even though too few hubs have confirmed the log's latest checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct GateRequest {
@@ -15,7 +15,7 @@ pub struct GateRequest {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GenerationRequest {
-    /// Why the current one ends.
+    /// Why the current generation ends.
     pub reason: GenerationReason,
 }
 
@@ -23,17 +23,17 @@ pub struct GenerationRequest {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum GenerationReason {
-    /// Leaves are lost everywhere.
+    /// Log entries are lost, and no other hub has them.
     Lost,
     /// The log forked.
     Forked,
     /// One of its keys was compromised.
     KeyCompromise,
-    /// As planned.
+    /// A planned change of generation.
     Planned,
 }
 
-/// The request, for the officers.
+/// The request for a new log generation, to be sent to the officers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GenerationAnswer {
     /// Origin of the new log.
@@ -42,9 +42,9 @@ pub struct GenerationAnswer {
     pub log_id: String,
     /// Origin of the log that it continues.
     pub continues: String,
-    /// Size at which that one ends.
+    /// The size at which the previous log ends.
     pub size: u64,
-    /// Leaves of it that do not count any more; publishes among them are made again.
+    /// Number of leaves dropped from the previous log. Their objects are published again.
     pub dropped: u64,
     /// The request file in hexadecimal.
     pub request: String,

@@ -12,7 +12,7 @@ use super::types::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
 
 #[derive(Debug, Subcommand)]
 pub enum CrlCommand {
-    /// Refuse the listed certificates, unless a newer roster lists their keys again.
+    /// Import a certificate revocation list. The hub rejects the listed certificates, unless a newer roster lists their keys again.
     Import {
         /// Revocation list, PEM or DER.
         file: PathBuf,
@@ -45,7 +45,7 @@ pub fn run(client: &Client, arguments: &RenewArguments, output: Output) -> Outco
     }
     let order = RenewalOrder { keys, at_once: arguments.at_once };
     let answer: RenewalAnswer = client.post("/v1/renewal", &order)?;
-    // Before the request: keys that are asked for and cannot be recovered are worse than none.
+    // Write the recovery data first, so that no request exists for keys that cannot be recovered.
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
         files::write_hex(path, supplement)?;
     }
@@ -74,9 +74,9 @@ fn text(answer: &RenewalAnswer, order: &RenewalOrder, arguments: &RenewArguments
     let mut table = Table::new(0);
     table.row(["request", &arguments.out.display().to_string()]);
     table.row(["digest", &answer.digest]);
-    table.row(["log keys", if answer.log_keys { "new; they take over when the officers say" } else { "stay" }]);
+    table.row(["log keys", if answer.log_keys { "new; in use from the time that the officers set" } else { "stay" }]);
     let periods = match answer.encryption_periods.as_slice() {
-        [] => "none: a year is listed already".to_owned(),
+        [] => "none: the roster already lists keys for a year".to_owned(),
         [first, .., last] => format!("{first} to {last}"),
         [one] => one.to_string(),
     };
@@ -103,8 +103,7 @@ fn text(answer: &RenewalAnswer, order: &RenewalOrder, arguments: &RenewArguments
         false => "  2. They issue a certificate (`cresset-pki issue --request FILE`).",
     };
     format!(
-        "{}\nNext:\n  1. Send the request to the officers, and tell them the digest over a second channel.\n{list}\n  3. `cresset enrol finish` \
-         with what they send back; the running hub takes it up.\n",
+        "{}\nNext:\n  1. Send the request to the officers, and tell them the digest over a second channel.\n{list}\n  3. `cresset enrol finish` with what they send back; the running hub loads it.\n",
         table.render()
     )
 }

@@ -28,7 +28,6 @@ pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<Lifecycle>) -> Router {
         .with_state(lifecycle)
 }
 
-/// Takes in a revocation list of the issuing CA.
 async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> Answer<RevocationAnswer> {
     let list = read(body, REVOCATION_LIST_BYTES_MAX).await?;
     let work = move || revocation::take_in(&log.membership, &list, log.now()).map_err(ServiceError::integrity);
@@ -41,7 +40,7 @@ async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> Answer
     }))
 }
 
-/// Makes the keys and the request that the officers list.
+/// Generates new keys, and the request that asks the officers to add them to the roster.
 async fn renewal(State(lifecycle): State<Arc<Lifecycle>>, body: Body) -> Answer<RenewalAnswer> {
     let order: RenewalOrder = read_json(body, REQUEST_BYTES_MAX).await?;
     let wants = |kind: KeyKind| order.keys.contains(&kind);

@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum KeyKind {
-    /// The pair that signs the log.
+    /// The key pair that signs the log.
     Log,
     /// A year of encryption keys.
     Encryption,
-    /// The key of the certificate.
+    /// The key of the hub's TLS certificate.
     Tls,
-    /// The key that proves who is at the other end of a connection.
+    /// The key that authenticates this hub to its peers.
     Authentication,
 }
 
@@ -20,9 +20,9 @@ pub enum KeyKind {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RenewalOrder {
-    /// Which keys are to change; without any a new certificate is enough.
+    /// The keys to replace. If empty, only a new certificate is requested.
     pub keys: Vec<KeyKind>,
-    /// Let the next encryption key begin as soon as the officers list it.
+    /// Use the new encryption key as soon as the roster lists it.
     pub at_once: bool,
 }
 
@@ -32,7 +32,7 @@ impl Default for RenewalOrder {
     }
 }
 
-/// The request, for the officers.
+/// The renewal request, to be sent to the officers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RenewalAnswer {
     /// Whether new log keys are asked for.
@@ -43,23 +43,24 @@ pub struct RenewalAnswer {
     pub authentication_key: bool,
     /// Periods of the new encryption keys.
     pub encryption_periods: Vec<u64>,
-    /// Digest of the request in hexadecimal, for a second channel.
+    /// Hexadecimal digest of the request, to compare over a second channel.
     pub digest: String,
     /// The request file in hexadecimal.
     pub request: String,
-    /// The new encryption keys under the recovery key and the wrapped software keys, in hexadecimal, if there are any.
+    /// The recovery supplement in hexadecimal: the new encryption keys encrypted to the recovery key, and the wrapped software
+    /// keys.
     pub supplement: Option<String>,
 }
 
-/// `POST /v1/crl` takes in the issuing CA's revocation list.
+/// The response of `POST /v1/crl`, which imports the issuing CA's revocation list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RevocationAnswer {
-    /// How many certificates it names.
+    /// Number of revoked certificates.
     pub entries: usize,
-    /// How many of them count; rosters up to the one in force overrule the others.
+    /// Number of revocations in effect. A roster signed after a revocation overrides it.
     pub counting: usize,
     /// Version of the roster in force.
     pub roster: u64,
-    /// POSIX seconds at which the next one is due.
+    /// When the next list is due, in POSIX seconds.
     pub next_update: u64,
 }

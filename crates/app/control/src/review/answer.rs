@@ -17,7 +17,7 @@ use super::Reviews;
 use super::types::{AnswerRequest, AnsweredCase};
 
 impl Reviews {
-    /// Puts what a person knows into an own object, and publishes its next version.
+    /// Applies a reviewer's answer to one of this hub's objects, and publishes the next version.
     pub async fn answer_case(&self, caller: Caller, request: AnswerRequest) -> Result<AnsweredCase, ServiceError> {
         let uid = caller.person()?;
         let reason = reason_of(request.reason.clone())?;
@@ -25,14 +25,14 @@ impl Reviews {
         let answer = answer_of(&request, options)?;
         let (number, case) = self.find_case(request.id)?;
         let Case::Own(own) = &case else {
-            return Err(ServiceError::usage("that is another hub's object; its owner answers for it")
-                .hint("`cresset review release` or `drop` decides about it"));
+            return Err(ServiceError::usage("that is another hub's object; only its owner can correct it")
+                .hint("use `cresset review release` or `cresset review drop`"));
         };
         if options.distribution.is_some() && !own.asks_distribution() {
             return Err(ServiceError::usage(
-                "only the distribution that holds an operator's own file can be overridden",
+                "--distribution applies only to an operator's own file that is held because of its distribution",
             )
-            .hint(format!("`cresset review show {}` says what is open", request.id)));
+            .hint(format!("`cresset review show {}` lists the open questions", request.id)));
         }
         let native = self.document(number)?;
         let format = self.publisher.format(own.order.media_type.as_deref());
@@ -67,7 +67,7 @@ impl Reviews {
             Request { native: native.into(), terms, publisher: caller.uid, hold_s: None, keep_at_home: false };
         markings.save(&self.publisher)?;
         let published = self.publisher.release(publish).await;
-        // An answer that was refused must not take effect with the next publish.
+        // Roll back a rejected answer, so that it does not affect the next publish.
         before.iter().filter(|_| published.is_err()).try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
         let published = published.or_else(|error| markings.discard(&self.publisher).and(Err(error)))?;
         self.record_case(uid, reason, &said(&request), &case);
@@ -79,7 +79,7 @@ impl Reviews {
     }
 }
 
-/// The release record names all that people changed in the document's handling: now, and when it was first published.
+/// Adds all manual overrides to the release record: those of this answer and those of the original publish.
 fn with_overrides(
     format: &dyn Format,
     mut order: PublishOrder,
@@ -104,11 +104,11 @@ fn with_overrides(
     Ok(order)
 }
 
-/// `None` where only the distribution changes.
+/// Returns `None` if only the distribution changes.
 fn answer_of(request: &AnswerRequest, options: Options) -> Result<Option<Answer>, ServiceError> {
     match (options.label, &request.role) {
         (None, None) if request.false_alarm => Ok(Some(Answer::FalseAlarm)),
-        _ if request.false_alarm => Err(ServiceError::usage("a false alarm goes with neither a label nor a role")),
+        _ if request.false_alarm => Err(ServiceError::usage("a false alarm cannot be combined with a label or a role")),
         (Some(label), None) => Ok(Some(Answer::Label(label))),
         (None, None) if options.distribution.is_some() => Ok(None),
         (None, Some(role)) => {
@@ -116,15 +116,14 @@ fn answer_of(request: &AnswerRequest, options: Options) -> Result<Option<Answer>
                 "attacker" => IdentifierRole::Attacker,
                 "victim" => IdentifierRole::Victim,
                 "bystander" => IdentifierRole::Bystander,
-                _ => return Err(ServiceError::usage("a role is attacker, victim or bystander")),
+                _ => return Err(ServiceError::usage("invalid role: expected attacker, victim or bystander")),
             };
             Ok(Some(Answer::Role { units: request.units.iter().copied().collect(), role }))
         }
-        _ => Err(ServiceError::usage("say either a label or a role")),
+        _ => Err(ServiceError::usage("give either a label or a role")),
     }
 }
 
-/// The answer for the record.
 fn said(request: &AnswerRequest) -> String {
     let label = request.label.as_ref().map(|label| format!("label {label} for"));
     let role = request.role.as_ref().map(|role| format!("{role}'s identifiers in"));

@@ -25,7 +25,6 @@ use super::Reviews;
 use super::types::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
 use crate::objects::label;
 
-/// What a person needs to decide on a case.
 struct Details {
     native: Vec<u8>,
     units: Vec<CaseUnit>,
@@ -33,7 +32,7 @@ struct Details {
 }
 
 impl Reviews {
-    /// Everything that waits for a person.
+    /// Lists all review cases.
     pub fn review(&self) -> Result<ReviewAnswer, ServiceError> {
         let cases = review::cases(&self.review)?;
         Ok(ReviewAnswer { cases: cases.iter().map(|(number, case)| self.case_summary(*number, case)).collect() })
@@ -59,14 +58,14 @@ impl Reviews {
         Ok(CaseAnswer { summary: self.case_summary(number, &case), units, native, advice })
     }
 
-    /// Carries out what a person decided.
+    /// Releases or drops a case.
     pub fn decide_case(&self, caller: Caller, order: ReviewOrder) -> Result<CaseSummary, ServiceError> {
         let uid = caller.person()?;
         let (id, reason, ruling) = match order {
             ReviewOrder::Release { id, reason } => (id, reason_of(reason)?, Ruling::Admit),
             ReviewOrder::Drop { id, reason } => (id, reason_of(reason)?, Ruling::Drop),
         };
-        // Meanwhile nobody else decides about it, and nothing of the same object comes in.
+        // The lock prevents a concurrent decision, and the arrival of another version of the object.
         let _turn = self.ingest.intake.lock();
         let (number, case) = self.find_case(id)?;
         match (&case, ruling) {
@@ -76,8 +75,10 @@ impl Reviews {
                 self.store.queues.remove(Queue::Review, &[number])?;
             }
             (Case::Own(_), Ruling::Admit) => {
-                return Err(ServiceError::usage("an own object goes out when what is open about it has been answered")
-                    .hint(format!("`cresset review show {id}` says what is open")));
+                return Err(ServiceError::usage(
+                    "this hub's own objects are released by answering their open questions",
+                )
+                .hint(format!("`cresset review show {id}` lists the open questions")));
             }
         }
         let word = if ruling == Ruling::Admit { "release" } else { "drop" };
@@ -85,7 +86,7 @@ impl Reviews {
         Ok(self.case_summary(number, &case))
     }
 
-    /// What is held only because it is unlabelled or unclear, by source.
+    /// Summarises, by source, the content that is held for a missing or unclear label.
     pub fn held(&self) -> Result<HeldAnswer, ServiceError> {
         let cases = review::cases(&self.review)?.into_iter();
         let own: Vec<OwnCase> = cases
@@ -97,12 +98,11 @@ impl Reviews {
         Ok(HeldAnswer { sources: by_source(&own) })
     }
 
-    /// What people have to be told of what waits.
     pub(crate) fn review_warning(&self) -> Option<String> {
         match review::waiting(&self.review) {
             Ok(waiting) => (waiting.overdue > 0).then(|| {
                 format!(
-                    "{} of {} things for review wait longer than they should; `cresset review list` shows them",
+                    "{} of {} review items are overdue; `cresset review list` shows them",
                     waiting.overdue,
                     waiting.received + waiting.own
                 )
@@ -111,7 +111,7 @@ impl Reviews {
         }
     }
 
-    /// How often objects of others were not taken, without the reasons that were never met.
+    /// Counts the received objects that were not admitted, by reason. Zero counts are omitted.
     pub fn not_taken(&self) -> std::collections::BTreeMap<String, u64> {
         let counts = self.ingest.not_taken.by_code().into_iter().filter(|(_, count)| *count > 0);
         counts.map(|(code, count)| (code.to_owned(), count)).collect()
@@ -120,8 +120,8 @@ impl Reviews {
     pub fn find_case(&self, id: u64) -> Result<(QueueNumber, Case), ServiceError> {
         let number = QueueNumber(id);
         let entry = self.store.queues.entry(Queue::Review, number)?.ok_or_else(|| {
-            ServiceError::not_found_text(format!("nothing waits for review under {id}"))
-                .hint("`cresset review list` shows what does")
+            ServiceError::not_found_text(format!("there is no review item {id}"))
+                .hint("`cresset review list` shows the waiting items")
         })?;
         Ok((number, Case::from_bytes(&entry).map_err(ServiceError::integrity)?))
     }
@@ -156,31 +156,31 @@ impl Reviews {
         Ok(())
     }
 
-    /// What was seen counts as soon as the object that says it does.
+    /// Records an object's sightings, which take effect when the object is admitted.
     fn take_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
         let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         let reported = sightings::received(record.origin, self.log.now(), &self.stored(case)?);
         Ok(sightings::add(&self.store, &reported).map(drop)?)
     }
 
-    /// A person releases what is a matter of judgement, and not what would contradict other objects.
+    /// Checks that a reviewer may release the object. Conflicts with other objects cannot be overridden.
     fn check_release(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
         if let Some(remedy) = case.reason.remedy() {
             return Err(ServiceError::usage(format!("`{}` cannot be released: {}", case.reason.code(), case.words))
-                .hint(format!("{remedy}; `cresset review drop` clears it away")));
+                .hint(format!("{remedy}; `cresset review drop` removes it")));
         }
-        // Meanwhile somebody else may have published the same UUID, or the owner the same version with another content.
+        // Since the object was held, another hub may have published the same UUID, or its owner different content for this version.
         let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         if let Some((reason, words)) = contradiction(&self.ingest, record.origin, &case.object, record.object_root)? {
             return Err(ServiceError::usage(format!("it cannot be released any more: {words}"))
-                .hint(format!("{}; `cresset review drop` clears it away", reason.remedy().unwrap_or_default())));
+                .hint(format!("{}; `cresset review drop` removes it", reason.remedy().unwrap_or_default())));
         }
-        // So may the policy, the standing of its hub, or what its marking says of this day have changed.
+        // The policy or the sender's status may also have changed, or a date in the marking may have passed.
         let view = self.stored(case)?;
         let leaf = self.store.logs.entry(&case.object.log, case.object.index)?.leaf;
         if let Some(words) = refusal(&self.ingest, record.origin, &leaf, &view) {
             return Err(ServiceError::usage(format!("the policy in force refuses it: {words}"))
-                .hint("`cresset review drop` clears it away"));
+                .hint("`cresset review drop` removes it"));
         }
         if let Some(fault) = format_error(&self.catalog.formats, &view) {
             return Err(ServiceError::usage(fault).hint("update this hub first"));
@@ -197,10 +197,10 @@ impl Reviews {
         let schema = self.catalog.formats.schema(&view.share().media_type);
         let mut advice = match case.reason.remedy() {
             Some(remedy) => vec![remedy.to_owned()],
-            None => vec![format!("`cresset review release {id} --reason ...` takes it as it is")],
+            None => vec![format!("`cresset review release {id} --reason ...` accepts it unchanged")],
         };
         advice.push(format!("`cresset review drop {id} --reason ...` destroys it and tells its owner"));
-        // Where this version cannot give it back there is nothing to show but its units.
+        // If this program version cannot rebuild the document, show only its units.
         let native = self.catalog.formats.rebuild(&view).unwrap_or_else(|_| b"null".to_vec());
         Ok(Details { native, units: received_units(schema, view, case.reason.code()), advice })
     }
@@ -277,14 +277,16 @@ fn own_advice(format: &dyn Format, id: u64, own: &OwnCase, parsed: &Parsed, nati
         let events = format.summarise(native).unwrap_or_default();
         let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
         let label = if has_label { "" } else { " --label green" };
-        advice.push(format!("`cresset review answer {id}{label} --distribution connected --reason ...` lets it leave"));
+        advice.push(format!(
+            "`cresset review answer {id}{label} --distribution connected --reason ...` allows sharing it"
+        ));
     } else if !review::open_signs(parsed).is_empty() {
         let signs = parsed.warnings.iter().filter(|warning| matches!(warning, Warning::Sign { is_held: true, .. }));
         advice.extend(signs.map(ToString::to_string));
         advice.push(format!("`cresset review answer {id} --label COLOUR --reason ...` says which label is meant"));
         advice.push(format!("`cresset review answer {id} --false-alarm --reason ...` says that nothing is restricted"));
     } else if any(&is_unlabelled) || any(&is_unread) {
-        advice.push(format!("`cresset review answer {id} --label green --reason ...` says how it is marked"));
+        advice.push(format!("`cresset review answer {id} --label green --reason ...` sets its label"));
     }
     if !own.units_of_unknown_role(object).is_empty() {
         advice.push(format!(
@@ -296,10 +298,10 @@ fn own_advice(format: &dyn Format, id: u64, own: &OwnCase, parsed: &Parsed, nati
     advice
 }
 
-/// The value that an analyst recognises a unit by, and every text that an answer about the unit speaks for as well.
+/// A unit's value for display, with all other text in the unit that a reviewer's answer would also apply to.
 pub fn value(schema: &dyn Schema, unit: &Unit) -> String {
     let shown = FieldRoles::VALUE | FieldRoles::TITLE | FieldRoles::LABEL | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
-    // A reviewer must see what the format does not explain, too.
+    // A reviewer must also see fields that have no known role.
     let is_shown = |field: &Attribute| {
         let roles = schema.roles(unit, field);
         field.coarser_of().is_none() && (roles.has(shown) || roles.is_empty())
@@ -310,7 +312,7 @@ pub fn value(schema: &dyn Schema, unit: &Unit) -> String {
     texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" | ")
 }
 
-/// [`value`] shows fields without a role, and the key of an attachment is one.
+/// Removes an attachment's key first, because [`value`] would show it as a field without a role.
 fn received_units(schema: &dyn Schema, view: VerifiedView, rule: &str) -> Vec<CaseUnit> {
     let view = without_key(view);
     let units = view.units().iter().enumerate();

@@ -42,7 +42,7 @@ pub fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome 
         ReviewCommand::Order(order @ ReviewOrder::Release { .. }) => {
             (order, "It is served from now on, and its owner is told.")
         }
-        ReviewCommand::Order(order @ ReviewOrder::Drop { .. }) => (order, "It does not wait any more."),
+        ReviewCommand::Order(order @ ReviewOrder::Drop { .. }) => (order, "It is removed from the review queue."),
     };
     let case: CaseSummary = client.post("/v1/review", order)?;
     output.finish(&case, |case| text::decided(case, words))

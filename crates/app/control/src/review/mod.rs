@@ -24,7 +24,7 @@ use cresset_provenance::Store;
 
 use self::types::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 
-/// The service behind these routes.
+/// Lists and resolves review cases.
 #[derive(Clone)]
 pub struct Reviews {
     pub(super) store: Arc<Store>,

@@ -1,4 +1,4 @@
-//! The review queue in words.
+//! Text output of `cresset review` and `cresset held`.
 
 use cresset_api::Table;
 use cresset_api::output::publish;
@@ -6,19 +6,19 @@ use cresset_hub::text::{clean, span, time};
 
 use super::types::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 
-/// Everything that waits for a person.
+/// Renders the list of review cases.
 pub fn list(answer: &ReviewAnswer) -> String {
     if answer.cases.is_empty() {
         return "Nothing waits for review.\n".to_owned();
     }
-    let mut table = Table::headed(0, &["id", "since", "look before", "from", "units", "reason", "object"]);
+    let mut table = Table::headed(0, &["id", "since", "due", "from", "units", "reason", "object"]);
     for case in &answer.cases {
         let due = if case.overdue { "OVERDUE".to_owned() } else { time(case.due) };
         let id = case.id.to_string();
         let units = case.units.to_string();
         table.row([&id, &time(case.since), &due, &from(case), &units, &case.reason, &case.title]);
     }
-    format!("{}\n`cresset review show ID` has the rest.\n", table.render())
+    format!("{}\n`cresset review show ID` shows the details.\n", table.render())
 }
 
 fn from(case: &CaseSummary) -> String {
@@ -29,7 +29,6 @@ fn from(case: &CaseSummary) -> String {
     }
 }
 
-/// One case: why it waits, of what, and what can be done.
 pub(crate) fn case(answer: &CaseAnswer) -> String {
     let summary = &answer.summary;
     let mut facts = Table::new(0);
@@ -40,7 +39,7 @@ pub(crate) fn case(answer: &CaseAnswer) -> String {
     facts.row(["", &summary.words]);
     facts.row(["since", &time(summary.since)]);
     let due = if summary.overdue { format!("{} OVERDUE", time(summary.due)) } else { time(summary.due) };
-    facts.row(["look before", &due]);
+    facts.row(["due", &due]);
     let mut units = Table::headed(0, &["unit", "tlp", "what", "rule", "value"]);
     for one in &answer.units {
         units.row([&format!("#{}", one.unit.position), &one.unit.tlp, &one.unit.label, &one.rule, &one.value]);
@@ -49,18 +48,16 @@ pub(crate) fn case(answer: &CaseAnswer) -> String {
     format!("{}\n{}\nWhat you can do\n{advice}", facts.render(), units.render())
 }
 
-/// A decision that was carried out.
 pub(crate) fn decided(case: &CaseSummary, words: &str) -> String {
     format!("{} version {}: {words}\n", clean(&case.uuid), case.version)
 }
 
-/// An answer that was put into its document.
 pub(crate) fn answered(answer: &AnsweredCase) -> String {
     let reminder = match clean(&answer.at_the_source).to_string() {
         change if change.is_empty() => {
             "This hub remembers the answer for as long as that content does not change.\n".to_owned()
         }
-        change => format!("At the source, {change}: its next version comes without it otherwise, and waits again.\n"),
+        change => format!("At the source, {change}; otherwise its next version is held again.\n"),
     };
     match &answer.published {
         Some(published) => format!("{}\n{reminder}", publish::text(published)),
@@ -68,7 +65,7 @@ pub(crate) fn answered(answer: &AnsweredCase) -> String {
     }
 }
 
-/// List content that is held for a missing or unclear label.
+/// Renders the content that is held for a missing or unclear label.
 pub fn held(answer: &HeldAnswer) -> String {
     if answer.sources.is_empty() {
         return "Nothing is held only because it is unlabelled or unclear.\n".to_owned();
@@ -79,7 +76,7 @@ pub fn held(answer: &HeldAnswer) -> String {
         let mut name = source.source.clone();
         let mut age = span(now.saturating_sub(source.oldest));
         if name.is_empty() {
-            name.push_str("(not said)");
+            name.push_str("(unknown)");
         }
         for rule in &source.rules {
             table.row([&name, &rule.objects.to_string(), &rule.units.to_string(), &age, &rule.rule, &rule.words]);

@@ -4,17 +4,17 @@ use cresset_hub::publish::response::{PublishAnswer, UnitLabel};
 use cresset_hub::review::HeldSource;
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/review`: everything that waits for a person.
+/// `GET /v1/review`: all open review cases.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReviewAnswer {
     /// Oldest first.
     pub cases: Vec<CaseSummary>,
 }
 
-/// One thing that waits.
+/// A summary of a review case.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CaseSummary {
-    /// By which the other calls name it.
+    /// The case number.
     pub id: u64,
     /// `received` from another hub, or an `own` object.
     pub kind: String,
@@ -26,17 +26,17 @@ pub struct CaseSummary {
     pub title: String,
     /// Country of the hub that it came from, or the organisation that made it.
     pub source: String,
-    /// Code of the reason (`docs/reference/not-taken.md`), or the rules that ask.
+    /// The reason code (`docs/reference/not-taken.md`), or the ids of the rules that require the review.
     pub reason: String,
-    /// The same in words.
+    /// A description of the reason.
     pub words: String,
-    /// Units that wait.
+    /// Number of held units.
     pub units: u64,
-    /// POSIX seconds since when it waits.
+    /// When the case was opened, in POSIX seconds.
     pub since: u64,
-    /// POSIX seconds until which somebody should have looked.
+    /// The review deadline, in POSIX seconds.
     pub due: u64,
-    /// Whether that is over.
+    /// Whether the deadline has passed.
     pub overdue: bool,
 }
 
@@ -45,26 +45,26 @@ pub struct CaseSummary {
 pub struct CaseAnswer {
     /// Summary.
     pub summary: CaseSummary,
-    /// The units that wait.
+    /// The held units.
     pub units: Vec<CaseUnit>,
     /// The native document.
     pub native: serde_json::Value,
-    /// What can be done.
+    /// Suggested actions.
     pub advice: Vec<String>,
 }
 
-/// A unit that waits.
+/// A unit that is held for review.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CaseUnit {
     /// The unit.
     pub unit: UnitLabel,
     /// Its value, where it has one.
     pub value: String,
-    /// The rule that asks.
+    /// The rule that requires the review.
     pub rule: String,
 }
 
-/// `POST /v1/review`: what a person decided.
+/// `POST /v1/review`: a reviewer's decision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Subcommand)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ReviewOrder {
@@ -86,14 +86,14 @@ pub enum ReviewOrder {
     },
 }
 
-/// `POST /v1/review/answer`: what a person knows about an own object. It becomes a tag in the next version, which is published to
-/// whom the object was published before.
+/// `POST /v1/review/answer`: a reviewer's answer about one of this hub's objects. It becomes a tag in the next version, which is
+/// published with the same addressing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct AnswerRequest {
     /// Its number in `cresset review list`.
     pub id: u64,
-    /// TLP for content with a missing or unreadable label, or an unclear sign of restriction: clear, green, amber, amber+strict, red.
+    /// TLP for content whose label is missing or unreadable, or whose text may restrict it: clear, green, amber, amber+strict, red.
     #[arg(long, value_name = "TLP")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
@@ -105,7 +105,7 @@ pub struct AnswerRequest {
     #[arg(long, conflicts_with = "label")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// The words that were taken for a restriction are none: the content keeps its label.
+    /// The text that looked like a restriction is not one. The content keeps its label.
     #[arg(long, conflicts_with_all = ["label", "role"])]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub false_alarm: bool,
@@ -116,18 +116,18 @@ pub struct AnswerRequest {
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
-    /// Give the corrected document back instead of publishing it.
+    /// Return the corrected document instead of publishing it.
     #[arg(skip)]
     #[serde(default)]
     pub document: bool,
 }
 
-/// What became of the answer.
+/// The result of answering a review case.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AnsweredCase {
-    /// What to change at the source, so that its next version has it too. Empty if the hub remembers the answer.
+    /// The correction to make at the source, so that later versions are not held again. Empty if the hub remembers the answer.
     pub at_the_source: String,
-    /// The corrected document, where it was asked for.
+    /// The corrected document, if requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document: Option<String>,
     /// The next version as it was published.
@@ -135,7 +135,7 @@ pub struct AnsweredCase {
     pub published: Option<PublishAnswer>,
 }
 
-/// `GET /v1/held`: own objects of which something is held only because it is unlabelled or unclear.
+/// `GET /v1/held`: this hub's content that is held for a missing or unclear label.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldAnswer {
     /// By organisation, the one with most units first.

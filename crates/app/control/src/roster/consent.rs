@@ -1,4 +1,4 @@
-//! Consenting to a roster version that no quorum is left to sign.
+//! Consenting to a rescue roster, when too few officers are left to sign it.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -32,7 +32,7 @@ pub(crate) fn routes(logs: Logs) -> Router {
     Router::new().route("/v1/roster/consent", post(consent)).with_state(logs)
 }
 
-/// Logs that this hub lets a version follow, once two operators have said so, and gives the proof for the officers. May be repeated.
+/// Logs this hub's consent to a roster once two operators have approved it, and returns the proof for the officers. Idempotent.
 async fn consent(
     State(logs): State<Logs>,
     caller: Caller,
@@ -59,18 +59,17 @@ async fn consent(
     let before = log.membership.snapshot().roster.clone();
     consent.agrees_to(&before, &successor, &Verifier).map_err(|error| {
             ServiceError::integrity(error.to_string())
-                .hint("the agreement is logged, and its proof does not hold yet: where log keys are about to change, repeat this afterwards")
+                .hint("the consent is logged, but its proof does not verify yet: if the log keys are about to change, repeat this afterwards")
         })?;
     let logged = LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) };
     Ok(Json(ConsentAnswer { logged: Some(logged), ..answer }))
 }
 
-/// Whether this hub can agree to the version.
 fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
     let before = log.membership.snapshot().roster.clone();
     if !before.is_active(&log.me) {
         return Err(ServiceError::usage(format!(
-            "this hub is not active in roster version {}: it has no say",
+            "this hub is not active in roster version {}, so it cannot consent",
             before.version()
         )));
     }
@@ -85,7 +84,7 @@ fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, Ro
     Ok((version, successor))
 }
 
-/// One operator's word. Two count together only if they are about the same version.
+/// Records one operator's approval. Both approvals must be for the same roster digest.
 fn say(log: &LocalLog, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentAnswer {
     let word = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
     let (users, until) = match log.state.consenting.say(word) {

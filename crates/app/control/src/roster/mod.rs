@@ -23,7 +23,7 @@ use cresset_protocol::membership::suspension::SignedSuspension;
 use self::types::{RosterAnswer, SuspendedHub};
 use crate::policy::Policies;
 
-/// The service behind these routes.
+/// Imports files that the officers have issued.
 #[derive(Clone)]
 pub struct Rosters {
     pub(super) log: Arc<LocalLog>,
@@ -42,7 +42,7 @@ async fn roster(State(control): State<Rosters>, body: Body) -> Answer<RosterAnsw
 }
 
 impl Rosters {
-    /// Takes in what officers make for every hub: the next roster versions, one officer's suspension, or the policy bundle that a roster names.
+    /// Imports new roster versions, a suspension, or a consortium policy bundle, depending on the file's content.
     pub async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterAnswer, ServiceError> {
         let membership = &self.log.membership;
         let now = self.log.now();

@@ -4,7 +4,7 @@ use cresset_hub::text::{clean, time};
 
 use super::types::RosterAnswer;
 
-/// An adopted roster.
+/// Renders the result of `cresset roster import`.
 pub fn roster(answer: &RosterAnswer) -> String {
     let suspended = answer.suspended.iter().map(|hub| {
         let officer = clean(&hub.officer);

@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::policy::types::ImportedPolicy;
 
-/// `POST /v1/roster` with a signed roster file or an officer's suspension as body: puts it in force.
+/// The response of `POST /v1/roster`, which imports a signed roster, a suspension or a policy bundle.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RosterAnswer {
     /// Version now in force.
     pub version: u64,
     /// Active hubs.
     pub hubs: usize,
-    /// Hubs that officers have suspended since.
+    /// Hubs that an officer has suspended since that version.
     #[serde(default)]
     pub suspended: Vec<SuspendedHub>,
     /// The policy bundle that was imported.
@@ -22,13 +22,13 @@ pub struct RosterAnswer {
 /// A hub under one officer's suspension.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SuspendedHub {
-    /// Two letters.
+    /// Two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
     /// Role of the officer.
     pub officer: String,
-    /// Why.
+    /// The reason for the suspension.
     pub reason: String,
     /// POSIX seconds at which it ends.
     pub until: u64,
@@ -42,27 +42,27 @@ pub struct ConsentQuery {
     pub digest: String,
 }
 
-/// What is agreed to, and by whom.
+/// The state of this hub's consent to a rescue roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConsentAnswer {
-    /// The version that may follow.
+    /// The version of the proposed roster.
     pub version: u64,
     /// Its digest.
     pub digest: String,
     /// Unix users who have agreed, in order.
     pub users: Vec<u32>,
-    /// Until when a second one has to.
+    /// The deadline for the second approval, in POSIX seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
-    /// What the hub logged, once two have.
+    /// The logged consent, once two users have approved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged: Option<LoggedConsent>,
 }
 
-/// The hub's agreement.
+/// The log entry and proof of this hub's consent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LoggedConsent {
-    /// Index of the leaf that says so.
+    /// Index of the leaf that records the consent.
     pub index: u64,
     /// The proof for the officers, in hexadecimal.
     pub consent: String,

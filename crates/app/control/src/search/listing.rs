@@ -26,10 +26,9 @@ use cresset_protocol::object::schema::Schema;
 use super::types::{Explanation, ListingAnswer, ListingOrder, ReportVerdict, SearchOrder};
 use super::{ORDER_BYTES_MAX, Search};
 
-/// Reports of one value that are shown for one object.
 const REPORTS_PER_OBJECT_MAX: usize = 20;
 
-/// What this route needs.
+/// Explains why values are or are not in the block lists.
 #[derive(Clone)]
 pub struct Listing {
     pub search: Search,
@@ -46,7 +45,7 @@ async fn explain(State(control): State<Listing>, body: Body) -> Answer<ListingAn
     Ok(Json(tokio::task::block_in_place(|| control.explain(order))?))
 }
 
-/// One stored object, and what an account's lists get of it.
+/// A stored object's indicators, and which of them an account's block lists may include.
 struct Examined {
     handle: ObjectHandle,
     indicators: Vec<Indicator>,
@@ -55,7 +54,7 @@ struct Examined {
 }
 
 impl Listing {
-    /// Explains each value. It blocks.
+    /// Explains each value. Blocks the thread.
     pub fn explain(&self, order: ListingOrder) -> Result<ListingAnswer, ServiceError> {
         if order.min_score > SCORE_MAX {
             return Err(ServiceError::usage(format!("a score is a number from 0 to {SCORE_MAX}")));
@@ -144,7 +143,7 @@ impl Listing {
             match self.block_lists.standing(&object.handle.object.uuid, &value.to_string())? {
                 Standing::Listed => {}
                 Standing::Waiting(_) => return held("it waits for an operator, because its source grew suddenly"),
-                Standing::Rejected => return held("an operator rejected the growth that it came with"),
+                Standing::Rejected => return held("an operator rejected it as part of a sudden growth of its source"),
             }
         }
         let withheld = match (decision.is_fit() && !is_served, object.served_without_pap.contains(&uuid)) {
@@ -179,7 +178,8 @@ fn covers(listed: &Observable, value: &Observable) -> bool {
     }
 }
 
-/// The sought values of an indicator, each as an indicator of its own: lists decide on each half of `domain|ip`, and have no ports.
+/// Splits an indicator into one indicator per matching value, because block lists judge each half of `domain|ip` separately and
+/// ignore ports.
 fn narrowed(indicator: &Indicator, sought: &Sought) -> Vec<(Observable, Indicator)> {
     let is_sought = |value: &Observable| sought.accepts(value) || value.parts().iter().any(|part| sought.accepts(part));
     let mut values: Vec<Observable> = Vec::new();

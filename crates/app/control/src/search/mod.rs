@@ -26,10 +26,10 @@ use crate::disk::Disk;
 use crate::log::Logs;
 use crate::objects::{Objects, label};
 
-/// A thousand long URLs.
+/// Maximum request size; enough for a thousand long URLs.
 pub(super) const ORDER_BYTES_MAX: usize = 4 << 20;
 
-/// The service behind these routes.
+/// Searches stored objects by value.
 #[derive(Clone)]
 pub struct Search {
     pub(super) catalog: Arc<Catalog>,
@@ -57,20 +57,19 @@ fn search(control: &Search, order: SearchOrder) -> Answer<SearchResponse> {
     Ok(Json(SearchResponse { found, unreadable_objects: control.disk.unreadable().objects }))
 }
 
-/// Objects for each, unless the question says otherwise, and at most.
+/// The default and maximum number of objects per value.
 const OBJECTS: usize = 50;
 const OBJECTS_MAX: usize = 1_000;
-/// Units of one object that are named.
 const UNITS_MAX: usize = 20;
 
 impl Search {
-    /// Objects that hold values, in their newest version.
+    /// Finds the objects whose newest version contains the values.
     pub fn search(&self, order: SearchOrder) -> Result<SearchAnswer, ServiceError> {
         if order.values.len() > VALUES_MAX {
-            return Err(ServiceError::usage(format!("one question has {VALUES_MAX} values at most")));
+            return Err(ServiceError::usage(format!("too many values: a search accepts at most {VALUES_MAX}")));
         }
         if order.values.iter().any(|value| value.trim().is_empty()) {
-            return Err(ServiceError::usage("an empty value is nowhere"));
+            return Err(ServiceError::usage("cannot search for an empty value"));
         }
         tokio::task::block_in_place(|| self.look_for(order))
     }
@@ -82,7 +81,7 @@ impl Search {
         let found = self.catalog.find(&terms, limit, Order::NewestFirst, |records, matcher| {
             let mut results = Vec::new();
             for record in records {
-                // One that cannot be opened must not keep others from being found.
+                // An unreadable object must not fail the whole search.
                 let Some(view) = self.catalog.open_if_readable(&record.object)? else { continue };
                 let schema = self.catalog.formats.schema(&record.format);
                 let title = title(schema, view.units());
@@ -113,7 +112,7 @@ impl Search {
     }
 }
 
-/// One country for each hub, sorted. An exercise is not a report.
+/// The country of each reporting hub, sorted. Exercise data is ignored.
 fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
     let hubs = BTreeSet::from_iter(
         objects.iter().filter(|found| !found.exercise).map(|found| (&found.summary.country, found.hub)),
@@ -121,7 +120,7 @@ fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
     hubs.into_iter().map(|(country, _)| country.clone()).collect()
 }
 
-/// For each value that an object holds, the first units that do.
+/// For each searched value, the first units of an object that contain it.
 fn found_units(schema: &dyn Schema, units: &Units, matcher: &Matcher<'_>) -> BTreeMap<usize, Vec<FoundUnit>> {
     let mut found = BTreeMap::<usize, Vec<FoundUnit>>::new();
     for (position, unit) in units.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What was found, in words: all of it for one value, a line for each of many.
+//! Text output of `cresset search`: details for a single value, or one line per value for several.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use cresset_hub::text::{clean, mark_exercise, through, time, with_imports};
 use super::types::{Explanation, FoundObject, SearchAnswer, SoughtValue};
 use crate::log::text::anchoring;
 
-/// The whole answer.
+/// Renders the search results.
 pub fn text(answer: &SearchAnswer) -> String {
     match answer.values.as_slice() {
         [one] => in_full(one),
@@ -36,7 +36,7 @@ pub(crate) fn explanation(explanation: &Explanation) -> String {
 
 fn in_full(value: &SoughtValue) -> String {
     let count = match value.objects.len() {
-        0 => "no object that this hub holds has it".to_owned(),
+        0 => "not found in any stored object".to_owned(),
         1 => "in 1 object".to_owned(),
         count => format!("in {count} objects"),
     };

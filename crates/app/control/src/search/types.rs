@@ -11,7 +11,7 @@ use crate::objects::types::ObjectSummary;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SearchQuery {
-    /// The value, in any spelling.
+    /// The value, in any notation.
     pub q: String,
     /// At most this many objects.
     pub limit: Option<usize>,
@@ -21,35 +21,35 @@ pub struct SearchQuery {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SearchOrder {
-    /// The values, in any spelling.
+    /// The values, in any notation.
     pub values: Vec<String>,
-    /// At most this many objects for each.
+    /// Maximum number of objects per value.
     pub limit: Option<usize>,
 }
 
-/// What was found.
+/// The results of a search by value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SearchAnswer {
-    /// For each value, in the order of the question.
+    /// One result per value, in request order.
     pub values: Vec<SoughtValue>,
     /// Whether objects are still being indexed after an upgrade, so that searches are slow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub indexing: bool,
 }
 
-/// One value, and the objects that brought it.
+/// A searched value and the objects that contain it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SoughtValue {
-    /// As it was asked for.
+    /// The value as given in the request.
     pub value: String,
-    /// What it was read as, in words.
+    /// The detected type of the value.
     pub kind: String,
     /// The newest first.
     pub objects: Vec<FoundObject>,
     /// The country of each hub that published one of these objects: two hubs of one country count twice.
     #[serde(default)]
     pub reported_by: Vec<String>,
-    /// Whether there may be others.
+    /// Whether more objects may match.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub more: bool,
 }
@@ -57,7 +57,7 @@ pub struct SoughtValue {
 /// An object with units that hold the value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FoundObject {
-    /// Which one, whose, and since when it is here.
+    /// The object's metadata.
     pub summary: ObjectSummary,
     /// The hub that published it: a hub can have several logs.
     #[serde(skip)]
@@ -70,9 +70,9 @@ pub struct FoundObject {
     /// Whether it has exercise data; absent if not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exercise: bool,
-    /// How firmly its leaf is anchored.
+    /// How far its leaf is signed and confirmed.
     pub anchoring: Anchoring,
-    /// The units; of a crowd the first ones.
+    /// The matching units, up to a limit.
     pub units: Vec<FoundUnit>,
 }
 
@@ -81,11 +81,11 @@ pub struct FoundObject {
 pub struct FoundUnit {
     /// The unit.
     pub unit: UnitLabel,
-    /// What it says: an address in the network that was asked for, for example.
+    /// The unit's own value, such as an address inside the searched network.
     pub value: String,
 }
 
-/// A result with what could not be searched.
+/// Search results, with the number of objects that could not be searched.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SearchResponse {
     /// What was found.
@@ -96,16 +96,16 @@ pub struct SearchResponse {
     pub unreadable_objects: u64,
 }
 
-/// Values of one question.
+/// Maximum number of values per request.
 pub const VALUES_MAX: usize = 1_000;
 
 /// `POST /v1/search/explain`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ListingOrder {
-    /// The values, in any spelling.
+    /// The values, in any notation.
     pub values: Vec<String>,
-    /// At most this many objects for each.
+    /// Maximum number of objects per value.
     pub limit: Option<usize>,
     /// Name or id of the account whose lists are meant; by default a system of the hub's own organisation.
     pub account: Option<String>,
@@ -114,27 +114,27 @@ pub struct ListingOrder {
     pub min_score: u8,
 }
 
-/// The answer to a [`ListingOrder`].
+/// The response to a [`ListingOrder`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListingAnswer {
-    /// For each value, in the order of the question.
+    /// One explanation per value, in request order.
     pub explanations: Vec<Explanation>,
 }
 
 /// Whether one value is listed, and why.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Explanation {
-    /// As it was asked for.
+    /// The value as given in the request.
     pub value: String,
     /// Whether any report puts the value, or a network with it, into the lists.
     pub listed: bool,
-    /// Why the guard keeps it out, whoever reports it.
+    /// Why the allowlist of benign values excludes it, regardless of reports.
     pub guard: Option<String>,
     /// Each indicator that has the value, or a part of it such as an address in a network.
     pub reports: Vec<ReportVerdict>,
 }
 
-/// What the lists do with one value of one indicator.
+/// The block-list decision for one value of one indicator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReportVerdict {
     /// The UUID of its object.
@@ -147,6 +147,6 @@ pub struct ReportVerdict {
     pub listed: bool,
     /// Its score, unless policy withholds it.
     pub score: Option<u8>,
-    /// Why.
+    /// The reason for the decision.
     pub reason: String,
 }

@@ -18,7 +18,7 @@ pub enum SitesCommand {
     Retract(OwnSites),
     /// Ignore sites that another hub declares, now and later.
     Refuse(PeerSites),
-    /// Undo a refusal.
+    /// Undo `cresset sites refuse`.
     Accept(PeerSites),
     /// Show who has declared which sites, and what is refused here.
     List {

@@ -22,7 +22,7 @@ use tokio::task::block_in_place;
 use self::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
 use crate::benign::{ORDER_BYTES_MAX, recorded_values, terms};
 
-/// The service behind these routes.
+/// Manages the sites that hubs declare as benign.
 #[derive(Clone)]
 pub struct DeclaredSites {
     pub(super) log: Arc<LocalLog>,
@@ -35,13 +35,11 @@ pub(crate) fn routes(sites: DeclaredSites) -> Router {
     Router::new().route("/v1/sites", get(list).post(change)).with_state(sites)
 }
 
-/// `GET /v1/sites`.
 async fn list(State(control): State<DeclaredSites>, Params(query): Params<SitesQuery>) -> Answer<SitesResponse> {
     let hub = query.hub.map(|hub| control.find(&hub)).transpose()?;
     Ok(Json(SitesResponse { hubs: block_in_place(|| control.list(hub.as_ref())), recipients: None }))
 }
 
-/// `POST /v1/sites`.
 async fn change(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> Answer<SitesResponse> {
     let request: SitesRequest = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.change(caller, request))?))
@@ -55,7 +53,7 @@ impl DeclaredSites {
         hubs
     }
 
-    /// Carries out a request, and records who made it. It blocks.
+    /// Applies a request and records the operator who made it. Blocks the thread.
     pub fn change(&self, caller: Caller, request: SitesRequest) -> Result<SitesResponse, ServiceError> {
         let SitesRequest { order, hub, sites, reason } = request;
         let (uid, terms) = terms(caller, reason, None)?;

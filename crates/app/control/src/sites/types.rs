@@ -19,10 +19,10 @@ pub struct SitesRequest {
     pub order: SitesAction,
     /// To refuse or accept: the other hub, by country, domain or id.
     pub hub: Option<String>,
-    /// Domains, addresses or networks. To refuse or accept, none means the whole hub.
+    /// Domains, addresses or networks. For `refuse` and `accept`, an empty list means all sites of the hub.
     #[serde(default)]
     pub sites: Vec<String>,
-    /// Why; it is recorded at this hub only.
+    /// The reason, which is recorded at this hub only.
     pub reason: String,
 }
 
@@ -30,13 +30,13 @@ pub struct SitesRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SitesAction {
-    /// Adds them to this hub's declaration.
+    /// Adds the sites to this hub's declaration.
     Declare,
-    /// Removes them from it.
+    /// Removes the sites from this hub's declaration.
     Retract,
-    /// Stops another hub's declaration from guarding them here.
+    /// Ignores another hub's declaration of the sites.
     Refuse,
-    /// Removes such a refusal.
+    /// Undoes `Refuse`.
     Accept,
 }
 

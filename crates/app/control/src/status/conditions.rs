@@ -18,11 +18,11 @@ use super::Status;
 const DAY_S: u64 = 86_400;
 /// Days before an expiry at which it is reported; 0 is the expiry itself.
 const REMINDER_DAYS: [u64; 4] = [0, 1, 7, 21];
-/// An expiry that nobody has acted on for this long is intended.
+/// After this long, an expiry is assumed to be intentional and is no longer reported.
 const EXPIRED_S_MAX: u64 = 7 * DAY_S;
-/// Keys with the same end that get a reminder each. An import makes thousands.
+/// If more API keys than this expire at the same time, they share one reminder. An import can create thousands.
 const KEYS_NAMED_MAX: usize = 5;
-/// Longer than a restart or an upgrade of the other hub.
+/// How long a peer may be disconnected before it is reported; longer than a restart or upgrade takes.
 const AWAY_S: u64 = 600;
 
 /// Reads the conditions from a running node.
@@ -97,7 +97,7 @@ fn key_expiries(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> V
     accounts.iter().map(of_account).collect()
 }
 
-/// Its key changes with each reminder.
+/// The condition for an expiry. Its key differs for each reminder day, so that each reminder is sent.
 fn expiry(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<Condition> {
     let left = end.0.saturating_sub(now.0);
     let days = REMINDER_DAYS.into_iter().find(|days| left <= days * DAY_S)?;

@@ -1,4 +1,4 @@
-//! The figures for the metrics page.
+//! Collects the hub's metrics.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -16,20 +16,20 @@ use crate::disk::backup;
 use crate::limits::COUNTED_MAX;
 use crate::withdrawals::Attention;
 
-/// Figures for the metrics page.
+/// A snapshot of the hub's metrics.
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
     /// Leaves in the own log.
     pub leaves: u64,
-    /// Leaves under a stored note.
+    /// Leaves covered by a signed checkpoint.
     pub signed_leaves: u64,
     /// Microseconds that the last signature pair took.
     pub sign_us: u64,
-    /// Leaves of others not yet held.
+    /// Leaves of other hubs that are not mirrored yet.
     pub lag: u64,
     /// Per other hub: domain, connected, mirrored leaves.
     pub peers: Vec<(String, bool, u64)>,
-    /// Per other hub: how its log stands.
+    /// The status of each other hub's log.
     pub standings: Vec<(String, LogStanding)>,
     /// Leaves accepted and not yet signed.
     pub writer_outstanding: u64,
@@ -37,19 +37,19 @@ pub struct Figures {
     pub outbox: u64,
     /// Envelopes not yet fetched.
     pub envelopes_missing: u64,
-    /// Objects of others that wait for an upgrade.
+    /// Received objects that cannot be read until this hub is upgraded.
     pub deferred: u64,
-    /// Objects taken in from other hubs since the start.
+    /// Objects received from other hubs since the start.
     pub received: u64,
-    /// What the database has done since the start.
+    /// Database operation counters since the start.
     pub store: cresset_provenance::StoreCounts,
     /// Bytes on disk of envelopes, opening backups and large values.
     pub envelope_bytes: u64,
     /// Bytes of JSON documents parsed since the start.
     pub json_parsed_bytes: u64,
-    /// Objects of others that were not taken as they came, by code.
+    /// Received objects that were not admitted, by reason code.
     pub not_taken: std::collections::BTreeMap<&'static str, u64>,
-    /// What waits for a person.
+    /// Counts of open review cases.
     pub review: cresset_hub::review::Waiting,
     /// Publishes on hold.
     pub holds: u64,
@@ -61,9 +61,9 @@ pub struct Figures {
     pub refused: std::collections::BTreeMap<String, u64>,
     /// What is wrong with the disk: `full`, `damaged`, `refused`.
     pub disk_trouble: Option<&'static str>,
-    /// What is stored and cannot be read.
+    /// Counts of unreadable stored items.
     pub unreadable: cresset_provenance::unreadable::Unreadable,
-    /// Room, fetches and traffic of attachments.
+    /// Disk usage, fetches and traffic of attachments.
     pub attachments: cresset_attachments::Figures,
     /// Damaged bundles that are being fetched again.
     pub gaps: u64,
@@ -81,9 +81,9 @@ pub struct Figures {
     pub erasure_incomplete: bool,
     /// POSIX seconds of the newest RFC 3161 time stamp; 0 if there is none.
     pub last_time_stamp: u64,
-    /// Whether the last request for one failed.
+    /// Whether the last time-stamp request failed.
     pub time_stamps_failing: bool,
-    /// Outside systems that it delivers to.
+    /// The status of each connector.
     pub targets: Vec<cresset_gateway::TargetStatus>,
     /// Transfers to and from other consortia.
     pub transfers: cresset_transfer::TransferStatus,
@@ -92,7 +92,7 @@ pub struct Figures {
 }
 
 impl Status {
-    /// Figures for the metrics page.
+    /// Collects the current metrics.
     pub fn figures(&self) -> Figures {
         let writer = self.log.writer.status();
         let replication = self.replication.borrow().clone();
@@ -147,7 +147,7 @@ impl Status {
         }
     }
 
-    /// Why the hub cannot publish; empty if it can. Fixed texts, because the page that shows them has no authentication.
+    /// Why the hub cannot publish; empty if it can. The texts are fixed, because the endpoint is unauthenticated.
     pub fn not_ready(&self) -> Vec<&'static str> {
         let now = self.log.now();
         let faults = [

@@ -48,7 +48,7 @@ use crate::publish::holds::Holds;
 use crate::review::Reviews;
 use crate::withdrawals::Recalls;
 
-/// The service behind these routes.
+/// Reports the status of this hub and its peers.
 #[derive(Clone)]
 pub struct Status {
     pub(super) store: Arc<Store>,
@@ -123,7 +123,7 @@ impl Status {
         Ok(PeersAnswer { peers })
     }
 
-    /// How this hub stands.
+    /// Returns this hub's status.
     pub async fn status(&self) -> Result<StatusAnswer, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let own = snapshot.roster.hub(&self.log.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
@@ -184,7 +184,7 @@ impl Status {
         })
     }
 
-    /// What a person should look at, the worst first.
+    /// All warnings, most severe first.
     fn warnings(&self, now: UnixSeconds) -> Vec<String> {
         let mut backlogs: Vec<String> = self.targets.all().iter().filter_map(targets::warning).collect();
         backlogs.extend(self.holds.hold_warning());
@@ -194,8 +194,8 @@ impl Status {
         self.warnings_with(now, Some(backlogs))
     }
 
-    /// The same for the console. It leaves out the token and the certificate, which have checks of their own there, and what counts
-    /// waiting items, because a person may not see all of them.
+    /// The warnings for the console. Omits the token and certificate, which it checks separately, and counts of waiting items,
+    /// which the viewer may not be allowed to see.
     pub fn faults(&self, now: UnixSeconds) -> Vec<String> {
         self.warnings_with(now, None)
     }
@@ -234,7 +234,7 @@ impl Status {
         let foreign = self.lifecycle.renewal.foreign();
         if !foreign.is_empty() {
             warnings.push(format!(
-                "the roster lists for this hub what it does not have: {}; if nobody here asked for it, call the officers",
+                "the roster's entry for this hub has values that are not this hub's: {}; if nobody here asked for them, call the officers",
                 foreign.join(", ")
             ));
         }
@@ -244,7 +244,7 @@ impl Status {
         match self.store.closed_publishes() {
             Ok(left) if left.is_empty() => {}
             Ok(left) => warnings.push(format!(
-                "{} publishes of the generation before wait to be made again; the node's log says why",
+                "{} objects from the previous log generation still have to be published again; the service log says why",
                 left.len()
             )),
             Err(error) => warnings.push(error.to_string()),
@@ -254,7 +254,7 @@ impl Status {
     }
 }
 
-/// How a hub stands with this one, in one word.
+/// A hub's membership status, including a local block.
 fn membership(snapshot: &Snapshot, hub: &HubEntry) -> PeerStatus {
     if hub.status == HubStatus::Active && matches!(snapshot.barred.get(&hub.id), Some(Block::Blocked(_))) {
         return PeerStatus::Blocked;
@@ -267,7 +267,6 @@ fn membership(snapshot: &Snapshot, hub: &HubEntry) -> PeerStatus {
     }
 }
 
-/// The counts that have stopped at [`COUNTED_MAX`].
 fn lower_bounds(counts: impl IntoIterator<Item = (Count, u64)>) -> Vec<Count> {
     counts.into_iter().filter(|(_, count)| *count >= COUNTED_MAX as u64).map(|(field, _)| field).collect()
 }

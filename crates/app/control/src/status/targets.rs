@@ -36,7 +36,7 @@ pub fn warning(target: &TargetStatus) -> Option<String> {
     Some(format!("{work} {kind} `{name}` fails{waiting}: {error}"))
 }
 
-/// What the metrics show.
+/// The state of time-stamping, for the metrics.
 #[derive(Debug, Default)]
 pub struct TimestampStatus {
     /// The authority's time in the newest token; 0 for none.

@@ -7,7 +7,7 @@ use cresset_hub::text::{span, time};
 use super::types::{Count, Custody, PeersAnswer, StatusAnswer, WireVersions};
 use crate::disk::types::DiskState;
 
-/// The other hubs.
+/// Renders the output of `cresset peers`.
 pub fn peers(answer: &PeersAnswer) -> String {
     let mut table =
         Table::headed(0, &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"]);
@@ -31,7 +31,7 @@ pub fn peers(answer: &PeersAnswer) -> String {
     table.render()
 }
 
-/// The hub itself.
+/// Renders the output of `cresset status`.
 pub fn status(answer: &StatusAnswer) -> String {
     let mut table = Table::new(0);
     table.row(["hub", &answer.hub]);

@@ -20,7 +20,7 @@ pub struct PeersAnswer {
 /// One other hub.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PeerAnswer {
-    /// Two letters.
+    /// Two-letter country code.
     pub country: String,
     /// DNS name.
     pub domain: String,
@@ -39,18 +39,18 @@ pub struct PeerAnswer {
     /// `growing`, `stale`, `closed` once its hub has left, or `frozen at N` after a fork.
     #[serde(with = "log_status")]
     pub log: Option<LogStanding>,
-    /// Where its post-quantum keys live.
+    /// Where its post-quantum keys are stored.
     pub pq: Custody,
-    /// Highest wire version that it and this hub both speak; absent if they have not met since the start.
+    /// Highest wire version that both hubs support; absent if they have not connected since the start.
     pub wire_version: Option<u16>,
 }
 
 /// Wire versions of the roster, this program and the other hubs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct WireVersions {
-    /// What the roster demands of every hub.
+    /// The minimum version that the roster requires.
     pub in_force: u16,
-    /// Highest that this program speaks.
+    /// The highest version that this program supports.
     pub supported: u16,
     /// Domains of the hubs that are not known to speak `supported`.
     pub not_ready: Vec<String>,
@@ -61,7 +61,7 @@ pub struct WireVersions {
 pub struct StatusAnswer {
     /// Country and domain of this hub.
     pub hub: String,
-    /// Consortium name and hexadecimal id.
+    /// Consortium name.
     pub consortium: String,
     /// Hexadecimal consortium id.
     pub consortium_id: String,
@@ -92,54 +92,54 @@ pub struct StatusAnswer {
     /// The fields whose count has reached its limit, so that there may be more.
     #[serde(default)]
     pub lower_bounds: Vec<Count>,
-    /// Those that cannot be read, because their data key or their content is lost.
+    /// Objects that cannot be read, because their data key or content is lost.
     #[serde(default)]
     pub unreadable_objects: u64,
-    /// Likewise drafts, publishes on hold and documents in review.
+    /// Unreadable drafts, held publishes and documents in review.
     #[serde(default)]
     pub unreadable_documents: u64,
     /// Own attachments whose file is missing.
     #[serde(default)]
     pub missing_attachments: u64,
-    /// Leaves of others not yet held.
+    /// Leaves of other hubs that are not mirrored yet.
     pub lag: u64,
     /// Envelopes not yet fetched.
     pub envelopes_missing: u64,
     /// Direct deliveries waiting for their recipient.
     pub outbox: u64,
-    /// Objects or units waiting for a human.
+    /// Open review cases.
     pub review: u64,
-    /// Those that wait longer than they should.
+    /// Overdue review cases.
     #[serde(default)]
     pub review_overdue: u64,
     /// Publishes on hold.
     #[serde(default)]
     pub holds: u64,
-    /// Events of the national side that an operator has to publish or refuse.
+    /// Contributions that await an operator's decision.
     #[serde(default)]
     pub contributions: u64,
-    /// Objects of others that were not taken as they came since the start, by code.
+    /// Received objects that were not admitted since the start, by reason code.
     #[serde(default)]
     pub not_taken: BTreeMap<String, u64>,
-    /// Where its post-quantum keys live.
+    /// Where its post-quantum keys are stored.
     pub pq: Custody,
     /// Sharing groups that this hub is in, by name.
     pub groups: Vec<String>,
-    /// Those of them that refuse hubs whose post-quantum keys live in software.
+    /// The groups that exclude hubs whose post-quantum keys are stored in software.
     #[serde(default)]
     pub groups_refusing_software_keys: Vec<String>,
-    /// Outside systems that it delivers to.
+    /// The status of each connector.
     #[serde(default)]
     pub targets: Vec<TargetStatus>,
-    /// Things that need attention, for people.
+    /// Human-readable warnings.
     pub warnings: Vec<String>,
-    /// Whether the store takes writes.
+    /// Whether the store accepts writes.
     #[serde(default)]
     pub disk: DiskState,
     /// The primary and this writer's epoch, if the hub is on PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
-    /// POSIX seconds since start.
+    /// Seconds since the start.
     pub uptime_s: u64,
 }
 
@@ -154,7 +154,7 @@ cresset_hub::states! {
 }
 
 cresset_hub::states! {
-    /// The membership of another hub; `Blocked` is the order of this hub's operators.
+    /// The membership status of another hub. `Blocked` is a local decision by this hub's operators.
     PeerStatus {
         Active = "active",
         Suspended = "suspended",
@@ -174,7 +174,7 @@ cresset_hub::states! {
 }
 
 cresset_hub::states! {
-    /// Where post-quantum keys live.
+    /// Where post-quantum keys are stored.
     Custody {
         Token = "token",
         Software = "software",

@@ -35,7 +35,7 @@ impl TransferWatch {
         *self.0.lock() = Arc::downgrade(transfers);
     }
 
-    /// Their state.
+    /// The current status of the transfers.
     pub fn status(&self) -> TransferStatus {
         let transfers = self.0.lock().upgrade();
         transfers.map(|transfers| transfers.status()).unwrap_or_default()

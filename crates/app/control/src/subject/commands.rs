@@ -16,7 +16,8 @@ use super::text;
 pub enum SubjectCommand {
     /// Find a value in all versions and queues, and list who received it.
     Find(Value),
-    /// Show a plan, ask, and erase a value everywhere. Own objects are withdrawn from all hubs, and the hub refuses the value from then on.
+    /// Erase a value everywhere, after you confirm the plan. This hub's objects that contain it are withdrawn from all hubs, and
+    /// the hub rejects the value from then on.
     Erase {
         #[command(flatten)]
         change: Change,
@@ -24,7 +25,8 @@ pub enum SubjectCommand {
         #[arg(long)]
         republish: bool,
     },
-    /// Show a plan, ask, and publish own objects again with a value corrected. Their earlier versions are withdrawn and destroyed.
+    /// Correct a value in this hub's objects and republish them, after you confirm the plan. Their earlier versions are withdrawn
+    /// and destroyed.
     Rectify {
         #[command(flatten)]
         change: Change,
@@ -49,7 +51,7 @@ pub struct Value {
     value: String,
 }
 
-/// Without the value.
+/// Redacts the value, which is personal data.
 impl std::fmt::Debug for Value {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Value").finish_non_exhaustive()
@@ -68,7 +70,6 @@ pub struct Change {
     yes: bool,
 }
 
-/// The result of `erase` and `rectify`.
 #[derive(Serialize)]
 struct Report {
     found: Findings,
@@ -96,7 +97,7 @@ impl Value {
     }
 }
 
-/// Empty at the end of the input, which no caller takes as a value or as consent.
+/// Returns an empty string at the end of input, which callers accept neither as a value nor as consent.
 fn read_line() -> String {
     io::stdin().lock().lines().next().and_then(Result::ok).unwrap_or_default()
 }
@@ -132,7 +133,7 @@ fn find(client: &Client, value: &str, rest: &Rest) -> Result<Findings, CommandEr
 fn erase(client: &Client, change: &Change, rest: &Rest, output: Output) -> Outcome {
     let value = change.value.read();
     let found = find(client, &value, rest)?;
-    // Shown before anything is destroyed: afterwards nothing can tell who received the value.
+    // Print the plan first: after the erasure, the recipients of the value can no longer be determined.
     let plan = format!("{}{}", text::findings(&found), text::plan(&found, rest));
     if output.json {
         eprint!("{plan}")
@@ -146,7 +147,7 @@ fn erase(client: &Client, change: &Change, rest: &Rest, output: Output) -> Outco
     let items = if is_correction { &[] } else { found.items.as_slice() };
     let has_work = !objects.is_empty() || !items.is_empty();
     if has_work && !change.yes {
-        eprint!("This cannot be undone. Type `yes` to go on: ");
+        eprint!("This cannot be undone. Type `yes` to continue: ");
         if !read_line().trim().eq_ignore_ascii_case("yes") {
             output.print(&Report { found, done: None }, |_| "\nNothing was changed.".to_owned());
             return Ok(ExitCode::Failure);

@@ -20,10 +20,10 @@ use cresset_hub::subject::{
     AllowRequest, EraseRequest, Erasure, FindRequest, Findings, GatewayData, Needle, Recipient, Subjects,
 };
 
-/// Largest request: the items of a plan are in it.
+/// Maximum request size; a request lists all items of a plan.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
 
-/// The service behind these routes.
+/// Handles data subjects' requests for access, erasure and rectification.
 #[derive(Clone)]
 pub struct SubjectRequests {
     subjects: Arc<Subjects>,
@@ -60,7 +60,7 @@ impl SubjectRequests {
         Self { subjects: Arc::new(subjects), accounts: context.accounts.clone(), orders }
     }
 
-    /// One step of a search, with accounts by their names.
+    /// Runs one step of a search, and replaces account ids with names.
     pub fn find(&self, request: &FindRequest) -> Result<Findings, ServiceError> {
         let mut findings = self.subjects.find(request)?;
         let accounts = self.accounts.snapshot();
@@ -77,7 +77,7 @@ impl SubjectRequests {
         Ok(findings)
     }
 
-    /// Carries out a part of a plan, and records who did.
+    /// Executes part of an erasure plan, and records the operator.
     pub fn erase(&self, caller: Caller, request: EraseRequest) -> Result<Erasure, ServiceError> {
         let uid = caller.person()?;
         let reason = reason_of(request.reason.clone())?;
@@ -89,7 +89,7 @@ impl SubjectRequests {
         Ok(erasure)
     }
 
-    /// Takes a value off the suppression list, and records who did.
+    /// Removes a value from the suppression list, and records the operator.
     fn allow(&self, caller: Caller, request: &AllowRequest) -> Result<OrderRecord, ServiceError> {
         let uid = caller.person()?;
         let reason = reason_of(request.reason.clone())?;

@@ -1,10 +1,10 @@
-//! `cresset subject` for people. Nothing here repeats the value, so the output can be filed.
+//! Text output of `cresset subject`. It never includes the value, so it can be kept on file.
 
 use cresset_api::Table;
 use cresset_hub::subject::{ErasedObject, Erasure, Findings, FoundObject, Item, Rest};
 use cresset_hub::text::clean;
 
-/// Where the value is, and the register of its recipients.
+/// Renders where the value was found, and who received it.
 pub fn findings(found: &Findings) -> String {
     let objects = found.objects.len();
     let items = found.items.len();
@@ -19,7 +19,7 @@ pub fn findings(found: &Findings) -> String {
         let state = if object.served { "being served" } else { "not served" };
         table.row(["versions", &format!("{} ({state})", list(&object.versions))]);
         table.row(["found in", &list(&object.places)]);
-        table.row(["sent to hubs", &if object.own { list(&object.hubs) } else { "its owner knows".to_owned() }]);
+        table.row(["sent to hubs", &if object.own { list(&object.hubs) } else { "ask its owner".to_owned() }]);
         let accounts = object.accounts.iter().map(|account| format!("{} ({})", account.name, account.how));
         table.row(["accounts", &list(accounts)]);
         object.legal_hold.iter().for_each(|ground| table.row(["legal hold", ground]));
@@ -46,7 +46,7 @@ pub fn plan(found: &Findings, rest: &Rest) -> String {
         let action = match rest {
             Rest::Replace(_) => "no change: edit it, or erase it",
             _ if one.keeps_rest && one.object.is_none() => "take the value out, and keep the rest",
-            _ if one.keeps_rest => "take the value out; the rest goes on waiting",
+            _ if one.keeps_rest => "take the value out; the rest stays queued",
             _ => "delete it as a whole",
         };
         table.row([&format!("{} {}", one.kind, clean(&one.id)), action]);
@@ -77,7 +77,7 @@ fn action(object: &FoundObject, rest: &Rest) -> String {
     }
 }
 
-/// What was done.
+/// Renders the result of an erasure or rectification.
 pub fn erasure(done: &Erasure) -> String {
     let mut table = Table::new(2);
     for object in &done.objects {
@@ -110,7 +110,6 @@ pub fn erasure(done: &Erasure) -> String {
     text
 }
 
-/// Where the rest of an own object went.
 fn republished(object: &ErasedObject) -> Option<String> {
     let (uuid, version) = object.republished.as_ref()?;
     let name = if *uuid == object.uuid { format!("version {version}") } else { uuid.clone() };

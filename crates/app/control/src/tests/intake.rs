@@ -1,4 +1,4 @@
-//! Ordinary files at a whole node: normalisation, the operator's overrides, and what is said of a file that releases nothing.
+//! Publishing ordinary files on a full node: normalisation, operator overrides, and the explanation when nothing is released.
 
 use cresset_api::caller::Caller;
 use cresset_api::plans::PlanQuery;
@@ -83,7 +83,7 @@ async fn the_same_event_saved_differently_is_the_same_publish() {
     assert_eq!(publish(hub, event(1_790_000_600.5, "tlp:green", 3), "").await.version, 1_790_000_600);
 }
 
-/// Releases before the intake stored a file as it came.
+/// Earlier releases stored a file without normalising it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_was_stored_without_normalisation_can_be_published_again() {
     let alone = TestNode::start(|_| ()).await;
@@ -197,7 +197,7 @@ async fn overrides_hold_through_plan_approval_and_hold_window() {
     let record = record_at(hub, stored.unwrap()[0].object.index.0);
     let overrides = Overrides::of_record(&record).unwrap();
     assert_eq!((overrides.label, overrides.distribution, overrides.user), (Some(Tlp::Green), Some((1, 2)), bob.uid));
-    // A reader that does not know the extension finds the approval in order too.
+    // A reader that does not know the extension still accepts the approval.
     assert_eq!(ReleaseAudit::from_bytes(&record).unwrap().check_approval(), Ok(()));
 }
 
@@ -260,7 +260,7 @@ async fn the_control_api_recognises_a_file_and_names_what_it_leaves_out() {
     assert!(is_released(&list) && list.warnings.iter().any(|it| it.starts_with("line 2 ")), "{:?}", list.warnings);
     assert_eq!(shown(&list).await.native["Event"]["info"], "Wave");
 
-    // The mailbox holds the rule until somebody says whose it is.
+    // The rule is held until a reviewer states whose e-mail address it contains.
     let rule = b"rule a { strings: $a = \"bob.smith@evil.example\" condition: $a }";
     let held = publish(hub, rule.to_vec(), "--label green").await;
     assert_eq!((held.unclear.len(), shown(&held).await.file()), (1, Some(rule.to_vec())));

@@ -28,7 +28,7 @@ const ALICE: Caller = Caller { uid: Some(1_001) };
 const BOB: Caller = Caller { uid: Some(1_002) };
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
 
-/// An event of one attribute of which nobody can say whose address it is, unless its category does.
+/// An event with one address attribute, whose role is unknown unless its category implies one.
 fn event(version: u64, tags: &str, category: &str) -> Vec<u8> {
     format!(
         r#"{{"Event":{{"uuid":"{EVENT}","info":"Beacon","timestamp":"{version}","Orgc":{{"name":"CSIRT Utopia"}},"Tag":[{tags}],
@@ -41,7 +41,7 @@ fn green(version: u64) -> Vec<u8> {
     event(version, r#"{"name":"tlp:green"}"#, "Network activity")
 }
 
-/// Versions of the event that went out.
+/// The released versions of the event.
 fn released(hub: &Control) -> Vec<u64> {
     let versions =
         hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
@@ -93,7 +93,7 @@ async fn a_plan_is_executed_exactly_or_not_at_all() {
     assert!(hub.plans.plan(&PlanQuery::default(), &plan).unwrap_err().message.contains("last 7 days"));
 }
 
-/// Nothing signs a plan file, so that anybody can write a date into it.
+/// Plan files are unsigned, so anybody can change their date.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_from_the_future_never_counts() {
     let alone = TestNode::start(|_| ()).await;
@@ -185,7 +185,7 @@ async fn what_was_approved_ends_with_its_policy_and_its_roster() {
     let refused = execute(hub, &approved, green(1)).await.unwrap_err();
     assert!(refused.message.contains("the roster changed"), "{refused}");
     assert!(released(hub).is_empty());
-    // Nobody gave his word for this one, and the new roster changes nothing in it.
+    // This plan has no approval, and the new roster does not change its result.
     execute(hub, &only_planned, green(1)).await.unwrap();
     assert_eq!(released(hub), [1]);
 }
@@ -241,13 +241,13 @@ async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
     let reason = held.refused.unwrap();
     assert!(reason.contains("EE") && released(hub).is_empty(), "{reason}");
     assert!(hub.holds.hold_warning().is_some_and(|warning| warning.contains("did not go out")));
-    // It stays refused, also when the change is taken back: nobody is surprised by a late release.
+    // The publish stays rejected after the change is reverted, so that it is not unexpectedly sent later.
     hub.orders.brake(BOB, BrakeOrder::Unblock { hub: "EE".into(), reason: "cleared up".into() }).unwrap();
     tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
     assert!(released(hub).is_empty());
 }
 
-/// The hub was down over the time, or releases were stopped.
+/// The hub was down at the due time, or releases were stopped.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_publish_on_hold_does_not_go_out_hours_late() {
     let alone = TestNode::start(|_| ()).await;
@@ -272,12 +272,12 @@ async fn an_unlabelled_object_waits_until_somebody_labels_it() {
     let held = hub.reviews.held().unwrap().sources.remove(0);
     assert!(held.request.contains(EVENT) && held.rules[0].rule == "unlabelled-not-addressed", "{held:?}");
 
-    // A feed that brings the same again starts no second clock.
+    // Publishing the same event again does not reset the review deadline.
     alone.pass(86_400);
     publish(hub, native.clone()).await;
     let again = hub.reviews.review().unwrap().cases;
     assert_eq!((again.len(), again[0].since, again[0].overdue), (1, case.since, true));
-    assert!(hub.reviews.review_warning().unwrap().contains("longer than they should"));
+    assert!(hub.reviews.review_warning().unwrap().contains("are overdue"));
 
     let ask = |label: &str, document| AnswerRequest {
         id: case.id,
@@ -295,7 +295,7 @@ async fn an_unlabelled_object_waits_until_somebody_labels_it() {
     let answered = hub.reviews.answer_case(BOB, ask("green", false)).await.unwrap();
     assert_eq!(answered.at_the_source, "add the tag `tlp:green` to the event");
     assert_eq!((released(hub), hub.reviews.review().unwrap().cases.len()), (vec![2], 0));
-    // The source still has the version without a label: it neither goes out nor asks again.
+    // The source resends the unlabelled version: it is neither released nor held again.
     publish(hub, native).await;
     assert_eq!((released(hub), hub.reviews.review().unwrap().cases.len()), (vec![2], 0));
 }
@@ -346,14 +346,14 @@ async fn it_takes_two_people_to_lift_four_eyes() {
         hub.policies.roll_back_policy(caller, RollbackRequest { reason: "too slow".into() }).await.unwrap()
     };
 
-    // Whoever keeps the rule changes the others alone.
+    // One person can change other rules, as long as the four-eyes rule remains.
     assert!(adopt_by(ALICE, &format!("{four_eyes}\n{more}")).await.second_word_until.is_none());
     for _ in 0..2 {
         assert!(adopt_by(ALICE, more).await.second_word_until.is_some(), "twice the same person is one person");
     }
     assert!(hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.is_err(), "nothing changed yet");
     assert!(adopt_by(BOB, four_eyes).await.second_word_until.is_none());
-    // Words about different things do not count together.
+    // Approvals of different changes do not add up.
     assert!(adopt_by(ALICE, more).await.second_word_until.is_some());
     assert!(adopt_by(BOB, &more.replace("EE", "LU")).await.second_word_until.is_some());
     alone.pass(601);
@@ -364,12 +364,12 @@ async fn it_takes_two_people_to_lift_four_eyes() {
     assert_eq!(released(hub), [1]);
 }
 
-/// Puts an object of Estonia, or of Luxembourg if it is the second, on the desk, as admission does.
+/// Queues a received object for review, as admission does. It is from Luxembourg if `n` is 2, otherwise from Estonia.
 fn hold_received(hub: &Control, n: u8, reason: NotTaken) -> u64 {
     hold_same(hub, n, n, reason)
 }
 
-/// Likewise; `uuid` may be the one of another hub's.
+/// Like `hold_received`, but `uuid` may collide with another hub's object.
 fn hold_same(hub: &Control, n: u8, uuid: u8, reason: NotTaken) -> u64 {
     let log = LogId([n; 32]);
     let origin = if n == 2 { "LU" } else { "EE" };
@@ -432,7 +432,7 @@ async fn a_person_releases_what_is_a_matter_of_judgement_and_drops_the_rest() {
     assert!(orders.iter().any(|order| order.by.reason == "not theirs" && order.order.starts_with("review: drop")));
 }
 
-/// Between the two somebody else published the same UUID.
+/// Another hub publishes the same UUID while the object is held.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_has_an_owner_by_now_is_not_released_to_a_second_one() {
     let alone = TestNode::start(|_| ()).await;

@@ -47,7 +47,7 @@ async fn a_value_is_found_in_any_spelling_and_by_its_network() {
     assert_eq!(found.anchoring.level.name(), "signed");
     assert_eq!(answer.values[1].objects[0].units.len(), 2);
 
-    // What its owner took out of the newest version is not in it any more.
+    // A value that was removed from the newest version is no longer found.
     publish(hub, EVENT, "2", &["203.0.114.8".into()]).await;
     assert_eq!(counts(&search(hub, &["203.0.114.7", "203.0.114.8"])), [0, 1]);
     for wrong in [vec![" ".to_owned()], vec!["x".to_owned(); 1_001]] {
@@ -63,7 +63,7 @@ async fn every_value_of_a_large_object_is_found() {
     assert_eq!(counts(&search(&alone.control, &[&values[4_999], &values[0], "203.1.99.1"])), [1, 1, 0]);
 }
 
-/// Where `erase/` was lost, what others can still open goes on being found.
+/// After `erase/` is lost, the objects that are still readable are still found.
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_that_cannot_be_opened_do_not_stop_a_search() {
     let mut keys = PathBuf::new();

@@ -1,4 +1,4 @@
-//! A later version that fewer hubs may have: what the own hub serves, and what the others are told.
+//! A later version with a narrower audience: what this hub serves, and how the other hubs are notified.
 
 use cresset_api::orders::BrakeOrder;
 use cresset_hub::publish::hold;
@@ -57,7 +57,7 @@ async fn an_event_that_turns_red_is_obeyed_at_home_and_superseded_elsewhere() {
         2
     );
 
-    // Nobody is told twice, and a hub that was told can still be given the version.
+    // No hub is notified twice, and a notified hub can still receive the version.
     publish(hub, event(200, "tlp:red", 3), "").await;
     assert_eq!(publish(hub, event(300, "tlp:red", 3), "").await.earlier.len(), 1);
     assert_eq!(releases(hub)[3..], [(300, Tlp::Red, units, 0)]);

@@ -13,7 +13,7 @@ use super::types::{AllowRequest, ConfirmRequest, WithdrawAnswer, WithdrawRequest
 pub struct WithdrawalsArguments {
     /// Show one object, with each hub's receipt.
     uuid: Option<String>,
-    /// The most withdrawals of each kind to list [default: 50].
+    /// Maximum number of withdrawals of each kind to list [default: 50].
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
     #[command(subcommand)]
@@ -22,7 +22,7 @@ pub struct WithdrawalsArguments {
 
 #[derive(Debug, Subcommand)]
 enum WithdrawalsCommand {
-    /// Destroy this hub's copy of a withdrawn object now. A legal hold wins.
+    /// Destroy this hub's copy of a withdrawn object now, unless it is under a legal hold.
     Confirm(ConfirmRequest),
     /// Let the content of a withdrawn object be published at this hub again.
     Allow(AllowRequest),

@@ -1,4 +1,4 @@
-//! Withdrawals: ordering one, the receipts, and confirming a destruction.
+//! Withdrawals: requesting them, listing their receipts, and confirming destruction.
 
 pub mod commands;
 pub mod text;
@@ -30,7 +30,7 @@ use self::types::{
     WithdrawRequest, WithdrawalsAnswer,
 };
 
-/// Withdrawals of each kind in a list, unless more are asked for.
+/// The default number of withdrawals of each kind in a list.
 const LISTED: usize = 50;
 const LISTED_MAX: usize = 10_000;
 
@@ -41,7 +41,7 @@ pub struct ListQuery {
     limit: Option<usize>,
 }
 
-/// How many withdrawals need a person.
+/// Counts of withdrawals that need an operator's attention.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Attention {
     /// Objects here that are destroyed only if a person confirms it.
@@ -50,7 +50,7 @@ pub struct Attention {
     pub overdue: u64,
 }
 
-/// The service behind these routes.
+/// Withdraws objects and reports the state of withdrawals.
 #[derive(Clone)]
 pub struct Recalls {
     pub(super) log: Arc<LocalLog>,
@@ -91,7 +91,7 @@ async fn confirm(State(control): State<Recalls>, caller: Caller, body: Body) -> 
     Ok(Json(block_in_place(|| control.confirm(caller, request))?))
 }
 
-/// Takes a withdrawn object off the suppression list, and records who did.
+/// Removes a withdrawn object from the suppression list, and records the operator.
 async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> Answer<OrderRecord> {
     let request: AllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.person()?;
@@ -99,7 +99,9 @@ async fn allow(State(control): State<Recalls>, caller: Caller, body: Body) -> An
     let reason = reason_of(request.reason)?;
     if !block_in_place(|| control.withdrawals.allow(&uuid))? {
         let message = format!("this hub remembers no withdrawn content of object {}", uuid.hyphenated());
-        return Err(ServiceError::not_found_text(message).hint("give the UUID that the refusal names").into());
+        return Err(ServiceError::not_found_text(message)
+            .hint("give the UUID from the error message of the rejected publish")
+            .into());
     }
     let order = format!("allow the content of {} again", uuid.hyphenated());
     Ok(Json(block_in_place(|| control.orders.note(uid, order, reason))))
@@ -135,7 +137,7 @@ impl Recalls {
         })
     }
 
-    /// Asks the other hubs first, so that their receipts are current.
+    /// Lists withdrawals, after fetching current receipts from the other hubs.
     pub async fn list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsAnswer, ServiceError> {
         let (mut recalls, cases) = block_in_place(|| match &object {
             Some(uuid) => Ok((Vec::from_iter(self.withdrawals.recall(uuid)?), self.withdrawals.cases_of(uuid)?)),
@@ -183,7 +185,6 @@ impl Recalls {
         Ok(Attention { awaiting_confirmation: awaiting as u64, overdue: overdue as u64 })
     }
 
-    /// What `cresset status` says about withdrawals.
     pub(super) fn warnings(&self) -> Vec<String> {
         let Attention { awaiting_confirmation, overdue } = match self.attention() {
             Ok(attention) => attention,
@@ -236,7 +237,7 @@ impl Recalls {
         })
     }
 
-    /// `None` if this hub keeps its own copy, because only the copies of others were too wide.
+    /// The state of this hub's own copy; `None` if only other hubs' copies were withdrawn.
     fn own_copy(&self, uuid: &ObjectUuid) -> Result<Option<CopyStatus>, ServiceError> {
         let own = self.withdrawals.cases_of(uuid)?.into_iter().filter(|case| case.origin == self.log.me);
         Ok(self.received(own)?.pop().map(|withdrawal| withdrawal.here))

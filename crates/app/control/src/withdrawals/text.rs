@@ -10,7 +10,7 @@ use super::types::{
     CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
 };
 
-/// What `cresset withdraw` has done.
+/// Renders the result of `cresset withdraw`.
 pub fn withdrawn(answer: &WithdrawAnswer) -> String {
     let WithdrawAnswer { object, class, .. } = answer;
     let verb = if answer.repeated { "was withdrawn before" } else { "is withdrawn" };
@@ -36,7 +36,7 @@ pub fn withdrawn(answer: &WithdrawAnswer) -> String {
     )
 }
 
-/// One line for each withdrawal.
+/// Renders one line per withdrawal.
 pub fn list(answer: &WithdrawalsAnswer) -> String {
     let mut parts = Vec::new();
     if !answer.own.is_empty() {
@@ -53,7 +53,7 @@ pub fn list(answer: &WithdrawalsAnswer) -> String {
     if parts.is_empty() { "Nothing has been withdrawn.".to_owned() } else { parts.join("\n") }
 }
 
-/// One object with every receipt.
+/// Renders one withdrawal with each hub's receipt.
 pub fn one(answer: &WithdrawalsAnswer) -> String {
     let own = answer.own.iter().map(|own| {
         let mut table = Table::headed(2, &["hub", "role", "state", "detail"]);
@@ -74,7 +74,7 @@ pub fn one(answer: &WithdrawalsAnswer) -> String {
         let by = if own.by.is_empty() { String::new() } else { format!(" by {}", clean(&own.by)) };
         let unseen: String = answer.unseen_channels.iter().map(|channel| format!("  - {channel}\n")).collect();
         format!(
-            "{}  {}, {}\nWithdrawn {}{by}: {}\n\n{}\nReceipts are each hub's word; its auditor can check them. They do not cover:\n{unseen}",
+            "{}  {}, {}\nWithdrawn {}{by}: {}\n\n{}\nReceipts are each hub's own statement; its auditor can check them. They do not cover:\n{unseen}",
             own.object,
             own.class,
             counted(own.versions, "version"),
@@ -86,14 +86,12 @@ pub fn one(answer: &WithdrawalsAnswer) -> String {
     own.chain(received(&answer.received)).chain(misp_servers(answer)).collect::<Vec<_>>().join("\n")
 }
 
-/// What a confirmation has destroyed.
 pub(crate) fn confirmed(answer: &WithdrawalsAnswer) -> String {
     let mut table = Table::new(0);
     answer.received.iter().for_each(|withdrawal| table.row([&withdrawal.object, &sentence(&withdrawal.here)]));
     if answer.received.is_empty() { "No object of that hub waits to be destroyed.".to_owned() } else { table.render() }
 }
 
-/// What this hub's MISP servers still have.
 fn misp_servers(answer: &WithdrawalsAnswer) -> Option<String> {
     let mut table = Table::headed(2, &["object", "server", "state", "detail"]);
     for copy in &answer.misp_servers {
@@ -151,7 +149,7 @@ fn detail(copy: &CopyStatus) -> String {
         CopyState::AwaitsPerson => "not served; a person decides on destruction".to_owned(),
         CopyState::Pending => "has not seen the withdrawal yet".to_owned(),
         CopyState::Overdue => "neither destroyed nor held after 72 hours; call that hub".to_owned(),
-        CopyState::Unsupported => "still serves it: its release ignores withdrawals".to_owned(),
+        CopyState::Unsupported => "still serves it: its Cresset version ignores withdrawals".to_owned(),
         CopyState::Unreachable => "has not answered; it complies when it reconnects".to_owned(),
     }
 }

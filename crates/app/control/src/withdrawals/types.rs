@@ -1,4 +1,4 @@
-//! Withdrawals: ordering one, the receipts, and confirming a destruction.
+//! Requests and responses for withdrawals and their receipts.
 
 use clap::builder::PossibleValuesParser;
 use cresset_hub::withdrawal::{CLASSES, Exclusion, HubOutcome, Undelivered};
@@ -13,8 +13,8 @@ pub struct WithdrawRequest {
     /// UUID of an object that this hub published.
     #[arg(id = "uuid", value_name = "UUID")]
     pub object: String,
-    /// What holders do after they stop serving it: keep it (error), destroy it within 72 hours (personal-data, source-protection), or
-    /// have a person decide (legal-order).
+    /// What hubs do with their copy after they stop serving it: keep it (error), destroy it within 72 hours (personal-data,
+    /// source-protection), or have a person decide (legal-order).
     #[arg(long, value_parser = PossibleValuesParser::new(CLASSES))]
     pub class: String,
     /// Reason, for your auditor. It cannot be erased, so do not put personal data in it.
@@ -33,7 +33,7 @@ pub struct ConfirmRequest {
     /// UUID of the object.
     #[arg(id = "uuid", value_name = "UUID", required_unless_present = "from", conflicts_with = "from")]
     pub object: Option<String>,
-    /// Everything that this hub has asked to be destroyed: country, domain or id.
+    /// Confirm all destructions that HUB has requested; give its country, domain or id.
     #[arg(long, value_name = "HUB")]
     pub from: Option<String>,
     /// Reason; recorded with your user id.
@@ -45,7 +45,7 @@ pub struct ConfirmRequest {
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct AllowRequest {
-    /// UUID of the object, as the refusal names it.
+    /// UUID of the withdrawn object, from the error message of the rejected publish.
     #[arg(id = "uuid", value_name = "UUID")]
     pub object: String,
     /// Reason; recorded with your user id.
@@ -71,15 +71,15 @@ pub struct WithdrawAnswer {
     pub versions: usize,
     /// Countries of the hubs that were given it.
     pub recipients: Vec<String>,
-    /// Those of them that are not sent the withdrawal.
+    /// The recipients to which the withdrawal cannot be sent.
     #[serde(default)]
     pub undelivered: Vec<Undelivered>,
     /// A restore has lost the record of a release, so further hubs may have been given it.
     #[serde(default)]
     pub recipients_incomplete: bool,
-    /// It had been withdrawn before.
+    /// Whether the object had already been withdrawn.
     pub repeated: bool,
-    /// Until it is signed, other hubs do not learn of it.
+    /// Whether the withdrawal is signed. Until then, other hubs do not see it.
     pub signed: bool,
     pub here: Option<CopyStatus>,
 }
@@ -87,9 +87,9 @@ pub struct WithdrawAnswer {
 /// `GET /v1/withdrawals`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WithdrawalsAnswer {
-    /// Overdue ones first, then the newest.
+    /// This hub's withdrawals: overdue ones first, then the newest.
     pub own: Vec<OwnWithdrawal>,
-    /// Those that wait for a person first, then the newest.
+    /// Other hubs' withdrawals: those awaiting confirmation first, then the newest.
     pub received: Vec<ReceivedWithdrawal>,
     /// Entries beyond the limit.
     pub omitted: usize,
@@ -130,7 +130,7 @@ pub struct HubReceipt {
     pub connected: bool,
     #[serde(flatten)]
     pub copy: CopyStatus,
-    /// Why it is not sent the withdrawal.
+    /// Why the withdrawal cannot be sent to this hub.
     pub undelivered: Option<Exclusion>,
     /// POSIX seconds of its last response.
     pub reported: Option<u64>,
@@ -140,7 +140,7 @@ pub struct HubReceipt {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReceivedWithdrawal {
     pub object: String,
-    /// Its owner.
+    /// The owner's country.
     pub country: String,
     pub domain: String,
     pub class: String,
@@ -151,7 +151,7 @@ pub struct ReceivedWithdrawal {
     pub here: CopyStatus,
 }
 
-/// What has become of a copy.
+/// The status of a copy of a withdrawn object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyStatus {
     /// Its state.

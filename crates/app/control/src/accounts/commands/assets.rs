@@ -35,7 +35,7 @@ pub struct AssetsArguments {
     /// Keep only the given assets.
     #[arg(long, requires = "entries")]
     replace: bool,
-    /// Remove all assets. With a need to know, the constituent then sees every victim.
+    /// Remove all assets. A constituent with a need to know then sees all victim data.
     #[arg(long, conflicts_with_all = ["entries", "remove", "replace"])]
     clear: bool,
 }

@@ -1,4 +1,4 @@
-//! `cresset account`: who may call the national side.
+//! `cresset account`: manages the accounts of the HTTPS API and the console.
 
 mod assets;
 mod table;
@@ -18,7 +18,7 @@ pub use self::assets::AssetsArguments;
 
 pub use self::table::{ExportArguments, ImportArguments};
 
-/// A certificate with its chain.
+/// Maximum size of a PEM certificate chain.
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Debug, Subcommand)]
@@ -27,7 +27,7 @@ pub enum AccountCommand {
     Add(AccountAddArguments),
     /// List the accounts and what each may see.
     List(AccountListArguments),
-    /// Show or change a constituent's networks, domains and products. It sees victims only inside them.
+    /// Show or change a constituent's networks, domains and products. It sees victim data only for these assets.
     Assets(AssetsArguments),
     /// Set the address for an account's notifications.
     Email {
@@ -40,7 +40,7 @@ pub enum AccountCommand {
         #[arg(long, conflicts_with = "address")]
         clear: bool,
     },
-    /// Create and update constituents' accounts from a CSV file: all of them, or none.
+    /// Create and update constituents' accounts from a CSV file. One invalid row cancels the import.
     Import(ImportArguments),
     /// Write the constituents' accounts as CSV, without their keys.
     Export(ExportArguments),
@@ -60,7 +60,7 @@ pub enum AccountCommand {
     },
     /// Give an account a role.
     Grant(AccountRoleArguments),
-    /// Take a role from an account.
+    /// Remove a role from an account.
     Revoke(AccountRoleArguments),
     /// Disable an account.
     Disable(AccountArguments),
@@ -107,10 +107,10 @@ pub struct AccountAddArguments {
     /// Let it manage its organisation's accounts over HTTPS. Only for constituents.
     #[arg(long)]
     pub(crate) administers: bool,
-    /// Give a system the alert role, which a person has anyway: acknowledge alerts, and with --publishes clear and relay them.
+    /// Give a system the alert role (people always have it): acknowledge alerts, and with --publishes clear and relay them.
     #[arg(long)]
     pub(crate) alerts: bool,
-    /// It is for an AI assistant: it may call only the MCP endpoint, which never gives TLP:RED or TLP:AMBER+STRICT.
+    /// The account is for an AI assistant. It may call only the MCP endpoint, which never serves TLP:RED or TLP:AMBER+STRICT.
     #[arg(long)]
     pub(crate) assistant: bool,
     /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
@@ -135,13 +135,13 @@ pub struct AccountListArguments {
     /// Only accounts of this type.
     #[arg(long, value_enum)]
     kind: Option<AccountKind>,
-    /// Only enabled accounts whose last key ends within so many days.
+    /// Only enabled accounts whose last key expires within DAYS days.
     #[arg(long, value_name = "DAYS")]
     expiring: Option<u64>,
-    /// List at most so many.
+    /// List at most N accounts.
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
-    /// Skip so many.
+    /// Skip the first N accounts.
     #[arg(long, value_name = "N")]
     offset: Option<usize>,
 }
@@ -188,7 +188,7 @@ pub fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome
         ),
         AccountCommand::Enable(named) => (AccountRequest::Enable { account: named.account.clone() }, "is enabled"),
         AccountCommand::Remove(named) => {
-            (AccountRequest::Remove { account: named.account.clone() }, "is removed, its name and keys with it")
+            (AccountRequest::Remove { account: named.account.clone() }, "is removed, including its name and keys")
         }
     };
     let answer: AccountList = client.post("/v1/accounts", &order)?;
@@ -208,7 +208,7 @@ fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> 
             public_body: arguments.public_body,
         },
         cleared: arguments.cleared,
-        // Our own organisation decides for itself who there needs to know what.
+        // The hub's own organisation applies need-to-know internally.
         need_to_know: arguments.need_to_know
             || [AccountKind::Organisation, AccountKind::Person].contains(&arguments.kind),
         groups: arguments.group.clone(),
@@ -230,7 +230,7 @@ fn outcome(done: &str, answer: &AccountList) -> String {
     if let Some(key) = &answer.key {
         let end = account.keys_end.last().map(|end| time(*end)).unwrap_or_default();
         text.push_str(&format!(
-            "\n  {key}\n\nThis key counts until {end}. It is shown once: the hub keeps a digest only.\n"
+            "\n  {key}\n\nThis key is valid until {end}. It is shown once: the hub stores only its hash.\n"
         ));
     }
     text
@@ -248,9 +248,7 @@ fn list(client: &Client, arguments: &AccountListArguments, output: Output) -> Ou
     let is_filtered = search.is_some() || kind.is_some() || expiring.is_some();
     output.finish(&answer, |answer| match (answer.accounts.len(), answer.total, offset.unwrap_or(0)) {
         (0, None | Some(0), _) if is_filtered => "No account matches.\n".to_owned(),
-        (0, None | Some(0), _) => {
-            "Nobody may call the national side yet. `cresset account add` adds an account.\n".to_owned()
-        }
+        (0, None | Some(0), _) => "There are no accounts yet. Add one with `cresset account add`.\n".to_owned(),
         (0, Some(total), _) => format!("This page is empty: the list ends with account {total}.\n"),
         (count, Some(total), skipped) if skipped + count < total => {
             let first = skipped + 1;
@@ -266,7 +264,7 @@ fn kind_name(kind: AccountKind) -> String {
 }
 
 fn rows(answer: &AccountList) -> String {
-    let mut table = Table::headed(0, &["account", "name", "organisation", "kind", "keys end", "rights"]);
+    let mut table = Table::headed(0, &["account", "name", "organisation", "kind", "keys expire", "rights"]);
     for account in &answer.accounts {
         let kind = kind_name(account.kind);
         let end = account.keys_end.iter().max().map(|end| time(*end)).unwrap_or_default();
@@ -276,7 +274,7 @@ fn rows(answer: &AccountList) -> String {
     table.render()
 }
 
-/// The strictest TLP that can be shown to it, its groups, and its rights and roles.
+/// Summarises an account: the strictest TLP level that it may read, its groups, permissions and roles.
 fn rights(account: &AccountSummary) -> String {
     let tlp = match (account.kind, account.cleared, account.need_to_know) {
         (AccountKind::Organisation, ..) if account.assistant => "TLP:AMBER",

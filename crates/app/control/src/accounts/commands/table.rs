@@ -14,17 +14,17 @@ use cresset_hub::text::clean;
 
 use crate::accounts::types::AccountTable;
 
-/// Changed accounts that the text names; `--json` has all.
+/// Maximum number of changed accounts in the text output; `--json` lists all.
 const LISTED_MAX: usize = 20;
 
 #[derive(Debug, Args)]
 pub struct ImportArguments {
     /// CSV or a spreadsheet with a header. `cresset account export` shows the columns; only `organisation` is needed.
     file: PathBuf,
-    /// Check the file and say what would change.
+    /// Check the file and show what would change.
     #[arg(long)]
     dry_run: bool,
-    /// Where the new API keys go. The file must not exist, and only its owner can read it.
+    /// File to write the new API keys to. It must not exist yet, and is readable only by its owner.
     #[arg(long, value_name = "FILE", default_value = "account-keys.csv")]
     keys_out: PathBuf,
     /// Days until the new keys expire.
@@ -66,11 +66,11 @@ pub(super) fn import(client: &Client, arguments: &ImportArguments, output: Outpu
     };
     let mut report = send(true)?;
     if !arguments.dry_run {
-        // The hub shows keys once, so there must be a place for them before it makes any.
+        // The hub returns each key only once, so create the output file before it generates any.
         let file = (report.keys > 0).then(|| create(path)).transpose()?;
         let outcome = send(false);
         if file.is_some() && !outcome.as_ref().is_ok_and(|report| report.keys > 0) {
-            // If it stays, the next import says so.
+            // If the removal fails, the next import reports the leftover file.
             let _ = std::fs::remove_file(path);
         }
         report = outcome?;
@@ -102,7 +102,7 @@ fn create(path: &Path) -> Result<File, CommandError> {
     })
 }
 
-/// Takes the keys out of the report, which is printed.
+/// Moves the keys from the report to the file, so that they are not printed.
 fn save_keys(mut file: File, path: &Path, report: &mut ImportReport) -> Result<(), CommandError> {
     let text = report.take_keys();
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(|error| {
@@ -127,7 +127,9 @@ fn described(report: &ImportReport, keys: &Path) -> String {
     if report.keys > 0 && !report.dry_run {
         let count = counted(report.keys, "API key");
         let file = clean(&keys.display().to_string());
-        lines.push(format!("Wrote {count} to {file}. Pass them on and delete the file: the hub keeps digests only."));
+        lines.push(format!(
+            "Wrote {count} to {file}. Pass them on and delete the file: the hub stores only their hashes."
+        ));
     }
     if report.without_assets > 0 {
         let count = counted(report.without_assets, "account");

@@ -1,4 +1,4 @@
-//! Explanations with a whole node, under policies that come and go.
+//! Tests of explanations on a full node whose policies change.
 
 use cresset_api::caller::Caller;
 use cresset_hub::publish::request::PublishQuery;
@@ -63,7 +63,7 @@ fn reached(answer: &PublishAnswer) -> Vec<&str> {
     countries
 }
 
-/// For all units alike: whether they go, and the rule that speaks first.
+/// For each group of units: whether it is released, and the id and layer of the deciding rule.
 fn rules(answer: &ExplainAnswer) -> Vec<(bool, &str, &str)> {
     let answers = answer.objects[0].answers.iter();
     answers.map(|one| (one.released, one.reasons[0].id.as_str(), one.reasons[0].layer.as_str())).collect()

@@ -1,4 +1,4 @@
-//! Files of policy cases: TOML, with what all cases of a file share written once at its top.
+//! Policy test cases in TOML files. Top-level keys are shared by all cases of a file.
 
 use std::fs::File;
 use std::io::Read;
@@ -9,10 +9,9 @@ use cresset_policy::case::Case;
 use cresset_policy::source::{self, SourceError};
 use serde_json::{Map, Value};
 
-/// What a file may begin with: each case adds to it.
+/// The top-level keys that cases inherit and may extend.
 const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];
 
-/// Reads every `*.toml` file of a directory.
 pub(crate) fn read_all(directory: &Path) -> Result<Vec<(PathBuf, Vec<Case>)>, CaseFileError> {
     source::files(directory, "toml")?.into_iter().map(|path| read(&path).map(|cases| (path, cases))).collect()
 }
@@ -46,7 +45,7 @@ fn parse(text: &str) -> Result<Vec<Case>, CaseFault> {
     cases.into_iter().enumerate().map(case).collect()
 }
 
-/// Puts a case's own keys over the shared ones, table by table.
+/// Recursively merges a case's keys over the shared keys.
 fn add(shared: &mut Map<String, Value>, own: Map<String, Value>) {
     for (key, value) in own {
         match (shared.get_mut(&key), value) {
@@ -56,7 +55,7 @@ fn add(shared: &mut Map<String, Value>, own: Map<String, Value>) {
     }
 }
 
-/// TOML as JSON; a date becomes the POSIX seconds that policies see, and one that is none stays text, which is refused by name.
+/// Converts TOML to JSON, with dates as POSIX seconds. An invalid date stays a string, which validation then reports.
 fn json(value: toml::Value) -> Value {
     match value {
         toml::Value::String(text) => text.into(),
@@ -112,7 +111,7 @@ expect = "held by embargo"
             assert!(error.contains(expected), "{error}");
         };
         check("", "no [[case]]");
-        check("expect = \"held\"\n[[case]]", "`expect` belongs into a [[case]]");
+        check("expect = \"held\"\n[[case]]", "`expect` belongs in a [[case]]");
         check(
             "[[case]]\nwhat = \"x\"\nexpect = \"held\"\ncontext.ownCountry = \"AT\"",
             "case 1 (x): `resource.tlp` is missing",

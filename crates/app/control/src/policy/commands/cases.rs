@@ -18,7 +18,6 @@ use super::case_file;
 use super::check::{below, text as mistakes};
 use crate::explain;
 
-/// What came of all cases.
 #[derive(Debug, Serialize)]
 struct Tested {
     cases: Vec<Asked>,
@@ -28,7 +27,6 @@ struct Tested {
     untested: Vec<String>,
 }
 
-/// One case and its answer.
 #[derive(Debug, Serialize)]
 struct Asked {
     file: String,
@@ -36,7 +34,7 @@ struct Asked {
     passed: bool,
     expected: String,
     found: String,
-    /// Inputs that decided for the rule that speaks first.
+    /// The inputs that made the deciding rule apply.
     inputs: BTreeMap<String, Value>,
 }
 
@@ -69,7 +67,7 @@ pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
     Ok(if is_fine { ExitCode::Ok } else { ExitCode::Failure })
 }
 
-/// Where the cases of a policy are: a bare file name has the empty path as its parent.
+/// The directory that contains a policy's test cases. The parent of a bare file name is empty, and means `.`.
 fn directory_of(policies: &Path) -> &Path {
     let parent = policies.parent().filter(|parent| !parent.as_os_str().is_empty());
     if policies.is_dir() { policies } else { parent.unwrap_or(Path::new(".")) }

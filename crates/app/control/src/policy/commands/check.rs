@@ -19,25 +19,25 @@ pub fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
     Ok(if checked.is_ok() { ExitCode::Ok } else { ExitCode::Failure })
 }
 
-/// What the policies stand on.
+/// The lower policy layers: the baseline, and the consortium's policies if given.
 pub(super) fn below(arguments: &PolicyCheckArguments) -> Result<Vec<PolicyBundle>, CommandError> {
     let agreed = arguments.consortium.as_deref().map(Source::read).transpose()?;
     let agreed = agreed.map(|source| source.bundle("consortium", 1, Layer::Consortium));
     Ok(std::iter::once(PolicyBundle::baseline()).chain(agreed).collect())
 }
 
-/// Says on stderr where the mistakes are that a hub refuses national policies for: it sees their text, and not their files.
+/// Prints the file and line of each error in rejected national policies. The hub cannot, because it sees only their joined text.
 pub(crate) fn point_out(client: &Client, source: &Source) {
     let below: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(agreed(client)).collect();
     if let Ok(checked) = check(source, Layer::National, &below)
         && !checked.is_ok()
     {
-        // Nobody is left to tell if stderr is closed.
+        // If stderr is closed, there is nowhere to report that.
         let _ = io::stderr().lock().write_all(text(&checked).as_bytes());
     }
 }
 
-/// What the consortium agreed on, as the hub has it.
+/// Fetches the consortium's policies from the hub.
 fn agreed(client: &Client) -> Option<PolicyBundle> {
     let answer: PolicyAnswer = client.get("/v1/policy").ok()?;
     answer.bundles.into_iter().find_map(|one| {
@@ -59,7 +59,7 @@ pub(super) fn text(checked: &Checked) -> String {
     text
 }
 
-/// The line itself, marked, as compilers show it.
+/// Renders a finding with its underlined source line, like a compiler.
 fn finding_text(finding: &Finding) -> String {
     let place = &finding.place;
     let severity = match finding.severity {

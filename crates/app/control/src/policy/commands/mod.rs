@@ -1,4 +1,4 @@
-//! `cresset policy`: write rules, put them in force, understand what was decided.
+//! `cresset policy`: checks, tests and activates policies, and explains their decisions.
 
 pub mod arguments;
 pub(crate) mod case_file;
@@ -13,7 +13,7 @@ use cresset_api::{CommandError, ExitCode, Output};
 
 use self::arguments::PolicyCommand;
 
-/// Only the commands that ask the hub call `client`: the others need no configuration.
+/// Calls `client` only for commands that contact the hub, so that the others work without a configuration.
 pub fn run<E: From<CommandError>>(
     command: &PolicyCommand,
     client: impl FnOnce() -> Result<Client, E>,

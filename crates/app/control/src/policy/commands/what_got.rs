@@ -1,4 +1,4 @@
-//! `cresset policy what-got`: the answer of `cresset impact`, release by release.
+//! `cresset policy what-got`: the data of `cresset impact`, listed per release.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ pub(super) fn run(client: &Client, arguments: &ImpactArguments, output: Output) 
     output.finish(&impact::commands::ask(client, arguments)?, text)
 }
 
-/// Every release, the newest first: an older one may have held what a newer one does not.
+/// Lists every release, newest first, because an older release may contain units that a newer one lacks.
 fn text(answer: &ImpactAnswer) -> String {
     let mut table = Table::headed(0, &["object", "version", "released", "units"]);
     let mut releases: Vec<_> = answer.releases.iter().collect();
@@ -29,10 +29,10 @@ fn text(answer: &ImpactAnswer) -> String {
     let domain = &answer.domain;
     let since = time(answer.since);
     let mut text = if releases.is_empty() {
-        format!("{country} {domain} received nothing of this hub since {since}.\n")
+        format!("{country} {domain} received nothing from this hub since {since}.\n")
     } else {
         let what = format!("{} in {}", counted(objects, "object"), counted(releases.len(), "release"));
-        format!("{country} {domain} received {what} of this hub since {since}.\n\n{}", table.render())
+        format!("{country} {domain} received {what} from this hub since {since}.\n\n{}", table.render())
     };
     text.push_str(&impact::commands::gaps(answer));
     text

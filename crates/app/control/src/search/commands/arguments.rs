@@ -17,22 +17,22 @@ pub struct SearchArguments {
     pub(super) file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) conditions: Conditions,
-    /// At most this many objects for each value; with --text or a filter, on the page.
+    /// Maximum number of objects per value, or per page with --text or a filter.
     #[arg(long)]
     pub(super) limit: Option<usize>,
-    /// Print a table of known and unknown values. A file may then also have lists and sentences.
+    /// Print a table of known and unknown values. --file may then also contain free text, from which the values are extracted.
     #[arg(long, conflicts_with_all = ["conditions", "explain", "limit"])]
     pub(super) table: bool,
-    /// Print the objects, or that table, as CSV.
+    /// Print the objects, or the table of values, as CSV.
     #[arg(long, conflicts_with = "explain")]
     pub(super) csv: bool,
-    /// Say why each value is in the block lists, or is not.
+    /// Explain why each value is or is not in the block lists.
     #[arg(long, conflicts_with = "conditions")]
     pub(super) explain: bool,
-    /// Show what this account sees, or explain its lists [default: your own organisation].
+    /// Search as this account, or explain its block lists [default: your own organisation].
     #[arg(long, value_name = "NAME")]
     pub(super) account: Option<String>,
-    /// Explain the lists that are requested with this `min_score`.
+    /// Explain the block lists as requested with this `min_score`.
     #[arg(long, value_name = "SCORE", requires = "explain", value_parser = detection::min_score)]
     pub(super) min_score: Option<u8>,
 }

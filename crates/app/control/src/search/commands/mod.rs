@@ -17,10 +17,8 @@ use self::outcome::INDEXING;
 use super::text;
 use super::types::{Explanation, ListingAnswer, ListingOrder, SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
 
-/// Largest list.
 const LIST_BYTES_MAX: usize = 16 << 20;
 
-/// What the command prints.
 #[derive(Serialize)]
 struct Printed {
     #[serde(flatten)]

@@ -69,7 +69,11 @@ fn row(Hit { object, snippet }: &Hit) -> String {
 }
 
 fn widening(page: &SearchPage) -> &'static str {
-    if page.as_prefixes { "No object has these words whole. These have words that begin so.\n\n" } else { "" }
+    if page.as_prefixes {
+        "No object contains these exact words. These objects contain words that start with them.\n\n"
+    } else {
+        ""
+    }
 }
 
 fn continuation(page: &SearchPage) -> String {

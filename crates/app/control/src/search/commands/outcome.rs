@@ -1,11 +1,11 @@
-//! How a search ends.
+//! Warnings and exit codes of `cresset search`.
 
 use cresset_api::ExitCode;
 
 pub(crate) const INDEXING: &str =
     "this hub is still indexing its objects after an upgrade: the result is complete, but searches are slow";
 
-/// The exit code of an answer that was read as an account, after a warning if objects may be missing from it.
+/// Returns the exit code of a search made as an account, and warns if the result may be incomplete.
 pub(crate) fn conclude(is_found: bool, is_incomplete: bool) -> ExitCode {
     if is_incomplete {
         eprintln!("INCOMPLETE: this hub cannot read some of its objects; `cresset doctor` says what to do");
