@@ -24,9 +24,9 @@ use crate::messages::{AttachmentRequest, ChunkRange, Refusal};
 use crate::rate_limit::{RateLimits, Resource};
 use crate::streams::{STREAM_LIFETIME_MAX, refuse};
 
-/// Chunks in one request.
+/// Maximum number of chunks per request.
 pub const CHUNKS_PER_REQUEST_MAX: u32 = 4;
-/// Streams that one hub may have open, and so its requests that are answered at a time. More would delay alerts.
+/// Maximum open streams per hub, and so the number of its requests served concurrently. More would delay alerts.
 pub const STREAMS_PER_HUB_MAX: usize = 2;
 /// Pieces in memory for one stream: two are read while the third is sent.
 const READ_AHEAD: usize = 3;
@@ -34,7 +34,7 @@ const READ_AHEAD: usize = 3;
 /// A piece to send, or how its stream ends.
 type Answer = ControlFlow<Result<Frame, FrameError>, Bytes>;
 
-/// What is read and sent at a time.
+/// The part of an attachment that is read and sent in one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AttachmentPiece {
     /// The digests of all chunks.
@@ -45,7 +45,7 @@ pub enum AttachmentPiece {
 
 /// The attachments that a hub serves.
 pub trait AttachmentSource: Send + Sync + 'static {
-    /// A piece for a hub. It may wait before it answers, to limit the rate. A refusal ends the stream.
+    /// Reads a piece for `hub`. May wait in order to limit the rate. An error ends the stream.
     fn piece(
         self: Arc<Self>,
         hub: HubId,
@@ -54,11 +54,11 @@ pub trait AttachmentSource: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<Bytes, Refusal>>;
 }
 
-/// A stream to the origin of attachments. Each method fails as every request to a peer does.
+/// A stream to the hub that published an attachment. Its methods fail with [`RequestError`].
 pub struct AttachmentStream(Stream);
 
 impl AttachmentStream {
-    /// Sends a request, without waiting for the answers to earlier ones.
+    /// Sends a request without waiting for earlier responses.
     pub async fn ask(&mut self, request: &AttachmentRequest) -> Result<(), RequestError> {
         Ok(frame::write_message(&mut self.0, request).await?)
     }
@@ -69,15 +69,14 @@ impl AttachmentStream {
         self.read_piece(&mut piece).await.map(|()| piece)
     }
 
-    /// The same into a buffer of that length.
+    /// Reads the next piece, unverified, into a buffer of exactly its length.
     pub async fn read_piece(&mut self, piece: &mut [u8]) -> Result<(), RequestError> {
         Ok(frame::read_into(&mut self.0, piece).await?)
     }
 
-    /// Ends a stream whose answers were all read, and waits until the origin no longer counts it.
+    /// Closes the stream after all responses were read, and waits until the origin has freed its stream slot.
     pub async fn close(mut self) {
         if frame::write(&mut self.0, &Frame::End).await.is_ok() {
-            // An error ends the stream just as well.
             let _ = frame::read(&mut self.0).await;
         }
     }
@@ -87,12 +86,12 @@ impl NetworkHandle {
     /// Opens a stream to the origin of attachments.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the stream cannot be opened.
     pub async fn fetch_attachments(&self, hub: HubId) -> Result<AttachmentStream, RequestError> {
         self.open(hub, ATTACHMENTS_PROTOCOL).await.map(AttachmentStream)
     }
 
-    /// Serves attachments until it is dropped, which ends every stream. It returns at once if something else serves them.
+    /// Serves attachments until the future is dropped, which ends every stream. Returns at once if a server is already running.
     pub async fn serve_attachments(&self, source: Arc<dyn AttachmentSource>) {
         let Ok(mut incoming) = self.control.clone().accept(ATTACHMENTS_PROTOCOL) else { return };
         let mut running = JoinSet::new();
@@ -126,7 +125,7 @@ impl NetworkHandle {
     }
 }
 
-/// Answers requests, and returns the frame that ends the stream. It reads ahead across requests, so that the disk is not waited for.
+/// Serves requests and returns the stream's final frame. Reads ahead across requests to hide disk latency.
 async fn answer_all(
     source: Arc<dyn AttachmentSource>,
     limits: &RateLimits,
@@ -147,7 +146,7 @@ async fn answer_all(
     }
 }
 
-/// Reads a request. Its answers are not begun yet.
+/// Reads a request and returns one unstarted future per requested piece.
 async fn next_answers(
     source: &Arc<dyn AttachmentSource>,
     limits: &RateLimits,
@@ -171,7 +170,7 @@ async fn next_answers(
     pieces.into_iter().map(|piece| source.clone().piece(hub, object, piece).map(answer).boxed()).collect()
 }
 
-/// What a request asks for; `None` if it is invalid.
+/// The requested pieces, or `None` if the request is invalid.
 pub(crate) fn pieces(request: &AttachmentRequest) -> Option<Vec<AttachmentPiece>> {
     let Some(ChunkRange { first, count }) = request.chunks else { return Some(vec![AttachmentPiece::Digests]) };
     let end = first.checked_add(count).filter(|_| (1..=CHUNKS_PER_REQUEST_MAX).contains(&count))?;

@@ -30,18 +30,17 @@ pub(crate) const ATTACHMENTS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cr
 /// Requests are small; responses may fill a frame.
 const LOG_REQUEST_BYTES_MAX: usize = 1 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// The answers keep a live connection from reaching the transport's idle timeout, also if the peer pings less often.
+/// Ping replies keep a live connection from reaching the idle timeout, even if the peer pings less often.
 const PING_INTERVAL: Duration = Duration::from_secs(IDLE_TIMEOUT.as_secs() / 4);
 
-/// Everything.
 #[derive(NetworkBehaviour)]
 pub(crate) struct Behaviour {
     limits: connection_limits::Behaviour,
     pub(crate) allowed: allow_block_list::Behaviour<AllowedPeers>,
     ping: ping::Behaviour,
     pub(crate) full: Gated<Full>,
-    /// Must be last: it treats a connection as established as soon as it is told of it. If another behaviour then
-    /// denied the connection, requests would be sent into it for ever.
+    /// Must be last: it treats a connection as established as soon as it sees it. If a later behaviour denied the connection,
+    /// requests would be routed to that dead connection forever.
     pub(crate) roster: request_response::Behaviour<CborCodec<RosterRequest, RosterResponse>>,
 }
 
@@ -91,10 +90,9 @@ fn limits() -> ConnectionLimits {
     let established = CONNECTIONS_PER_PEER_MAX * HUBS_MAX as u32;
     let places = HANDSHAKES_CONCURRENT_MAX as u32;
     ConnectionLimits::default()
-        // Most of them wait for a ClientHello, which costs only a socket. A few silent senders must not lock the others
-        // out.
+        // Most pending connections only wait for a ClientHello, which is cheap. Silent senders must not lock others out.
         .with_max_pending_incoming(Some(8 * places))
-        // As many again may wait for their turn.
+        // Running handshakes plus the same number waiting for a slot.
         .with_max_pending_outgoing(Some(2 * places))
         .with_max_established(Some(established))
         .with_max_established_per_peer(Some(CONNECTIONS_PER_PEER_MAX))

@@ -9,7 +9,6 @@ use libp2p::StreamProtocol;
 use libp2p::request_response;
 use minicbor::{Decode, Encode};
 
-/// A codec with its byte limits.
 pub(crate) struct CborCodec<Req, Resp> {
     request_bytes_max: usize,
     response_bytes_max: usize,
@@ -22,7 +21,7 @@ impl<Req, Resp> CborCodec<Req, Resp> {
     }
 }
 
-// A derived `Clone` would require it of the messages.
+// Deriving `Clone` would require the message types to be `Clone`.
 impl<Req, Resp> Clone for CborCodec<Req, Resp> {
     fn clone(&self) -> Self {
         Self::new(self.request_bytes_max, self.response_bytes_max)
@@ -73,7 +72,7 @@ where
     M: Encode<()> + for<'b> Decode<'b, ()>,
 {
     let mut bytes = Vec::new();
-    // One byte more than allowed tells "too large" from "just fits".
+    // Read one extra byte to detect an oversized message.
     io.take(bytes_max as u64 + 1).read_to_end(&mut bytes).await?;
     codec::decode(&bytes, bytes_max).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

@@ -8,10 +8,9 @@ use cresset_protocol::ids::HubId;
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
 /// With jitter and the connect timeout, a restored link is dialled within 30 s.
 const BACKOFF_MAX: Duration = Duration::from_secs(15);
-/// The hub with the larger id gives the other this head start, so that two hubs seldom dial each other at once.
+/// The hub with the larger id waits this long before dialling, so that two hubs rarely dial each other at once.
 const HEAD_START: Duration = Duration::from_millis(1_500);
 
-/// The plan.
 pub(crate) struct Dialer {
     me: HubId,
     targets: BTreeMap<HubId, Target>,
@@ -39,7 +38,7 @@ impl Dialer {
         }
     }
 
-    /// Hubs to dial now, each with the number of failures so far; they count as being dialled from here on.
+    /// Returns the hubs to dial now with their failure counts, and marks them as being dialled.
     pub(crate) fn due(&mut self, now: Instant, connected: impl Fn(&HubId) -> bool) -> Vec<(HubId, u32)> {
         let mut due = Vec::new();
         for (hub, target) in &mut self.targets {

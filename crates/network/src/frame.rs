@@ -10,17 +10,16 @@ use minicbor::{Decode, Encode};
 
 use super::messages::Refusal;
 
-/// A peer that sends nothing for so long has stalled.
+/// A peer that is silent for this long counts as stalled.
 pub(crate) const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Payload bytes of a data frame that we fill ourselves.
+/// Payload size of the data frames that we send.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 
 const KIND_END: u8 = 0;
 const KIND_DATA: u8 = 1;
 const KIND_REFUSED: u8 = 2;
 
-/// One frame of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
     /// End of the stream in this direction.
@@ -55,7 +54,7 @@ async fn read_head<R: AsyncRead + Unpin>(stream: &mut R) -> Result<(u8, usize), 
 }
 
 async fn read_payload<R: AsyncRead + Unpin>(stream: &mut R, kind: u8, length: usize) -> Result<Frame, FrameError> {
-    // Grows with what arrives: a peer cannot make us reserve a megabyte by announcing one.
+    // Grow as data arrives, so that a peer cannot force a large allocation just by announcing it.
     let mut payload = Vec::new();
     stream.take(length as u64).read_to_end(&mut payload).await?;
     if payload.len() != length {
@@ -96,7 +95,6 @@ pub(crate) async fn write<W: AsyncWrite + Unpin>(stream: &mut W, frame: &Frame) 
     flush(stream).await
 }
 
-/// Writes one message as a data frame.
 pub(crate) async fn write_message<W, T>(stream: &mut W, message: &T) -> Result<(), FrameError>
 where
     W: AsyncWrite + Unpin,
@@ -112,7 +110,7 @@ pub(crate) async fn write_bytes<W: AsyncWrite + Unpin>(stream: &mut W, bytes: &[
     flush(stream).await
 }
 
-/// [`write_message`] without a flush: for many small messages in a row, over a buffer.
+/// Like [`write_message`] but without a flush, for batching small messages in a buffered writer.
 pub(crate) async fn put_message<W, T>(stream: &mut W, message: &T) -> Result<(), FrameError>
 where
     W: AsyncWrite + Unpin,
@@ -146,7 +144,7 @@ async fn put_payload<W: AsyncWrite + Unpin>(stream: &mut W, kind: u8, payload: &
     Ok(tokio::time::timeout(FRAME_TIMEOUT, sending).await.map_err(|_| FrameError::Stalled)??)
 }
 
-/// Reads data frames until `length` bytes are there. The caller has checked `length` against a limit.
+/// Reads `length` bytes from data frames. The caller must have checked `length` against a limit.
 pub(crate) async fn read_bytes<R: AsyncRead + Unpin>(stream: &mut R, length: u64) -> Result<Vec<u8>, FrameError> {
     let mut bytes = Vec::new();
     while (bytes.len() as u64) < length {
@@ -160,7 +158,7 @@ pub(crate) async fn read_bytes<R: AsyncRead + Unpin>(stream: &mut R, length: u64
     if bytes.len() as u64 == length { Ok(bytes) } else { Err(FrameError::TooLarge { length: bytes.len() }) }
 }
 
-/// Fills a buffer from data frames, without a copy in between. The last of them must end with the buffer.
+/// Fills `buffer` directly from data frames. The last frame must end exactly at the end of the buffer.
 pub(crate) async fn read_into<R: AsyncRead + Unpin>(stream: &mut R, mut buffer: &mut [u8]) -> Result<(), FrameError> {
     while !buffer.is_empty() {
         let reading = tokio::time::timeout(FRAME_TIMEOUT, read_data(stream, buffer));
@@ -183,29 +181,29 @@ async fn read_data<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut [u8]) -> R
     Ok(length)
 }
 
-/// Why a stream ends early.
+/// An error while reading or writing frames.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
     /// The connection failed or the stream was closed.
     #[error("the stream failed")]
     Io(#[from] io::Error),
-    /// Beyond the limit.
+    /// The frame exceeds the size limit.
     #[error("a frame of {length} bytes is too large")]
     TooLarge {
         /// Payload bytes.
         length: usize,
     },
     /// The stream ended where a message was expected.
-    #[error("an empty frame where a message was due")]
+    #[error("expected a message, got an empty frame")]
     Empty,
-    /// A kind that this version does not know.
+    /// The frame kind is unknown.
     #[error("unknown frame kind {kind}")]
     Kind {
-        /// As received.
+        /// The received kind byte.
         kind: u8,
     },
-    /// Not the expected message.
+    /// The payload does not decode as the expected message.
     #[error("malformed message")]
     Malformed(#[from] CodecError),
     /// No data within the frame timeout.

@@ -58,13 +58,13 @@ static SESSION: LazyLock<(Endpoint, Vec<u8>)> = LazyLock::new(|| {
     (listener, [&[u8::try_from(body.len()).unwrap()], &body[..], &proof[..]].concat())
 });
 
-/// The honest input of [`check_hello`].
+/// The valid seed input for [`check_hello`].
 pub fn hello_seeds() -> Vec<Vec<u8>> {
     vec![SESSION.1.clone()]
 }
 
-/// Plays a length byte, a body of that length and a proof to a listener. Only the honest body authenticates, and every
-/// failure has a well-formed refusal.
+/// Feeds a length byte, a body of that length and a proof to a listener. Checks that only the genuine body authenticates and that
+/// every failure yields a well-formed rejection frame.
 pub fn check_hello(input: &[u8]) {
     let (listener, honest) = &*SESSION;
     let Some((body, proof)) = split_hello(input) else { return };

@@ -17,12 +17,12 @@ use libp2p::swarm::{
 
 use crate::transport::{Authenticated, MembershipReader, Route, Sessions, peer_id};
 
-/// Wraps `B`.
+/// Enables the behaviour `B` only on connections with a full session.
 pub(crate) struct Gated<B> {
     pub(crate) inner: B,
     sessions: Sessions,
     membership: MembershipReader,
-    /// Every connection with its own hello. The inner behaviour knows of the full ones.
+    /// The hello result of every connection. The inner behaviour only sees those with a full session.
     connections: BTreeMap<(PeerId, ConnectionId), Authenticated>,
 }
 
@@ -62,7 +62,7 @@ impl<B> Gated<B> {
         self.session(peer, connection).is_some_and(|session| Gate::of(session) == Gate::Shut)
     }
 
-    /// Connections of a peer that the inner behaviour does not know of, `except` one.
+    /// Counts the peer's limited connections other than `except`.
     fn shut_beside(&self, peer: PeerId, except: ConnectionId) -> usize {
         let shut = |session: &Authenticated| Gate::of(session) == Gate::Shut;
         self.connections.iter().filter(|((p, c), session)| *p == peer && *c != except && shut(session)).count()
@@ -133,7 +133,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm) {
-        // Counts of a peer's connections must leave out those that the inner behaviour does not know.
+        // Exclude limited connections from the counts, because the inner behaviour never sees them.
         match event {
             FromSwarm::ConnectionEstablished(mut event) => {
                 if !self.is_shut(event.peer_id, event.connection_id) {
@@ -181,7 +181,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
         loop {
             return match self.inner.poll(cx) {
-                // "Any" could pick a shut connection, whose handler takes no events.
+                // `Any` could pick a limited connection, whose dummy handler accepts no events.
                 Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler: NotifyHandler::Any, event }) => {
                     let Some(connection) = self.open_connection(peer_id) else { continue };
                     let handler = NotifyHandler::One(connection);

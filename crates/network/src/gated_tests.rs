@@ -25,7 +25,7 @@ fn hello(consortium: &Consortium) -> Authenticated {
     }
 }
 
-/// Where the hello of a number came from.
+/// A distinct inbound route for each `number`.
 fn route(number: usize) -> Route {
     let address = |port| format!("/ip4/192.0.2.1/tcp/{port}").parse().unwrap();
     Route::Accepted { local: address(1), remote: address(number + 2) }
@@ -68,7 +68,7 @@ fn a_finished_hello_is_judged_by_the_roster_of_its_admission() {
     assert!(with(&|c| c.roster.hubs[1].tls_keys = vec![cresset_protocol::ids::SpkiDigest([1; 32])]).is_none());
     assert!(with(&|c| c.roster.hubs[1].id = HubId([0xee; 16])).is_none());
     assert!(with(&|_| {}) == Some(Gate::Open));
-    // Back at an older roster, as after a twin: what was the same is the same no more.
+    // After a rollback to an older roster, as in a roster conflict, the session no longer matches.
     assert!(with(&|c| c.roster.version = RosterVersion(before.roster_version.0 - 1)).is_none());
 }
 
@@ -94,7 +94,7 @@ fn a_limited_session_ends_when_a_new_hello_would_be_full() {
     assert!(!same.stands(&consortium.membership()), "suspended by the peer's roster, and reinstated by the next");
 }
 
-/// Whoever holds a hub's TLS key and its former authentication key calls at the same time as the hub.
+/// An attacker with a hub's TLS key and its replaced authentication key connects at the same time as the hub.
 #[test]
 fn each_connection_is_judged_by_its_own_hello() {
     let consortium = Consortium::found(3);
@@ -110,7 +110,7 @@ fn each_connection_is_judged_by_its_own_hello() {
     }
 }
 
-/// A request goes into one of the connections that its part of the behaviour knows of.
+/// `request_response` may route a request to any connection that it has seen.
 #[tokio::test]
 async fn a_refused_connection_takes_no_requests() {
     let mut consortium = Consortium::found(2);

@@ -1,4 +1,4 @@
-//! How gossipsub is set up: anonymous, validated by us, tuned for flushes rather than single objects.
+//! Gossipsub configuration: anonymous messages, validated by the application, tuned for batches rather than single objects.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use libp2p::gossipsub::{
 
 use super::NetworkError;
 
-/// Room for gossipsub's own framing around a largest announcement.
+/// Room for gossipsub's framing around an announcement of maximum size.
 const OVERHEAD_BYTES: usize = 4 << 10;
-/// Just above the usual flush: smaller messages are not worth an IDONTWANT.
+/// Just above the size of a typical announcement; smaller messages are not worth an IDONTWANT.
 const IDONTWANT_BYTES: usize = 4 << 10;
 /// Message ids in one IHAVE or IWANT, at 34 bytes each. Hubs of the first release drop the stream at 16 KiB of control data, and stop
 /// gossiping after a few such drops. Each peer is offered another random share of a larger burst.
 const CONTROL_IDS_MAX: usize = 400;
-/// Those hubs send up to 5,000 ids themselves.
+/// Hubs of the first release send up to 5,000 message ids at once.
 const CONTROL_BYTES_MAX: usize = 192 << 10;
 
 /// The one topic of a consortium. It carries blinded leaves, headers and ciphertext only.
@@ -29,7 +29,7 @@ pub(crate) fn topic(consortium: &ConsortiumId) -> IdentTopic {
 
 pub(crate) fn behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkError> {
     let config = ConfigBuilder::default()
-        // The announcement's checkpoint is its signature; a second one would double the CPU.
+        // Announcements already carry a signed checkpoint; a second signature would double the CPU cost.
         .validation_mode(ValidationMode::Anonymous)
         .validate_messages()
         .message_id_fn(message_id)
@@ -53,7 +53,7 @@ pub(crate) fn behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkE
     Ok(gossip)
 }
 
-/// gossipsub de-duplicates before we validate: any id but one over all bytes would let garbage displace the honest message.
+/// Hashes all bytes: gossipsub deduplicates before validation, so a weaker id would let garbage displace a valid message.
 fn message_id(message: &Message) -> MessageId {
     MessageId::from(digest::digest(&digest::SHA256, &message.data).as_ref().to_vec())
 }

@@ -20,7 +20,7 @@ fn swarm(consortium: &Consortium, hub: usize, behaviour: Behaviour) -> Swarm<Beh
     Swarm::new(built.transport, behaviour, built.peer, config)
 }
 
-/// Stays out of every mesh: what a relay has, it learns through IHAVE alone.
+/// A node that joins no mesh, and so learns of messages only through IHAVE.
 fn default_limits_without_mesh() -> Behaviour {
     let mut config = ConfigBuilder::default();
     config.validation_mode(ValidationMode::Anonymous).message_id_fn(message_id);
@@ -46,7 +46,7 @@ async fn a_burst_is_offered_in_control_messages_that_fit_the_default_limit() {
     let mut unvalidated = Vec::new();
     let mut received = 0;
     let run = async {
-        // More than one IHAVE within the limit can name.
+        // More messages than fit in one IHAVE under the default limit.
         while received < 500 {
             tokio::select! {
                 event = relay.select_next_some() => match event {

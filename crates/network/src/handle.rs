@@ -1,4 +1,4 @@
-//! The network as the rest of the node uses it.
+//! The handle through which the rest of the node uses the network.
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LogId};
@@ -26,13 +26,13 @@ use super::streams::{StreamKind, delivery_is_valid, entries_request_is_valid, en
 use crate::rate_limit::RateLimits;
 use crate::transport::{Handshaker, Identity, TlsError};
 
-/// Opening a stream waits for a free slot in the connection, no longer than this.
+/// Maximum wait for a free stream slot on the connection.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One request for envelopes, of 4 MiB at most: some 35 kB/s.
+/// Timeout for one envelope request. At the 4 MiB limit this requires about 35 kB/s.
 const ENVELOPES_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Cheap to clone; works until the network task ends, and then says [`RequestError::Stopped`].
+/// A cheaply cloneable handle to the network task. Requests fail with [`RequestError::Stopped`] once the task has ended.
 #[derive(Clone)]
 pub struct NetworkHandle {
     commands: mpsc::Sender<Command>,
@@ -75,26 +75,26 @@ impl NetworkHandle {
         }
     }
 
-    /// Shows another certificate or other keys from the next connection on. Those that stand go on.
+    /// Uses a new certificate or keys for future connections. Existing connections are unaffected.
     ///
     /// # Errors
-    /// [`TlsError`] if certificate and key store do not fit.
+    /// [`TlsError`] if the certificate does not match the key store.
     pub fn present(&self, identity: &Identity) -> Result<(), TlsError> {
         self.handshaker.as_ref().map_or(Ok(()), |handshaker| handshaker.present(identity))
     }
 
-    /// Connected hubs in ascending hub id, limited sessions among them.
+    /// Connected hubs sorted by id, including those with limited sessions.
     pub fn peers(&self) -> Vec<Peer> {
         self.peers.all()
     }
 
-    /// The highest wire version that a hub and this one both speak, if they have met since the start.
+    /// The wire version negotiated with `hub`, if it has connected since start-up.
     pub fn wire_version(&self, hub: &HubId) -> Option<u16> {
         self.peers.wire_version(hub)
     }
 
-    /// Whether a peer has told that it takes announcements. It tells the first session of a hub and no further one: where it
-    /// stays silent, this hub is connected to it twice.
+    /// Whether the peer has subscribed to announcements. A peer sends its subscription only on its first session with a hub, so a
+    /// missing one indicates that this hub is connected to it twice.
     pub fn listens(&self, peer: &Peer) -> bool {
         self.peers.listens(&peer.peer)
     }
@@ -107,7 +107,7 @@ impl NetworkHandle {
         self.ask(|reply| Command::ListenAddresses { reply }).await
     }
 
-    /// Gossips an announcement to whoever is connected; nobody being there is no error, since heads are compared anyway.
+    /// Gossips an announcement. Having no peers is not an error, because they catch up by comparing log heads.
     ///
     /// # Errors
     /// [`RequestError::TooLarge`], or [`RequestError::Overloaded`] if every neighbour's queue is full.
@@ -118,7 +118,7 @@ impl NetworkHandle {
         self.ask(|reply| Command::Publish { bytes, reply }).await?
     }
 
-    /// Says what gossip shall do with a message. Without it the message is dropped within seconds.
+    /// Reports a gossip message's validation result. Unreported messages are dropped within seconds.
     ///
     /// # Errors
     /// [`RequestError::Stopped`].
@@ -134,10 +134,10 @@ impl NetworkHandle {
         self.send(Command::Disconnect { hub }).await
     }
 
-    /// What a peer holds of the logs in a range, compared with what this hub holds.
+    /// Compares the peer's heads for a range of logs with this hub's.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the request fails or is rejected.
     pub async fn compare_heads(&self, hub: HubId, stretch: Stretch) -> Result<Comparison, RequestError> {
         match self.log(hub, LogRequest::Heads(stretch)).await? {
             LogResponse::Heads(comparison) if comparison.answers(&stretch) => Ok(comparison),
@@ -146,14 +146,14 @@ impl NetworkHandle {
         }
     }
 
-    /// Notes of several logs, as far as the peer has them.
+    /// Requests signed checkpoint notes of several logs. The peer omits those that it does not have.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the request fails or is rejected.
     pub async fn request_notes(&self, hub: HubId, wanted: Vec<WantedNote>) -> Result<Vec<Head>, RequestError> {
         let logs: Vec<LogId> = wanted.iter().map(|one| one.log).collect();
         match self.log(hub, LogRequest::Notes(wanted)).await? {
-            // At most one for each that was asked for, in that order.
+            // Expect at most one note per requested log, in request order.
             LogResponse::Notes(notes) if is_part_of(&notes, &logs) => Ok(notes),
             LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
             _ => Err(RequestError::UnexpectedAnswer),
@@ -163,7 +163,7 @@ impl NetworkHandle {
     /// One leaf with its inclusion proof, if the peer has that tree.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the request fails or is rejected.
     pub async fn request_path(&self, hub: HubId, request: PathRequest) -> Result<LeafPath, RequestError> {
         match self.log(hub, LogRequest::Path(request)).await? {
             LogResponse::Path(path) => Ok(path),
@@ -172,10 +172,10 @@ impl NetworkHandle {
         }
     }
 
-    /// The newest note of one log that a peer holds.
+    /// Requests the peer's newest checkpoint of a log.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the request fails or is rejected.
     pub async fn request_checkpoint(&self, hub: HubId, log: LogId) -> Result<Head, RequestError> {
         match self.log(hub, LogRequest::Checkpoint(log)).await? {
             LogResponse::Checkpoint(head) => Ok(head),
@@ -184,26 +184,26 @@ impl NetworkHandle {
         }
     }
 
-    /// Any request of the log protocol.
+    /// Sends a log protocol request.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the request fails.
     pub async fn log(&self, hub: HubId, request: LogRequest) -> Result<LogResponse, RequestError> {
         self.ask(|reply| Command::Log { hub, request, reply }).await?
     }
 
-    /// Any request of the roster protocol; limited sessions answer it too.
+    /// Sends a roster protocol request. Also works on limited sessions.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the request fails.
     pub async fn roster(&self, hub: HubId, request: RosterRequest) -> Result<RosterResponse, RequestError> {
         self.ask(|reply| Command::Roster { hub, request, reply }).await?
     }
 
-    /// Pushes newer roster versions and learns where the peer stands after them.
+    /// Pushes newer roster versions and returns the peer's resulting roster state.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the request fails or is rejected.
     pub async fn push_roster(&self, hub: HubId, rosters: Vec<SignedRoster>) -> Result<RosterStanding, RequestError> {
         self.push(hub, RosterRequest::Push(rosters)).await
     }
@@ -211,7 +211,7 @@ impl NetworkHandle {
     /// Pushes officers' suspensions, [`cresset_protocol::limits::SUSPENSIONS_PER_MESSAGE_MAX`] at most.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the request fails or is rejected.
     pub async fn push_suspensions(
         &self,
         hub: HubId,
@@ -228,10 +228,10 @@ impl NetworkHandle {
         }
     }
 
-    /// Starts a fetch of packages; they are read with [`Packages::next`].
+    /// Starts fetching packages of log entries. Read them with [`Packages::next`].
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the request is invalid or cannot be sent.
     pub async fn fetch_entries(&self, hub: HubId, request: EntriesRequest) -> Result<Packages, RequestError> {
         if !entries_request_is_valid(&request) {
             return Err(RequestError::TooLarge);
@@ -241,16 +241,16 @@ impl NetworkHandle {
         Ok(Packages { stream, ended: false })
     }
 
-    /// Fetches ranges of envelopes over one stream; each range is answered or refused by itself.
+    /// Fetches envelope ranges over one stream. The peer serves or rejects each range separately.
     ///
     /// # Errors
-    /// As every request to a peer; what arrived before an error is lost with it.
+    /// [`RequestError`] if the request fails. Ranges received before the error are discarded.
     pub async fn fetch_envelopes(
         &self,
         hub: HubId,
         ranges: Vec<EnvelopeRange>,
     ) -> Result<Vec<Result<EnvelopeBytes, Refusal>>, RequestError> {
-        // A peer that drips bytes must not hold one of its few request slots for ever.
+        // The timeout keeps a very slow peer from holding one of its few request slots forever.
         let fetched = tokio::time::timeout(ENVELOPES_TIMEOUT, self.fetch_ranges(hub, ranges));
         fetched.await.map_err(|_| RequestError::TimedOut)?
     }
@@ -283,7 +283,7 @@ impl NetworkHandle {
     /// Fetches one whole envelope of at most `bytes_max` bytes, range by range, and writes it.
     ///
     /// # Errors
-    /// As every request to a peer; a larger envelope is [`RequestError::TooLarge`]. What was written until then is to be thrown away.
+    /// [`RequestError`], with [`RequestError::TooLarge`] above `bytes_max`. The caller must discard any partial output.
     pub async fn fetch_envelope(
         &self,
         hub: HubId,
@@ -299,7 +299,7 @@ impl NetworkHandle {
             if part.total > bytes_max {
                 return Err(RequestError::TooLarge);
             }
-            // Only the last part may be shorter: a peer that sends byte by byte would keep others from being asked.
+            // Only the last part may be short. Otherwise a peer could stall the fetch by sending one byte at a time.
             if part.bytes.len() as u64 != ENVELOPE_RANGE_BYTES_MAX.min(part.total.saturating_sub(offset)) {
                 return Err(RequestError::UnexpectedAnswer);
             }
@@ -311,10 +311,10 @@ impl NetworkHandle {
         }
     }
 
-    /// Delivers a leaf directly to a hub. `Ok` means durable at the other end.
+    /// Delivers a leaf directly to a hub. `Ok` means that the recipient has stored it durably.
     ///
     /// # Errors
-    /// As every request to a peer. Worth a retry unless the refusal is `Invalid` or `DoesNotVerify`.
+    /// [`RequestError`] if the request fails. Retry unless the peer rejected it as `Invalid` or `DoesNotVerify`.
     pub async fn deliver(&self, hub: HubId, delivery: &Delivery) -> Result<DeliveryAck, RequestError> {
         let head = &delivery.head;
         if !delivery_is_valid(head) || head.envelope_bytes != delivery.envelope.len() as u64 {
@@ -326,10 +326,10 @@ impl NetworkHandle {
         Ok(frame::read_message(&mut stream).await?)
     }
 
-    /// Asks a hub what became of views that this hub has withdrawn.
+    /// Requests a hub's receipts for views that this hub has withdrawn.
     ///
     /// # Errors
-    /// As every request to a peer; [`RequestError::Unsupported`] from a hub that knows no withdrawals.
+    /// [`RequestError`], with [`RequestError::Unsupported`] if the peer's release does not support withdrawals.
     pub async fn receipts(&self, hub: HubId, request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestError> {
         let mut stream = self.open(hub, StreamKind::Receipts.protocol()).await?;
         frame::write_message(&mut stream, request).await?;
@@ -372,7 +372,7 @@ impl Packages {
     /// The next encoded package, unverified; `None` when the peer has sent all.
     ///
     /// # Errors
-    /// As every request to a peer.
+    /// [`RequestError`] if the stream fails or the peer rejects the request.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, RequestError> {
         if self.ended {
             return Ok(None);
@@ -398,11 +398,11 @@ pub enum RequestError {
     /// No session with that hub.
     #[error("the hub is not connected")]
     NotConnected,
-    /// Its session speaks only the roster protocol.
+    /// The session is limited to the roster protocol.
     #[error("the hub's session is limited to the roster")]
     Limited,
     /// The hub runs a release without this protocol.
-    #[error("the hub does not speak this protocol")]
+    #[error("the hub does not support this protocol")]
     Unsupported,
     /// The network task has ended.
     #[error("the network is stopped")]
@@ -410,20 +410,20 @@ pub enum RequestError {
     /// Queues are full.
     #[error("the network is overloaded")]
     Overloaded,
-    /// Beyond a limit of the protocol.
-    #[error("the request or its answer exceeds a limit")]
+    /// A protocol limit is exceeded.
+    #[error("the request or its response exceeds a limit")]
     TooLarge,
     /// The request timed out.
     #[error("the hub did not answer in time")]
     TimedOut,
     /// The response does not match the request.
-    #[error("the hub's answer does not fit the request")]
+    #[error("the hub's response does not match the request")]
     UnexpectedAnswer,
     /// The peer refused the request.
     #[error(transparent)]
     Refused(Refusal),
     /// The response cannot be written to disk.
-    #[error("the hub's answer cannot be stored")]
+    #[error("cannot store the hub's response")]
     NotKept(#[source] io::Error),
     /// The stream failed.
     #[error("the exchange with the hub failed")]
@@ -445,7 +445,7 @@ pub fn roster_push_bytes(rosters: &[SignedRoster]) -> usize {
     codec::encode(&RosterRequest::Push(rosters.to_vec())).len()
 }
 
-/// Whether the notes are of these logs, in this order, some perhaps missing.
+/// Whether the notes' logs form a subsequence of `logs`.
 fn is_part_of(notes: &[Head], logs: &[LogId]) -> bool {
     let mut logs = logs.iter();
     notes.iter().all(|note| logs.any(|log| *log == note.log))

@@ -1,8 +1,8 @@
 //! The network of a hub: connections to every other hub of the roster, and the protocols over them.
 //!
-//! One task owns the libp2p swarm. The node talks to it through [`NetworkHandle`], hears from it through a bounded stream
-//! of [`NetworkEvent`], and answers peers through [`Serve`]. Nothing here verifies leaves, notes or envelopes: that is
-//! `protocol::sync` and the store.
+//! One task owns the libp2p swarm. The node sends commands through [`NetworkHandle`], receives a bounded stream of
+//! [`NetworkEvent`], and serves peers through [`Serve`]. Leaves, notes and envelopes are verified by `protocol::sync` and the
+//! store, not here.
 //!
 //! Deliberately absent: identify, Kademlia, relays, hole punching, DNS discovery. Membership is closed and addresses come
 //! from the roster.
@@ -65,15 +65,15 @@ const COMMANDS_WAITING_MAX: usize = 256;
 
 /// The dependencies of the network.
 pub struct NetworkParts {
-    /// Who we are.
+    /// This hub's identity.
     pub identity: Identity,
     /// The membership; changes take effect at once.
     pub membership: MembershipReader,
-    /// The time, for certificates.
+    /// The clock for certificate validation.
     pub clock: Clock,
     /// Verifies hellos.
     pub verifier: Arc<dyn SignatureVerifier + Send + Sync>,
-    /// Answers to peers.
+    /// Handles requests from peers.
     pub serve: Arc<dyn Serve>,
     /// Where to listen; empty for a hub that only dials.
     pub listen: Vec<SocketAddr>,
@@ -90,11 +90,11 @@ pub enum NetworkEvent {
     PeerDown(HubId),
     /// A gossip message awaits [`NetworkHandle::report_validation`].
     Announcement {
-        /// Its id.
+        /// The gossip message id.
         id: MessageId,
         /// The neighbour that forwarded it.
         from: HubId,
-        /// Its bytes.
+        /// The encoded announcement.
         bytes: Vec<u8>,
     },
 }
@@ -145,7 +145,6 @@ impl Network {
     }
 }
 
-/// A TCP multiaddress.
 pub(crate) fn multiaddr(address: SocketAddr) -> Multiaddr {
     let ip = match address.ip() {
         IpAddr::V4(ip) => Protocol::Ip4(ip),
@@ -154,14 +153,14 @@ pub(crate) fn multiaddr(address: SocketAddr) -> Multiaddr {
     Multiaddr::empty().with(ip).with(Protocol::Tcp(address.port()))
 }
 
-/// Why the network does not start.
+/// An error while starting the network.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NetworkError {
     /// The TLS identity is unusable.
     #[error("the TLS identity is unusable")]
     Tls(#[from] TlsError),
-    /// Another process listens there, or the address is not ours.
+    /// The address is in use or is not local.
     #[error("cannot listen on `{address}`: {reason}")]
     Listen {
         /// The address.

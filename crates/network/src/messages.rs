@@ -1,7 +1,6 @@
-//! What hubs say to each other inside a session (`protocol-spec/07-transport.md`), as wire types.
+//! Wire types of the messages exchanged within a session (`protocol-spec/07-transport.md`).
 //!
-//! Packages, notes and envelopes ride inside as the bytes that their own chapters define; this module neither reads nor
-//! verifies them.
+//! Packages, notes and envelopes are carried as opaque bytes; this module neither parses nor verifies them.
 
 use cresset_protocol::ids::{
     HeaderDigest, LeafIndex, LogId, NodeHash, ObjectUuid, PolicyDigest, RosterDigest, RosterVersion, TreeSize,
@@ -17,7 +16,7 @@ use minicbor::{Decode, Encode};
 /// Request of `/cresset/log/1`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum LogRequest {
-    /// What the peer holds of the logs in a range, compared with what the asker holds.
+    /// Compares the peer's heads for a range of logs with the requester's.
     #[n(0)]
     Heads(#[n(0)] Stretch),
     /// The newest note of one log.
@@ -31,7 +30,7 @@ pub enum LogRequest {
     Path(#[n(0)] PathRequest),
 }
 
-/// A leaf in a tree of a given size and root: a peer with another history of the log has none.
+/// Requests a leaf of the tree with the given size and root. A peer with a different history of the log cannot serve it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PathRequest {
@@ -44,32 +43,32 @@ pub struct PathRequest {
     /// Size of the tree.
     #[n(2)]
     pub size: TreeSize,
-    /// Its root.
+    /// Root hash of the tree.
     #[n(3)]
     pub root: NodeHash,
 }
 
-/// Answer of `/cresset/log/1`.
+/// Response of `/cresset/log/1`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum LogResponse {
-    /// To [`LogRequest::Heads`].
+    /// Response to [`LogRequest::Heads`].
     #[n(0)]
     Heads(#[n(0)] Comparison),
-    /// To [`LogRequest::Checkpoint`].
+    /// Response to [`LogRequest::Checkpoint`].
     #[n(1)]
     Checkpoint(#[n(0)] Head),
-    /// To [`LogRequest::Notes`]: those that the peer has.
+    /// Response to [`LogRequest::Notes`], omitting notes that the peer does not have.
     #[n(2)]
     Notes(#[n(0)] Vec<Head>),
     /// The request is refused.
     #[n(3)]
     Refused(#[n(0)] Refusal),
-    /// To [`LogRequest::Path`].
+    /// Response to [`LogRequest::Path`].
     #[n(4)]
     Path(#[n(0)] LeafPath),
 }
 
-/// A signed note of a log.
+/// A log's checkpoint as a signed note.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Head {
@@ -84,13 +83,13 @@ pub struct Head {
 /// Request of `/cresset/roster/1`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum RosterRequest {
-    /// The versions after this one, ascending.
+    /// Requests the rosters after this version, in ascending order.
     #[n(0)]
     After(#[n(0)] RosterVersion),
-    /// Newer versions than the peer's, ascending.
+    /// Pushes rosters newer than the peer's, in ascending order.
     #[n(1)]
     Push(#[n(0)] Vec<SignedRoster>),
-    /// Officers' suspensions.
+    /// Pushes hub suspensions signed by officers.
     #[n(2)]
     Suspensions(#[n(0)] Vec<SignedSuspension>),
     /// The consortium's policy bundle with this digest.
@@ -98,19 +97,19 @@ pub enum RosterRequest {
     Policy(#[n(0)] PolicyDigest),
 }
 
-/// Answer of `/cresset/roster/1`.
+/// Response of `/cresset/roster/1`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum RosterResponse {
-    /// To [`RosterRequest::After`]; as many as fit, at least one if there is one.
+    /// Response to [`RosterRequest::After`]: as many rosters as fit, and at least one if any exists.
     #[n(0)]
     Rosters(#[n(0)] Vec<SignedRoster>),
-    /// To [`RosterRequest::Push`] and [`RosterRequest::Suspensions`]: where the roster stands now.
+    /// Response to [`RosterRequest::Push`] and [`RosterRequest::Suspensions`]: the resulting roster state.
     #[n(1)]
     Standing(#[n(0)] RosterStanding),
     /// The request is refused.
     #[n(2)]
     Refused(#[n(0)] Refusal),
-    /// To [`RosterRequest::Policy`]: its canonical bytes.
+    /// Response to [`RosterRequest::Policy`]: the bundle's canonical bytes.
     #[n(3)]
     Policy(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
@@ -119,10 +118,10 @@ pub enum RosterResponse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RosterStanding {
-    /// Version of the roster in force there.
+    /// Version of the hub's current roster.
     #[n(0)]
     pub version: RosterVersion,
-    /// Its digest.
+    /// Digest of that roster.
     #[n(1)]
     pub digest: RosterDigest,
     /// Digest of the current suspensions and roster conflicts; `None` if there are none.
@@ -167,7 +166,7 @@ pub struct EnvelopeRange {
     /// First byte.
     #[n(1)]
     pub offset: u64,
-    /// Bytes wanted at most.
+    /// Maximum number of bytes to return.
     #[n(2)]
     pub length: u64,
 }
@@ -182,7 +181,7 @@ pub struct RangeHead {
     /// Bytes that follow.
     #[n(1)]
     pub length: u64,
-    /// Why there are none.
+    /// The reason, if the range was rejected.
     #[n(2)]
     pub refusal: Option<Refusal>,
 }
@@ -209,12 +208,12 @@ pub struct DeliveryHead {
     /// Inclusion proof of the leaf under that checkpoint.
     #[n(5)]
     pub proof: Vec<NodeHash>,
-    /// Envelope bytes that follow. Zero: too large for a delivery, to be fetched in ranges.
+    /// Number of envelope bytes that follow. Zero if the envelope is too large to deliver and must be fetched in ranges.
     #[n(6)]
     pub envelope_bytes: u64,
 }
 
-/// A delivery as it arrived.
+/// A leaf and its envelope, sent directly to a recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
     /// Its first frame.
@@ -227,40 +226,40 @@ pub struct Delivery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum DeliveryAck {
-    /// Durable at the recipient.
+    /// The recipient has stored the delivery durably.
     #[n(0)]
     Stored,
-    /// Was there before.
+    /// The recipient already had it.
     #[n(1)]
     Known,
-    /// Durable, and the envelope is to be fetched.
+    /// The leaf is stored durably, and the recipient will fetch the envelope.
     #[n(2)]
     WillFetch,
 }
 
-/// Views in one request of `/cresset/receipts/1`.
+/// Maximum number of views per `/cresset/receipts/1` request.
 pub const RECEIPTS_PER_REQUEST_MAX: usize = 512;
 
-/// Request of `/cresset/receipts/1`: what became of views that the asking hub has withdrawn.
+/// Request of `/cresset/receipts/1`: asks for the status of views that the requester has withdrawn.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ReceiptsRequest {
-    /// Their leaves, answered in this order.
+    /// The leaves of the views. Receipts are returned in the same order.
     #[n(0)]
     pub views: Vec<(LogId, LeafIndex)>,
 }
 
-/// What a hub says of its copy of a withdrawn view, from the most to the least reassuring. The proof is in its slot leaves.
+/// A hub's report on its copy of a withdrawn view, ordered from most to least complete removal. The proof is in its slot leaves.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(flat)]
 pub enum Receipt {
-    /// It never stored the object, and no longer relays its envelope.
+    /// The hub never stored the object, and no longer relays its envelope.
     #[n(0)]
     NoCopy,
     /// Destroyed at this time.
     #[n(1)]
     Destroyed(#[n(0)] UnixSeconds),
-    /// Kept and not served, because the class of the withdrawal asks no more.
+    /// Kept but not served, because the withdrawal class does not require destruction.
     #[n(2)]
     Revoked,
     /// Not served, and to be destroyed at this time.
@@ -272,7 +271,7 @@ pub enum Receipt {
     /// Not served, and kept on this legal ground.
     #[n(5)]
     Held(#[n(0)] String),
-    /// The withdrawal has not arrived there.
+    /// The hub has not received the withdrawal.
     #[n(6)]
     Unaware,
 }
@@ -293,10 +292,10 @@ pub struct AttachmentRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
 pub struct ChunkRange {
-    /// Number of the first, from 0.
+    /// Zero-based index of the first chunk.
     #[n(0)]
     pub first: u32,
-    /// How many.
+    /// Number of chunks.
     #[n(1)]
     pub count: u32,
 }
@@ -307,11 +306,11 @@ pub struct ChunkRange {
 pub enum Refusal {
     /// No such log, checkpoint, entries or envelope here.
     #[n(0)]
-    #[error("the peer does not hold it")]
+    #[error("the peer does not have the requested data")]
     NotFound,
-    /// Beyond a limit, or contradictory.
+    /// The request exceeds a limit or is inconsistent.
     #[n(1)]
-    #[error("the peer finds the request invalid")]
+    #[error("the peer rejected the request as invalid")]
     Invalid,
     /// Over the peer's rate limit, or the peer is overloaded.
     #[n(2)]
@@ -319,13 +318,13 @@ pub enum Refusal {
     Busy,
     /// The header's relay rule or the recipient list forbids it.
     #[n(3)]
-    #[error("the peer may not hand it to us")]
+    #[error("the peer is not allowed to send us this data")]
     NotAllowed,
-    /// What was sent does not verify.
+    /// The submitted data failed verification.
     #[n(4)]
-    #[error("the peer found that it does not verify")]
+    #[error("the data failed verification at the peer")]
     DoesNotVerify,
-    /// The peer failed; worth another try.
+    /// An internal error at the peer. The request may be retried.
     #[n(5)]
     #[error("the peer failed")]
     Failed,

@@ -28,7 +28,7 @@ use crate::transport::fixture::{Consortium, clock, hub_params, name};
 const LOG: LogId = LogId([4; 32]);
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Answers from the request alone, so that a test knows what must come.
+/// Derives each response from the request alone, so that tests can predict it.
 #[derive(Default)]
 struct Echo {
     deliveries: AtomicUsize,
@@ -246,7 +246,7 @@ async fn announcements_travel_only_after_a_verdict() {
         node.wait_up(false).await;
         node.wait_up(false).await;
     }
-    // Sent again until gossip's mesh stands; each time other bytes, since equal ones are the same message.
+    // Resend until the gossip mesh has formed. Vary the bytes, because identical messages are deduplicated.
     let is_announcement = |event: &NetworkEvent| matches!(event, NetworkEvent::Announcement { .. });
     let publisher = nodes[0].network.handle.clone();
     let sending = tokio::spawn(async move {
@@ -317,13 +317,13 @@ async fn a_removed_hub_is_cut_off_at_once_and_stays_out() {
     nodes[0].membership.send(Arc::new(consortium.membership())).unwrap();
     nodes[0].wait_for("end", |event| matches!(event, NetworkEvent::PeerDown(_))).await;
     nodes[1].wait_for("end", |event| matches!(event, NetworkEvent::PeerDown(_))).await;
-    // It goes on dialling; none of its tries may become a session.
+    // The hub keeps dialling, but no attempt may result in a session.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(nodes[0].network.handle.peers(), []);
     assert_eq!(nodes[1].network.handle.peers(), []);
 }
 
-/// The key was stolen: the roster names another one, and whoever came in with the old one must go.
+/// When the roster replaces a stolen key, sessions authenticated with it must be closed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_authentication_key_ends_the_sessions_of_the_old_one() {
     let (mut consortium, addresses) = on_loopback(2);
@@ -361,7 +361,7 @@ async fn disconnecting_a_hub_ends_its_sessions_under_every_key() {
         dialer.wait_up(false).await;
     }
     listener.wait_up(false).await;
-    // An answer, a refusal too, shows that the listener has that session.
+    // Any response, even a rejection, shows that the listener has the session.
     for dialer in &dialers {
         let answer = dialer.network.handle.compare_heads(consortium.hubs[0].id, everything()).await;
         assert!(matches!(answer, Ok(_) | Err(RequestError::Refused(_))));

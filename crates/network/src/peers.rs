@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 pub struct Peer {
     /// The hub.
     pub hub: HubId,
-    /// Its libp2p name.
+    /// The libp2p peer id.
     pub peer: PeerId,
     /// Whether the session speaks only the roster protocol.
     pub limited: bool,
@@ -20,13 +20,13 @@ pub struct Peer {
     pub roster_version: RosterVersion,
 }
 
-/// The table; the swarm task alone writes it.
+/// The shared peer table. Only the swarm task writes to it.
 #[derive(Clone, Default)]
 pub(crate) struct Peers {
     hubs: Arc<RwLock<BTreeMap<HubId, Peer>>>,
     /// The hubs that have subscribed to announcements.
     listening: Arc<RwLock<BTreeSet<PeerId>>>,
-    /// Wire version of each hub's latest session; it stays when the hub goes away.
+    /// Wire version of each hub's latest session, kept after it disconnects.
     wire_versions: Arc<RwLock<BTreeMap<HubId, u16>>>,
 }
 

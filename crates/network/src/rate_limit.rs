@@ -5,20 +5,16 @@ use std::num::NonZeroU32;
 use cresset_protocol::ids::HubId;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 
-/// What is limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Resource {
     /// Gossip messages that a neighbour forwards, whoever wrote them.
     GossipMessages,
-    /// Their size in KiB.
+    /// Gossip volume in KiB.
     GossipKib,
-    /// Requests of the log protocol.
     LogRequests,
     /// Roster requests that send or fetch something. Each may cost up to 64 hybrid signature checks.
     RosterRequests,
-    /// Streams opened.
     Streams,
-    /// Requests for pieces of attachments.
     AttachmentRequests,
 }
 

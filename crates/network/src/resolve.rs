@@ -1,4 +1,4 @@
-//! Endpoints of the roster to socket addresses. IP literals need no resolver; names go to the system's, with a deadline.
+//! Resolves roster endpoints to socket addresses. Host names use the system resolver, with a timeout.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -9,10 +9,10 @@ use futures::future::join_all;
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Addresses tried for one hub, over all its endpoints.
 const ADDRESSES_MAX: usize = 16;
-/// Addresses of one name, so that it leaves room for the hub's other endpoints.
+/// Maximum addresses per host name, to leave room for the hub's other endpoints.
 const ADDRESSES_PER_NAME_MAX: usize = 4;
 
-/// Endpoints on our networks, most preferred network first; all of them if we name none.
+/// Returns the endpoints on `networks` in order of preference, or all endpoints if `networks` is empty.
 pub fn select(endpoints: &[Endpoint], networks: &[String]) -> Vec<Endpoint> {
     if networks.is_empty() {
         return endpoints.to_vec();
@@ -23,7 +23,7 @@ pub fn select(endpoints: &[Endpoint], networks: &[String]) -> Vec<Endpoint> {
     networks.iter().flat_map(on).collect()
 }
 
-/// Resolves endpoints, all at once, in their order; those that do not resolve are left out.
+/// Resolves endpoints concurrently, keeping their order and skipping failures.
 pub async fn resolve(endpoints: &[Endpoint]) -> Vec<SocketAddr> {
     let mut found = Vec::new();
     for address in join_all(endpoints.iter().map(addresses)).await.into_iter().flatten() {

@@ -11,15 +11,15 @@ use super::messages::{
 };
 use super::peers::Peer;
 
-/// Calls into [`Serve`] at once, over all peers; as many again may read envelopes in bulk.
+/// Maximum concurrent calls into [`Serve`] across all peers. Bulk envelope reads have a separate pool of the same size.
 const SERVE_CONCURRENT_MAX: usize = 8;
 
 /// The serving side of a hub. May block; must not panic. Rate limits are applied before any call.
 pub trait Serve: Send + Sync + 'static {
-    /// Heads, checkpoints, consistency proofs.
+    /// Handles a request for heads, checkpoints or proofs.
     fn log(&self, peer: &Peer, request: LogRequest) -> LogResponse;
 
-    /// Roster chain; a push is verified here, and answered with the standing after it.
+    /// Handles a roster request. Verifies pushed rosters and returns the resulting state.
     fn roster(&self, peer: &Peer, request: RosterRequest) -> RosterResponse;
 
     /// The encoded package that starts at `at`, and the index after its last entry.
@@ -31,16 +31,16 @@ pub trait Serve: Send + Sync + 'static {
     /// A range of an envelope. Decides from its header's relay byte whether this peer may have it.
     ///
     /// # Errors
-    /// A [`Refusal`] for this range; the others go on.
+    /// A [`Refusal`] rejects only this range.
     fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, Refusal>;
 
-    /// Takes a delivery in, durably.
+    /// Stores a delivery durably.
     ///
     /// # Errors
     /// A [`Refusal`]; only `Busy` and `Failed` make the sender try again.
     fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, Refusal>;
 
-    /// What became of views that the peer has withdrawn, in the order of the request.
+    /// Returns receipts for views that the peer has withdrawn, in request order.
     ///
     /// # Errors
     /// [`Refusal::NotAllowed`] for a view of another hub; by default for every request.
@@ -58,7 +58,6 @@ pub struct EnvelopeBytes {
     pub bytes: Vec<u8>,
 }
 
-/// [`Serve`] with a limit on concurrent calls.
 #[derive(Clone)]
 pub(crate) struct Server {
     serve: Arc<dyn Serve>,
@@ -72,7 +71,7 @@ impl Server {
         Self { serve, places: places(), bulk_places: places() }
     }
 
-    /// The same server for calls that no others shall wait for.
+    /// A clone that uses the bulk pool, so that large reads do not delay other calls.
     pub(crate) fn for_bulk(&self) -> Self {
         Self { places: self.bulk_places.clone(), ..self.clone() }
     }

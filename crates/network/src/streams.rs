@@ -25,12 +25,11 @@ use super::peers::{Peer, Peers};
 use super::serve::{EnvelopeBytes, Serve, Server};
 use crate::rate_limit::{RateLimits, Resource};
 
-/// Larger requests for envelopes delay neither deliveries nor entries nor the request for an alert.
+/// Larger envelope requests use the bulk pool, so that they do not delay deliveries, entries or alerts.
 const BULK_REQUEST_BYTES: u64 = 64 << 10;
-/// The longest life of a stream, so that a peer that drips bytes frees its slot.
+/// Maximum lifetime of a stream, so that a very slow peer cannot hold a slot forever.
 pub(crate) const STREAM_LIFETIME_MAX: Duration = Duration::from_secs(600);
 
-/// Which protocol a stream speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StreamKind {
     Entries,
@@ -61,7 +60,6 @@ pub(crate) struct StreamServer {
 }
 
 impl StreamServer {
-    /// Registers the protocol.
     pub(crate) fn register(&self, control: &mut Control) -> Option<IncomingStreams> {
         control.accept(self.kind.protocol()).ok()
     }
@@ -85,7 +83,7 @@ impl StreamServer {
     }
 
     fn admit(&self, peer: PeerId, mut stream: Stream, running: &mut JoinSet<HubId>, open: &mut BTreeMap<HubId, usize>) {
-        // Dropping a stream resets it, which is what a hub without full membership gets.
+        // Peers without a full session get a reset, which dropping the stream sends.
         let Some(peer) = self.peers.by_peer(&peer).filter(|peer| !peer.limited) else { return };
         let count = open.entry(peer.hub).or_default();
         let allowed = self.rate_limits.allow(peer.hub, Resource::Streams, 1);
@@ -171,8 +169,8 @@ async fn serve_envelopes(server: &Server, peer: Peer, stream: &mut Stream) -> Re
     finish(&mut buffered, &Frame::End).await
 }
 
-/// Answers ranges up to the size limit of one request, and returns the rest. Many small ranges cost one call; ranges of
-/// large envelopes queue again for each.
+/// Serves ranges until the per-request size limit has been read, and returns the remaining ranges. Many small ranges thus share one
+/// call, while each large envelope queues for its own.
 fn answer_some(
     serve: &dyn Serve,
     peer: &Peer,

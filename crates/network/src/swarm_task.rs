@@ -30,9 +30,9 @@ use crate::rate_limit::{RateLimits, Resource};
 use crate::transport::{Authenticated, Built, Member, MembershipReader, peer_id};
 
 const TICK: Duration = Duration::from_millis(250);
-/// Longer than the maximum age, which we enforce ourselves.
+/// Longer than the maximum connection age, which `on_tick` enforces.
 const IDLE_TIMEOUT: Duration = Duration::from_secs((CONNECTION_AGE_HOURS_MAX + 1) * 3_600);
-/// A session whose peer has not subscribed by then is redialled: the previous session may have died meanwhile.
+/// Redial if the peer has not subscribed to gossip within this time; its previous session with us may have died since.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Responses being computed at once; further requests are refused as busy.
 const ANSWERS_PENDING_MAX: usize = 256;
@@ -66,8 +66,8 @@ pub(crate) struct SwarmTask {
     allowed: BTreeSet<PeerId>,
     connections: BTreeMap<ConnectionId, Live>,
     dialling: BTreeMap<ConnectionId, HubId>,
-    /// Events that the node has not taken yet. Announcements count against [`EVENTS_WAITING_MAX`]; ups and downs are
-    /// few (the roster and the back-off bound them) and never dropped.
+    /// Events not yet delivered to the node. Announcements are limited by [`EVENTS_WAITING_MAX`]. `PeerUp` and `PeerDown` are never
+    /// dropped; the roster and the back-off bound their number.
     waiting: VecDeque<NetworkEvent>,
     log_requests: HashMap<OutboundRequestId, oneshot::Sender<Result<LogResponse, RequestError>>>,
     roster_requests: HashMap<OutboundRequestId, oneshot::Sender<Result<RosterResponse, RequestError>>>,
@@ -75,14 +75,13 @@ pub(crate) struct SwarmTask {
     resolving: JoinSet<(HubId, PeerId, Vec<SocketAddr>)>,
 }
 
-/// An established connection with its own hello.
+/// An established connection and the result of its hello.
 struct Live {
     since: Instant,
     peer: PeerId,
     session: Authenticated,
 }
 
-/// A computed response on its way back.
 enum Answer {
     Log(ResponseChannel<LogResponse>, LogResponse),
     Roster(ResponseChannel<RosterResponse>, RosterResponse),
@@ -133,7 +132,7 @@ impl SwarmTask {
         let mut servers = self.start_stream_servers();
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        // A handle of its own: a borrow of `self` could not outlive the other branches.
+        // Cloned because the other `select!` branches borrow `self` mutably.
         let events = self.events.clone();
         self.follow_membership();
         loop {
@@ -152,7 +151,7 @@ impl SwarmTask {
                     self.dial(hub, peer, addresses);
                 }
                 permit = events.reserve(), if !self.waiting.is_empty() => {
-                    // Nobody listens any more: the node is shutting down.
+                    // The receiver is gone, so the node is shutting down.
                     let Ok(permit) = permit else { break };
                     if let Some(event) = self.waiting.pop_front() {
                         permit.send(event);
@@ -197,7 +196,7 @@ impl SwarmTask {
         self.close(|live| !live.session.stands(&membership));
     }
 
-    /// Closes connections. Not by hub: during a key rotation one has several peer ids.
+    /// Closes the matching connections individually, because a hub has several peer ids during a key rotation.
     fn close(&mut self, unwanted: impl Fn(&Live) -> bool) {
         let unwanted = self.connections.iter().filter(|(_, live)| unwanted(live)).map(|(connection, _)| *connection);
         for connection in unwanted.collect::<Vec<_>>() {
@@ -289,7 +288,7 @@ impl SwarmTask {
 
     fn on_established(&mut self, peer: PeerId, connection: ConnectionId, dialled: Option<HubId>) {
         let membership = self.membership.borrow().clone();
-        // The roster may have changed between admission and now, before this connection was among those judged.
+        // Check again: a roster change since admission would have missed this connection, which was not yet tracked.
         let session = self.swarm.behaviour().full.session(peer, connection);
         let Some(session) = session.filter(|session| session.stands(&membership)).cloned() else {
             self.swarm.close_connection(connection);
@@ -301,8 +300,7 @@ impl SwarmTask {
         self.show(hub);
     }
 
-    /// Publishes the best session with a hub. A full session wins over a limited one, which a thief of a replaced key
-    /// can still get.
+    /// Puts the hub's best session in the peer table. Prefers a full one, since a stolen, replaced key can still get a limited one.
     fn show(&mut self, hub: HubId) {
         let of_hub = self.connections.values().filter(|live| live.session.hub == hub);
         let Some(best) = of_hub.max_by_key(|live| (!live.session.limited, live.since)) else {
@@ -456,7 +454,7 @@ impl SwarmTask {
                     Verdict::Ignore => MessageAcceptance::Ignore,
                     Verdict::Reject => MessageAcceptance::Reject,
                 };
-                // A neighbour that has gone meanwhile cannot be scored, but the message can still travel.
+                // A disconnected neighbour cannot be scored, but the message can still be forwarded.
                 let source = self.peers.get(&from).map_or(*self.swarm.local_peer_id(), |peer| peer.peer);
                 self.report(&gossipsub::MessageId::from(id.0.to_vec()), &source, acceptance);
             }

@@ -14,10 +14,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::handshake::HandshakeError;
 use super::hello::Role;
 
-/// Bits of an IPv6 address that whoever holds a subnet can choose freely.
+/// Host bits of an IPv6 address, which the owner of a subnet can choose freely.
 const SUBNET_BITS: u32 = 64;
 
-/// All places.
 #[derive(Clone)]
 pub(crate) struct HandshakeSlots {
     inbound: Arc<Semaphore>,

@@ -104,7 +104,7 @@ impl Consortium {
         list.signed_by(&self.issuer).unwrap().der().to_vec()
     }
 
-    /// A snapshot of the roster as it stands in `self`, under a digest made of its version.
+    /// A membership snapshot of `self.roster`, with a fake digest derived from its version.
     pub fn membership(&self) -> Membership {
         self.membership_of(&self.roster, ConsortiumId([7; 32]))
     }
@@ -135,7 +135,7 @@ impl Consortium {
             vec![Endpoint { network: "internet".into(), host: address.ip().to_string(), port: address.port() }];
     }
 
-    /// The handshaker of a hub that believes in `membership`.
+    /// A handshaker for `hub` that uses `membership`.
     #[cfg(test)]
     pub(crate) fn handshaker(&self, hub: usize, membership: Membership) -> super::Handshaker {
         // The last value stays readable when the sender is gone.
@@ -144,7 +144,7 @@ impl Consortium {
     }
 }
 
-/// The hub profile; tests spoil one field at a time.
+/// Valid hub certificate parameters; tests break one field at a time.
 pub fn hub_params(domain: &str) -> CertificateParams {
     let mut params = dated(CertificateParams::new(vec![domain.to_owned()]).unwrap());
     params.distinguished_name.push(DnType::CommonName, domain);

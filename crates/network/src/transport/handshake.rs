@@ -1,8 +1,8 @@
 //! Turns an accepted or dialled TCP stream into an authenticated session: TLS, then the hello's four frames.
 //!
-//! Order on the wire: dialer's body, listener's body, dialer's proof, listener's proof. The listener proves itself only
-//! after it has accepted the dialer, so a finished hello is finished at both ends (a TLS 1.3 dialer alone would believe
-//! itself connected before its certificate was judged).
+//! Order on the wire: dialer's body, listener's body, dialer's proof, listener's proof. The listener sends its proof only after
+//! accepting the dialer, so both ends agree that the hello succeeded. With TLS 1.3 alone, a dialer would consider itself connected
+//! before its certificate was verified.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use super::membership::MembershipReader;
 use super::tls::{ALPN, Clock, ShownCertificate, TlsConfigs, TlsError};
 use super::verifier::CertificateRefused;
 
-/// Everything that a handshake needs, shared by all of them.
+/// State shared by all handshakes.
 pub(crate) struct Handshaker {
     presence: RwLock<Arc<Presence>>,
     membership: MembershipReader,
@@ -85,12 +85,12 @@ impl Handshaker {
         self.presence.read().clone()
     }
 
-    /// Runs TLS and hello as the dialler. The caller bounds the time of this and of the following two.
+    /// Runs TLS and the hello as the dialer. The caller must apply a timeout, as for `client_hello` and `answer`.
     pub(crate) async fn dial<S>(&self, stream: S) -> Result<(Authenticated, TlsStream<S>), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send,
     {
-        // Never sent (no SNI) and never looked at; rustls merely wants one.
+        // rustls requires a server name. It is neither sent (SNI is off) nor checked.
         let name = ServerName::try_from("hub.invalid").map_err(|_| HandshakeError::Session)?;
         let presence = self.presence();
         let tls = TlsConnector::from(presence.configs.client.clone()).connect(name, stream).await?;
@@ -133,7 +133,7 @@ impl Handshaker {
         let peer = match self.exchange(&mut tls, role, hello, &body, presence).await {
             Ok(peer) => peer,
             Err(error) => {
-                // Best effort: the peer's operator should see the reason, but a hung peer must not hold us.
+                // Best effort: tell the peer's operator the reason, and ignore write errors.
                 if let HandshakeError::Hello(reason) = &error
                     && !matches!(reason, HelloError::Refused { .. })
                 {
@@ -186,7 +186,7 @@ impl Presence {
     }
 }
 
-/// The peer's certificate and the exporter, after checking that the session is the only kind we speak.
+/// Checks the ALPN and chain length, and returns the peer's certificate and the TLS exporter value.
 fn session_facts<S>(tls: &TlsStream<S>) -> Result<(ShownCertificate, [u8; EXPORTER_BYTES]), HandshakeError> {
     let (_, common) = tls.get_ref();
     if common.alpn_protocol() != Some(ALPN) {
@@ -234,7 +234,7 @@ pub enum HandshakeError {
     /// We refuse the peer's certificate.
     #[error("the peer's certificate is refused")]
     Certificate(#[source] CertificateRefused),
-    /// The peer's certificate cannot be read again.
+    /// The peer's certificate cannot be parsed after the TLS handshake.
     #[error("the peer's certificate is unusable")]
     Tls(#[from] TlsError),
     /// The peer did not choose our protocol.
@@ -246,13 +246,13 @@ pub enum HandshakeError {
     /// A hello frame beyond its limit.
     #[error("a hello frame of {length} bytes is too large")]
     FrameTooLarge {
-        /// As announced.
+        /// The announced length.
         length: usize,
     },
     /// The hello failed.
     #[error("the hello failed")]
     Hello(#[from] HelloError),
-    /// Our own key store did not sign.
+    /// Our key store failed to sign.
     #[error("the key store did not sign the hello")]
     KeyStore(#[from] KeyStoreError),
     /// Too many unfinished handshakes of one source.

@@ -44,7 +44,7 @@ impl Role {
     }
 }
 
-/// First frame: who speaks, and where their roster stands.
+/// First frame: the sender's identity and roster state.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct HelloBody {
@@ -54,21 +54,21 @@ pub struct HelloBody {
     /// The consortium.
     #[n(1)]
     pub consortium: ConsortiumId,
-    /// The speaker.
+    /// The sender.
     #[n(2)]
     pub hub: HubId,
-    /// Protocol versions that the speaker's program speaks, whatever its roster says.
+    /// Protocol versions that the sender's software supports, regardless of its roster.
     #[n(3)]
     pub versions: VersionRange,
-    /// Version of the speaker's roster.
+    /// Version of the sender's roster.
     #[n(4)]
     pub roster_version: RosterVersion,
-    /// Digest of the speaker's roster.
+    /// Digest of the sender's roster.
     #[n(5)]
     pub roster_digest: RosterDigest,
 }
 
-/// Second frame: the proof, or why there is none.
+/// Second frame: a signature or a rejection code.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct HelloProof {
@@ -104,7 +104,7 @@ struct Session {
     body: Vec<u8>,
 }
 
-/// What a finished hello says of the peer.
+/// The peer as authenticated by a completed hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authenticated {
     /// The hub at the other end.
@@ -113,7 +113,7 @@ pub struct Authenticated {
     pub key: SpkiDigest,
     /// Its certificate in this session.
     pub certificate: Serial,
-    /// Protocol version of this session: the highest that both programs speak. Only the roster says what may be sent.
+    /// The highest protocol version that both sides support. The roster still determines what may be sent.
     pub version: u16,
     /// How its roster relates to ours.
     pub roster: RosterRelation,
@@ -165,10 +165,10 @@ impl Hello {
         (Self { session }, body)
     }
 
-    /// Reads the peer's first frame at `now`. Nothing in it is authentic yet.
+    /// Processes the peer's first frame, which is not yet authenticated.
     ///
     /// # Errors
-    /// [`HelloError`] names the first disagreement.
+    /// [`HelloError`] for the first check that fails.
     pub fn on_body(self, frame: &[u8], now: UnixSeconds) -> Result<HelloAgreed, HelloError> {
         let membership = &self.session.membership;
         let body: HelloBody = codec::decode(frame, HELLO_FRAME_BYTES_MAX)?;
@@ -182,7 +182,7 @@ impl Hello {
         if body.hub == self.session.own_hub || self.session.peer_key == self.session.own_key {
             return Err(HelloError::Reflected);
         }
-        // The certificate proved this key; it must be the named hub's and no other's.
+        // The key proven in TLS must belong to the hub that the body names.
         if !member.tls_keys.contains(&self.session.peer_key) {
             return Err(HelloError::KeyOfAnother { hub: body.hub });
         }
@@ -197,7 +197,7 @@ impl Hello {
             return Err(HelloError::FormerKey { hub: body.hub });
         }
         let is_revoked = membership.revocations().refuses(&self.session.peer_certificate, membership.version);
-        // A hub that is too old still gets the roster: it tells its operator why it is cut off.
+        // A hub with outdated software still gets the roster, so that it can tell its operator why it is cut off.
         let is_too_old = version < membership.versions.min;
         let limited = roster != RosterRelation::Same || member.status != HubStatus::Active || is_revoked || is_too_old;
         let key_of = |hub: &HubId| membership.authentication_key(hub, body.roster_version).cloned();
@@ -226,7 +226,7 @@ impl HelloAgreed {
         s.message(s.role, own, peer, &sha256(&s.body))
     }
 
-    /// The key of ours that the peer will judge the proof by; `None` if our own roster does not list us.
+    /// The key with which the peer will verify our proof, or `None` if our roster does not list us.
     pub fn own_authentication_key(&self) -> Option<&MlDsa65PublicKey> {
         self.own_authentication_key.as_ref()
     }
@@ -236,10 +236,10 @@ impl HelloAgreed {
         codec::encode(&HelloProof { signature: Some(signature), refusal: None })
     }
 
-    /// Reads the peer's second frame; from here on the peer is who its body says.
+    /// Verifies the peer's second frame, which authenticates its first.
     ///
     /// # Errors
-    /// [`HelloError::Refused`] if the peer refuses us, [`HelloError::Signature`] if its proof does not hold.
+    /// [`HelloError::Refused`] if the peer rejects us, [`HelloError::Signature`] if its proof is invalid.
     pub fn on_proof(self, frame: &[u8], verifier: &dyn SignatureVerifier) -> Result<Authenticated, HelloError> {
         let proof: HelloProof = codec::decode(frame, HELLO_FRAME_BYTES_MAX)?;
         let signature = match (proof.signature, proof.refusal) {
@@ -260,11 +260,11 @@ impl HelloAgreed {
 }
 
 impl Authenticated {
-    /// Whether the hello's outcome still holds under a membership that may be newer than the one it was judged by. If not,
-    /// the connection ends and the hubs meet again. A session outlives a mere advance of our roster: the peer follows.
+    /// Whether the session is still valid under a possibly newer `membership`. If not, the hubs must reconnect. A new roster
+    /// version alone does not end a session, because the peer will catch up.
     pub fn stands(&self, membership: &Membership) -> bool {
         let Some(member) = membership.hub(&self.hub) else { return false };
-        // A full session ends with the key that it began with; a limited one goes by what the peer knew.
+        // A full session needs the current roster's key; a limited one needs the key of the peer's roster version.
         let known = if self.limited { self.roster_version } else { membership.version };
         let admitted = member.may_connect()
             && member.tls_keys.contains(&self.key)
@@ -274,8 +274,8 @@ impl Authenticated {
         let shown = (self.roster_version, self.roster_digest);
         let same = shown == (membership.version, membership.digest);
         let full_is_wrong = !active || (self.roster_version >= membership.version && !same);
-        // Limited only by its status, or by a roster that is now ours: a new hello would give a full session.
-        // If we were behind and have passed the peer's roster, the peer may have moved on too, and only a new hello tells.
+        // End a limited session if a new hello could give a full one: the peer is active again, or our rosters now match. If we
+        // have overtaken the peer's roster, the peer may have advanced too, which only a new hello reveals.
         let has_passed = self.roster == RosterRelation::PeerAhead && membership.version > self.roster_version;
         let limited_is_wrong = active && (self.roster == RosterRelation::Same || same || has_passed);
         admitted && !(if self.limited { limited_is_wrong } else { full_is_wrong })
@@ -284,7 +284,7 @@ impl Authenticated {
 
 impl Session {
     /// label || suite || consortium || exporter || role || signer's hub || other hub || signer's key || other key ||
-    /// SHA-256(signer's body). All parts but the last have fixed lengths, and so has the last.
+    /// SHA-256(signer's body). All parts have fixed lengths.
     fn message(
         &self,
         role: Role,
@@ -327,8 +327,8 @@ pub enum HelloError {
     /// The frame is not a hello.
     #[error("malformed hello")]
     Malformed(#[from] CodecError),
-    /// The peer speaks another suite.
-    #[error("the peer speaks another suite")]
+    /// The peer uses a different cryptographic suite.
+    #[error("the peer uses a different cryptographic suite")]
     Suite,
     /// The peer is in another consortium.
     #[error("the peer belongs to consortium `{offered}`")]
@@ -339,7 +339,7 @@ pub enum HelloError {
     /// Not in our roster.
     #[error("hub `{hub}` is not in the roster")]
     UnknownHub {
-        /// The name it gave.
+        /// The claimed hub id.
         hub: HubId,
     },
     /// In our roster, but not allowed to connect.
@@ -348,48 +348,48 @@ pub enum HelloError {
         /// The hub.
         hub: HubId,
     },
-    /// The TLS key of one hub with the name of another.
-    #[error("the TLS key of this session is not hub `{hub}`'s")]
+    /// The TLS key does not belong to the claimed hub.
+    #[error("the TLS key of this session does not belong to hub `{hub}`")]
     KeyOfAnother {
-        /// The name it gave.
+        /// The claimed hub id.
         hub: HubId,
     },
-    /// We hear ourselves.
-    #[error("the peer shows our own identity")]
+    /// The peer presents our own hub id or key.
+    #[error("the peer presents our own identity")]
     Reflected,
     /// No protocol version in common.
-    #[error("the peer speaks protocol versions {min} to {max}")]
+    #[error("the peer supports only protocol versions {min} to {max}")]
     Versions {
-        /// Its lowest.
+        /// The peer's lowest version.
         min: u16,
-        /// Its highest.
+        /// The peer's highest version.
         max: u16,
     },
     /// Neither a signature nor a refusal, or both.
-    #[error("the proof holds neither a signature nor a refusal")]
+    #[error("the proof must contain either a signature or a rejection code")]
     Proof,
-    /// The signature is not the roster key's, or not over this session.
+    /// The signature was not made with the roster's key, or not for this session.
     #[error("the authentication signature of hub `{hub}` does not verify")]
     Signature {
-        /// The name it gave.
+        /// The claimed hub id.
         hub: HubId,
     },
-    /// Its roster is so old that it proves itself with a key that was replaced long ago.
+    /// The peer's roster is so old that it authenticates with a key that was replaced long ago.
     #[error("hub `{hub}` uses an authentication key that was replaced long ago: it needs the newest roster as a file")]
     FormerKey {
-        /// The name it gave.
+        /// The claimed hub id.
         hub: HubId,
     },
     /// The peer refuses us.
-    #[error("the peer refuses: {reason}")]
+    #[error("the peer rejected the connection: {reason}")]
     Refused {
-        /// In words.
+        /// Description of the rejection code.
         reason: &'static str,
     },
 }
 
 impl HelloError {
-    /// The frame that tells the peer why. Says nothing that the peer did not send itself.
+    /// The rejection frame for the peer. It reveals nothing that the peer did not send itself.
     pub fn refusal(&self) -> Vec<u8> {
         codec::encode(&HelloProof { signature: None, refusal: Some(self.code()) })
     }
@@ -410,13 +410,13 @@ impl HelloError {
 fn refusal_text(code: u8) -> &'static str {
     match code {
         1 => "it could not read our hello",
-        2 => "it speaks another suite",
+        2 => "it uses a different cryptographic suite",
         3 => "it belongs to another consortium",
         4 => "its roster does not admit us",
-        5 => "our keys are not those of its roster",
-        6 => "it heard its own identity",
+        5 => "our keys do not match its roster",
+        6 => "we presented the same identity as its own",
         7 => "no protocol version in common",
-        _ => "a reason that this version does not know",
+        _ => "unknown reason",
     }
 }
 

@@ -112,7 +112,7 @@ fn a_removed_hub_is_refused_and_a_suspended_one_is_limited() {
     }
 }
 
-/// Whoever shows an old roster is met with the key that it knows, for a time.
+/// A peer with an old roster may use that roster's keys for a limited time.
 #[test]
 fn a_replaced_authentication_key_ends() {
     let mut pair = Pair::new();
@@ -139,7 +139,7 @@ fn a_reflected_hello_is_refused() {
     // An attacker plays our own frames back to us.
     let (dialer, body) = pair.start(0, 1, Role::Dialer);
     assert_eq!(dialer.on_body(&body, NOW).map(drop).unwrap_err(), HelloError::Reflected);
-    // ... or lets the listener's proof come from the listener's own role.
+    // A proof signed for the wrong role is rejected too.
     let (dialer, _) = pair.start(0, 1, Role::Dialer);
     let (listener, listener_body) = pair.start(1, 0, Role::Dialer);
     let (_, dialer_body) = pair.start(0, 1, Role::Dialer);
@@ -209,7 +209,10 @@ fn a_refusal_is_reported_in_words_and_half_a_proof_is_none() {
     let pair = Pair::new();
     let (body, proof) = pair.dialer_frames();
     let refusal = HelloError::Suite.refusal();
-    assert_eq!(pair.listen(&body, &refusal), Err(HelloError::Refused { reason: "it speaks another suite" }));
+    assert_eq!(
+        pair.listen(&body, &refusal),
+        Err(HelloError::Refused { reason: "it uses a different cryptographic suite" })
+    );
     let neither = codec::encode(&HelloProof { signature: None, refusal: None });
     assert_eq!(pair.listen(&body, &neither), Err(HelloError::Proof));
     let mut both: HelloProof = codec::decode(&proof, HELLO_FRAME_BYTES_MAX).unwrap();

@@ -1,7 +1,7 @@
 //! Ends a connection on which nothing arrives any more, as when a firewall drops its packets.
 //!
-//! Pings keep a live connection from being silent. Counting bytes rather than missed pings spares a slow link, where a ping can wait
-//! long behind a large envelope. And an error ends the connection at once, where a graceful close would wait for the dead socket.
+//! Pings keep a live connection from being silent. Watching bytes rather than missed pings tolerates slow links, where a ping can
+//! queue behind a large envelope. An error ends the connection at once; a graceful close would wait for the dead socket.
 
 use std::io;
 use std::pin::Pin;
@@ -31,7 +31,7 @@ impl<S> IdleTimeout<S> {
             return poll;
         }
         ready!(self.deadline.as_mut().poll(context));
-        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "nothing arrives from the peer")))
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "no data from the peer within the idle timeout")))
     }
 }
 
@@ -52,7 +52,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for IdleTimeout<S> {
         self.or_expired(poll, context)
     }
 
-    /// TLS writes its records together. Without this, each would take a system call.
+    /// Lets TLS write several records in one system call.
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

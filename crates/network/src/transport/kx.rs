@@ -8,10 +8,8 @@ use rustls::crypto::{ActiveKeyExchange, CompletedKeyExchange, SharedSecret, Supp
 use rustls::ffdhe_groups::FfdheGroup;
 use rustls::{Error, NamedGroup, PeerMisbehaved, ProtocolVersion};
 
-/// Code point of the group.
 pub(crate) const GROUP_CODE: u16 = 0x11ed;
 
-/// The group, for a provider's list.
 pub(crate) static SECP384R1_MLKEM1024: &dyn SupportedKxGroup = &SecP384r1MlKem1024;
 
 const POINT_BYTES: usize = 97;
@@ -68,7 +66,7 @@ impl ActiveKeyExchange for Active {
         Ok(combine(&ecdh, &kem))
     }
 
-    // `hybrid_component` stays `None`: offering the classical half alone would be a classical path.
+    // `hybrid_component` stays `None`: offering P-384 alone would allow a downgrade to a classical key exchange.
 
     fn pub_key(&self) -> &[u8] {
         &self.share

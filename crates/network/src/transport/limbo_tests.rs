@@ -1,7 +1,7 @@
 //! The certificate profile on x509-limbo, a public collection of certificate paths: `$CRESSET_TEST_DATA/vectors/x509-limbo`.
 //!
-//! Its certificates are those of web servers. The profile of this test therefore differs from the product's in allowed key types and
-//! names, and lets a leaf serve one purpose where a hub's serves both; all other rules are the product's.
+//! The suite has web server certificates, so the test's profile allows other key types and names, and a single key purpose. All
+//! other rules are the product's.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -21,7 +21,7 @@ use super::revocation::{RevocationList, Serial};
 
 const SECP256R1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.3.1.7");
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
-/// Octets of an RSA public key of 2,048 bits in DER.
+/// DER length of a 2,048-bit RSA public key.
 const RSA_2048_BYTES: usize = 270;
 /// More than this many wrongly accepted paths would mean that rules are missing.
 const ACCEPTED_MAX: usize = 10;
@@ -37,10 +37,10 @@ const ACCEPTED: &[(&str, &str)] = &[
 ];
 const COMMON_NAME: &str = "the common name counts for nothing: only subjectAltName is read";
 
-/// Rules that refuse paths which should succeed: how many, and why the rule stands.
+/// Rules that reject paths which the suite expects to succeed, with the count and our reason for keeping the rule.
 const REFUSED: &[(&str, usize, &str)] = &[
     (
-        "a certificate above it is not that of a certification authority",
+        "an issuer in the certificate chain is not a valid CA",
         1,
         "a CA without keyUsage may sign anything, the web says; ours say what they sign",
     ),
@@ -114,7 +114,7 @@ fn judge(case: &Case) -> Result<(), String> {
         return Err("the chain is too long".into());
     }
     let trusted = case.trusted_certs.iter().map(certificate).collect::<Result<Vec<_>, _>>()?;
-    // As in the product: a root that cannot be an anchor is none.
+    // As in the product, ignore roots that are not valid trust anchors.
     let anchored = trusted.iter().filter_map(|root| Some((root.clone(), webpki::anchor_from_trusted_cert(root).ok()?)));
     let (certificates, anchors): (Vec<_>, Vec<_>) = anchored.unzip();
     let moment = case.validation_time.as_ref().map(|time| time.parse::<jiff::Timestamp>().unwrap());
@@ -167,7 +167,7 @@ fn is_key(key: &SubjectPublicKeyInfoOwned) -> bool {
     }
 }
 
-/// `None` after saying so, unless `CRESSET_REQUIRE` names `data`.
+/// Loads the suite. If it is missing, prints a notice and returns `None`, or fails if `CRESSET_REQUIRE` includes `data`.
 fn suite() -> Option<Suite> {
     let packed = std::fs::File::open(cresset_test_support::data("vectors/x509-limbo/limbo.json.gz")?).unwrap();
     let mut text = String::new();

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::profile::Roots;
 use super::revocation::Revocations;
 
-/// Always the newest snapshot; one task owns the sending half.
+/// A watch channel with the latest [`Membership`].
 pub type MembershipReader = watch::Receiver<Arc<Membership>>;
 
 /// Protocol versions that this build speaks.
@@ -26,7 +26,7 @@ pub const SUPPORTED_VERSIONS: VersionRange = WIRE_VERSIONS;
 pub struct Membership {
     /// The consortium.
     pub consortium: ConsortiumId,
-    /// Suite whose algorithms this consortium's hubs speak between them.
+    /// The cryptographic suite used between hubs.
     pub suite: Suite,
     /// Version of the roster.
     pub version: RosterVersion,
@@ -45,19 +45,19 @@ pub struct Membership {
 /// One hub as the transport sees it.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Identity.
+    /// The hub's id.
     pub hub: HubId,
     /// Member State.
     pub country: Country,
     /// DNS name, the one SAN of its certificate.
     pub domain: String,
-    /// Standing.
+    /// Membership status.
     pub status: HubStatus,
     /// Accepted TLS keys.
     pub tls_keys: Vec<SpkiDigest>,
-    /// Key of the hello.
+    /// The key that signs the hub's hello.
     pub authentication_key: MlDsa65PublicKey,
-    /// Keys of the hello before that one, ascending.
+    /// Replaced authentication keys, oldest first.
     former_authentication_keys: Vec<FormerKey>,
     /// Where to dial.
     pub endpoints: Vec<Endpoint>,
@@ -69,7 +69,7 @@ struct FormerKey {
     key: MlDsa65PublicKey,
     /// The version that replaced it.
     replaced_by: RosterVersion,
-    /// When that was issued.
+    /// Issue time of the replacing roster.
     replaced_at: UnixSeconds,
 }
 
@@ -77,7 +77,7 @@ impl Membership {
     /// Indexes an already verified roster. `root` is the consortium's root certificate in DER.
     ///
     /// # Errors
-    /// [`MembershipError`] if the root is not the one that the roster names, or nothing is spoken in common.
+    /// [`MembershipError`] if the root does not match the roster, or there is no common suite or protocol version.
     pub fn new(
         consortium: ConsortiumId,
         digest: RosterDigest,
@@ -107,7 +107,7 @@ impl Membership {
         })
     }
 
-    /// Adds the authentication keys of earlier versions, ascending, for hubs that know no newer one.
+    /// Adds replaced authentication keys from earlier rosters (oldest first), for peers whose roster is outdated.
     pub fn with_former_keys<'a>(mut self, earlier: impl IntoIterator<Item = &'a RosterBody>) -> Self {
         let mut listed: BTreeMap<HubId, &MlDsa65PublicKey> = BTreeMap::new();
         for roster in earlier.into_iter().filter(|roster| roster.version <= self.version) {
@@ -124,28 +124,28 @@ impl Membership {
         self
     }
 
-    /// Adds what the issuing CA has revoked.
+    /// Sets the revoked certificates.
     pub fn with_revocations(self, revocations: Arc<Revocations>) -> Self {
         Self { revocations, ..self }
     }
 
-    /// What the issuing CA has revoked.
+    /// The certificates that the issuing CA has revoked.
     pub fn revocations(&self) -> &Arc<Revocations> {
         &self.revocations
     }
 
-    /// The key of a hub's hello with a peer at this roster version. The older of the two rosters decides.
+    /// The authentication key of `hub` for a hello with a peer at `peer_version`. The older of the two rosters decides.
     pub fn authentication_key(&self, hub: &HubId, peer_version: RosterVersion) -> Option<&MlDsa65PublicKey> {
         let member = self.hubs.get(hub)?;
         Some(member.former_key(peer_version).map_or(&member.authentication_key, |former| &former.key))
     }
 
-    /// When that key was replaced; `None` for a hub's newest one.
+    /// When the hub's authentication key at `peer_version` was replaced; `None` if it is still current.
     pub(crate) fn replaced_at(&self, hub: &HubId, peer_version: RosterVersion) -> Option<UnixSeconds> {
         Some(self.hubs.get(hub)?.former_key(peer_version)?.replaced_at)
     }
 
-    /// The same roster with statuses reduced by suspensions and blocks.
+    /// Overrides each hub's status, to apply suspensions and blocks.
     #[must_use]
     pub fn restrict(mut self, standing: impl Fn(&Member) -> HubStatus) -> Self {
         self.hubs.values_mut().for_each(|member| member.status = standing(member));
@@ -190,7 +190,7 @@ impl Member {
         self.former_authentication_keys.iter().find(|former| peer_version < former.replaced_by)
     }
 
-    /// Active hubs in full, suspended ones in a limited session: they must learn of their reinstatement.
+    /// Whether the hub is active or suspended. Suspended hubs get a limited session, so that they learn of their reinstatement.
     pub fn may_connect(&self) -> bool {
         matches!(self.status, HubStatus::Active | HubStatus::Suspended)
     }
@@ -234,7 +234,7 @@ pub enum MembershipError {
     #[error("the roster names no suite")]
     NoSuite,
     /// This build is too old or too new.
-    #[error("the roster accepts protocol versions {min} to {max}, none of which this build speaks; upgrade Cresset")]
+    #[error("the roster accepts protocol versions {min} to {max}, none of which this build supports; upgrade Cresset")]
     NoCommonVersion {
         /// Lowest accepted.
         min: u16,

@@ -51,9 +51,9 @@ pub use tls::{ALPN, Clock, ShownCertificate, TlsError, TlsIdentity, spki_digest}
 pub use verifier::CertificateRefused;
 pub use verifier::{ALL as SIGNATURES, judge_certificate};
 
-/// The kernel would try a filtered port for two minutes, at the end only once a minute.
+/// Without a timeout, the kernel retries a filtered port for two minutes, with pauses of up to a minute.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// What one system call moves each way. Yamux writes each header by itself, and rustls reads 4 KiB at a time.
+/// I/O buffer size, to save system calls: Yamux writes each header separately, and rustls reads 4 KiB at a time.
 const BUFFER_BYTES: usize = 128 << 10;
 
 /// This hub's identity on the wire.
@@ -63,13 +63,12 @@ pub struct Identity {
     pub hub: HubId,
     /// Certificate and TLS key.
     pub tls: TlsIdentity,
-    /// Holder of the authentication key.
+    /// The key store with the authentication keys.
     pub keys: Arc<dyn KeyStore>,
-    /// Names of the ML-DSA-65 authentication keys that the hub holds; the roster says which one counts.
+    /// Names of the hub's ML-DSA-65 authentication keys. The roster determines which is used.
     pub authentication_keys: Vec<KeyName>,
 }
 
-/// A transport with its peer id.
 pub(crate) struct Built {
     pub(crate) transport: Boxed<(PeerId, StreamMuxerBox)>,
     pub(crate) peer: PeerId,
@@ -77,7 +76,6 @@ pub(crate) struct Built {
     pub(crate) handshaker: Arc<Handshaker>,
 }
 
-/// Builds the transport.
 pub(crate) fn build(
     identity: &Identity,
     membership: MembershipReader,

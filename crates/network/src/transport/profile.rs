@@ -1,4 +1,4 @@
-//! Our certificate profile, on top of the path that webpki builds (which alone is no policy).
+//! Our certificate profile: the checks that we add to webpki's path validation.
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, KeyUsage as Role};
@@ -19,21 +19,20 @@ use self::oid::{CLIENT_AUTH, EC_PUBLIC_KEY, SECP384R1, SERVER_AUTH};
 const UNDERSTOOD: [ObjectIdentifier; 5] =
     [BasicConstraints::OID, ExtendedKeyUsage::OID, KeyUsage::OID, NameConstraints::OID, SubjectAltName::OID];
 
-/// What the profile asks of keys, names and purposes. The product has [`Profile::of_hub`]; the conformance test judges foreign
-/// certificates with others.
+/// Requirements on keys, names and purposes. Hubs use [`Profile::of_hub`]; the conformance test uses other values.
 pub(crate) struct Profile<'a> {
-    /// Signatures in certificates.
+    /// Allowed certificate signature algorithms.
     pub(crate) algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
-    /// Keys of every certificate of the path.
+    /// Validates the public key of each certificate in the path.
     pub(crate) is_key: fn(&SubjectPublicKeyInfoOwned) -> bool,
-    /// Names of the leaf.
+    /// Validates the leaf's subject alternative names.
     pub(crate) is_name: &'a dyn Fn(&SubjectAltName) -> bool,
-    /// Extended key usage of the leaf, ascending: all of it and no other.
+    /// The exact extended key usages of the leaf, sorted.
     pub(crate) purposes: &'a [ObjectIdentifier],
 }
 
 impl<'a> Profile<'a> {
-    /// P-384, and the one name that the roster has for the hub.
+    /// The hub profile: P-384 keys, for both server and client authentication.
     pub(crate) fn of_hub(
         algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
         is_name: &'a dyn Fn(&SubjectAltName) -> bool,
@@ -41,8 +40,8 @@ impl<'a> Profile<'a> {
         Self { algorithms, is_key: is_p384, is_name, purposes: &[SERVER_AUTH, CLIENT_AUTH] }
     }
 
-    /// Checks a leaf by itself: version 3, key, names and purposes as the profile has them, digitalSignature and nothing else, no CA,
-    /// key identifiers, in force at `now`.
+    /// Checks the leaf alone: version 3, the profile's key, names and purposes, digitalSignature only, not a CA, and valid at
+    /// `now`.
     ///
     /// # Errors
     /// The first rule broken.
@@ -69,7 +68,7 @@ impl<'a> Profile<'a> {
         if usage.0 != KeyUsages::DigitalSignature {
             return Err(ProfileError::KeyUsage);
         }
-        // Absent means "no CA"; a CA's key must never speak for a hub.
+        // An absent extension means "not a CA". A CA key must never authenticate a hub.
         match tbs.get_extension::<BasicConstraints>() {
             Ok(None) => Ok(()),
             Ok(Some((_, constraints))) if !constraints.ca => Ok(()),
@@ -104,7 +103,7 @@ impl<'a> Profile<'a> {
         check_root(&root)
     }
 
-    /// What holds for every certificate.
+    /// Parses a certificate and applies the checks common to the whole path.
     fn parse(&self, der: &CertificateDer<'_>) -> Result<Certificate, ProfileError> {
         let certificate = Certificate::from_der(der).map_err(|_| ProfileError::Encoding)?;
         let tbs = certificate.tbs_certificate();
@@ -118,7 +117,7 @@ impl<'a> Profile<'a> {
             return Err(ProfileError::Encoding);
         }
         let mut extensions = tbs.extensions().into_iter().flatten();
-        // Webpki asks this of a path's certificates, but not of its root.
+        // webpki checks this for the certificates in a path, but not for the root.
         if extensions.any(|extension| extension.critical && !UNDERSTOOD.contains(&extension.extn_id)) {
             return Err(ProfileError::Critical);
         }
@@ -126,7 +125,7 @@ impl<'a> Profile<'a> {
     }
 }
 
-/// Certificates that are trusted, and the same as anchors for webpki, in the same order.
+/// Trusted root certificates and their webpki trust anchors, in the same order.
 pub(crate) struct Roots<'a> {
     pub(crate) certificates: &'a [CertificateDer<'a>],
     pub(crate) anchors: &'a [TrustAnchor<'a>],
@@ -141,7 +140,7 @@ impl Roots<'_> {
     }
 }
 
-/// Whether the names are the one domain that the roster has.
+/// Whether `names` consists of exactly the DNS name `domain`.
 pub(crate) fn is_domain(names: &SubjectAltName, domain: &str) -> bool {
     matches!(names.0.as_slice(), [GeneralName::DnsName(name)] if name.as_str().eq_ignore_ascii_case(domain))
 }
@@ -159,7 +158,7 @@ fn check_issuer(issuer: &Certificate, below: &Certificate) -> Result<(), Profile
     let may_sign = constraints.is_some_and(|(critical, constraints)| critical && constraints.ca)
         && usage.is_some_and(|(_, usage)| usage.key_cert_sign())
         && !tbs.subject().is_empty();
-    // Nothing here judges policies.
+    // Certificate policies are not evaluated, so policy constraints are rejected.
     if !may_sign || !matches!(tbs.get_extension::<PolicyConstraints>(), Ok(None)) || !constrains_well(issuer) {
         return Err(ProfileError::Issuer);
     }
@@ -170,7 +169,7 @@ fn check_issuer(issuer: &Certificate, below: &Certificate) -> Result<(), Profile
     }
 }
 
-/// RFC 5280 section 4.2.1.10: name constraints name something, and domains without a leading dot.
+/// RFC 5280 section 4.2.1.10: name constraints must not be empty, and DNS names must not start with a dot.
 fn constrains_well(issuer: &Certificate) -> bool {
     let is_domain = |name: &GeneralName| !matches!(name, GeneralName::DnsName(name) if name.as_str().starts_with('.'));
     match issuer.tbs_certificate().get_extension::<NameConstraints>() {
@@ -183,7 +182,7 @@ fn constrains_well(issuer: &Certificate) -> bool {
     }
 }
 
-/// A root that names its issuer names itself. It serves all purposes: restrictions belong into the certificates below.
+/// A root must have no extended key usage. If self-issued, any authority key identifier must match its own key.
 fn check_root(root: &Certificate) -> Result<(), ProfileError> {
     let tbs = root.tbs_certificate();
     if !matches!(tbs.get_extension::<ExtendedKeyUsage>(), Ok(None)) {
@@ -205,7 +204,7 @@ fn subject_key(certificate: &Certificate) -> Result<Option<OctetString>, Profile
     }
 }
 
-/// Names the issuer's key by identifier alone: issuer and serial number would tie the certificate to one of the issuer's.
+/// The authority key identifier. Rejects the issuer-and-serial form, which would pin one particular certificate of the issuer.
 fn authority_key(certificate: &Certificate) -> Result<Option<OctetString>, ProfileError> {
     match certificate.tbs_certificate().get_extension::<AuthorityKeyIdentifier>() {
         Ok(None) => Ok(None),
@@ -243,10 +242,10 @@ pub enum ProfileError {
     /// Another algorithm or curve.
     #[error("the certificate's key is not on P-384")]
     Key,
-    /// Too early or too late.
-    #[error("the certificate is not in force")]
+    /// Not yet valid, or expired.
+    #[error("the certificate is expired or not yet valid")]
     Validity,
-    /// None, another, or several names.
+    /// The subject alternative name is missing, wrong or not the only one.
     #[error("the certificate does not name exactly the domain of the hub")]
     Name,
     /// Missing or surplus purposes.
@@ -255,8 +254,8 @@ pub enum ProfileError {
     /// Missing or surplus usages.
     #[error("the certificate's key usage is not digitalSignature alone")]
     KeyUsage,
-    /// A CA's key must never speak for a hub.
-    #[error("the certificate is a CA's")]
+    /// A CA key must never authenticate a hub.
+    #[error("the certificate is a CA certificate")]
     BasicConstraints,
     /// A critical extension that is not enforced here.
     #[error("a certificate of the path has an unknown critical extension")]
@@ -265,9 +264,9 @@ pub enum ProfileError {
     #[error("the certificate does not chain to the consortium's root")]
     Path,
     /// An issuer in the path is not a valid CA.
-    #[error("a certificate above it is not that of a certification authority")]
+    #[error("an issuer in the certificate chain is not a valid CA")]
     Issuer,
     /// Missing, critical or different key identifiers.
-    #[error("the key identifiers of certificate and issuer do not fit")]
+    #[error("the key identifiers of certificate and issuer do not match")]
     KeyIdentifier,
 }

@@ -27,7 +27,7 @@ impl Serial {
         Self(bytes.get(first..).unwrap_or_default().to_vec())
     }
 
-    /// Its octets.
+    /// The big-endian bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -37,7 +37,7 @@ impl Serial {
 #[derive(Debug, Default)]
 pub struct Revocations {
     entries: BTreeMap<Serial, RosterVersion>,
-    /// Hubs that were refused for it: nobody can tell from a serial number whose it is.
+    /// Hubs seen with a revoked certificate. A serial number alone does not identify the hub.
     refused: Mutex<BTreeSet<(HubId, Serial)>>,
 }
 
@@ -74,7 +74,7 @@ impl Revocations {
     }
 }
 
-/// A revocation list that the issuing CA signed and that keeps to our profile.
+/// A CRL that the issuing CA signed and that conforms to our profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RevocationList {
     /// CRLNumber, big-endian.
@@ -86,8 +86,8 @@ pub struct RevocationList {
 }
 
 impl RevocationList {
-    /// Reads a list, DER. Profile (RFC 5280 section 5): signed by an issuer that may sign lists, named by its key identifier, with a
-    /// number and a next update, whole and not a part of something (any critical extension would make it one).
+    /// Parses and verifies a DER CRL (RFC 5280 section 5). The issuer must be allowed to sign CRLs and match the authority key
+    /// identifier. The CRL needs a number and a next update, and no critical extension, which would mark it as partial.
     ///
     /// # Errors
     /// The first rule broken.
@@ -168,7 +168,7 @@ pub enum ListError {
     #[error("the revocation list cannot be parsed")]
     Encoding,
     /// Another issuer, or one that may not sign lists.
-    #[error("the revocation list is not the issuing CA's")]
+    #[error("the revocation list is not from the issuing CA")]
     Issuer,
     /// The signature fails.
     #[error("the signature of the revocation list does not verify")]
@@ -179,10 +179,10 @@ pub enum ListError {
     /// No CRLNumber.
     #[error("the revocation list has no number")]
     Number,
-    /// Does not say when the next one comes.
+    /// No nextUpdate field.
     #[error("the revocation list does not say when the next one is due")]
     NextUpdate,
-    /// Dated after our clock.
-    #[error("the revocation list is dated after our clock")]
+    /// thisUpdate is in the future.
+    #[error("the revocation list is dated in the future")]
     FromTheFuture,
 }

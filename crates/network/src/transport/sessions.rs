@@ -1,4 +1,4 @@
-//! Passes the result of a hello around libp2p, whose transports yield only a peer id.
+//! Passes hello results from the transport to the swarm, because libp2p transports yield only a peer id.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,19 +9,14 @@ use parking_lot::Mutex;
 
 use super::hello::Authenticated;
 
-/// A connection as both the transport and the swarm know it. Not the peer: two connections of one peer may have proven different
-/// authentication keys, and only one of them may be the hub's.
+/// Identifies a connection to both the transport and the swarm. The peer id is not enough: two connections of one peer may have
+/// proven different authentication keys, only one of them current.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Route {
     /// We dialled this address.
     Dialled(Multiaddr),
-    /// We were called.
-    Accepted {
-        /// Our own address.
-        local: Multiaddr,
-        /// The caller's.
-        remote: Multiaddr,
-    },
+    /// An inbound connection.
+    Accepted { local: Multiaddr, remote: Multiaddr },
 }
 
 impl From<&ConnectedPoint> for Route {

@@ -34,7 +34,7 @@ impl SigningKey for TokenKey {
 impl Signer for TokenKey {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let sign = || self.keys.sign_p384(&self.name, message);
-        // rustls is synchronous here and a token takes 1-50 ms: hand this worker's other tasks over meanwhile.
+        // rustls signs synchronously and a token takes 1-50 ms, so move this worker's other tasks to another thread.
         let multi_threaded = tokio::runtime::Handle::try_current()
             .is_ok_and(|runtime| runtime.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread);
         let signature = if multi_threaded { tokio::task::block_in_place(sign) } else { sign() };

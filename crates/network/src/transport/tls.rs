@@ -34,7 +34,7 @@ pub type Clock = Arc<dyn Fn() -> UnixSeconds + Send + Sync>;
 pub struct TlsIdentity {
     /// Certificates in DER.
     pub chain: Vec<CertificateDer<'static>>,
-    /// Holder of the key.
+    /// The key store with the TLS key.
     pub keys: Arc<dyn KeyStore>,
     /// Name of the key in the store.
     pub key: KeyName,
@@ -58,7 +58,7 @@ pub fn spki_digest(certificate: &CertificateDer<'_>) -> Result<SpkiDigest, TlsEr
     Ok(ShownCertificate::read(certificate)?.key)
 }
 
-/// What a peer's certificate says of the connection.
+/// The fields that identify the certificate a peer presented.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownCertificate {
     /// SHA-256 of its SubjectPublicKeyInfo.
@@ -78,7 +78,6 @@ impl ShownCertificate {
     }
 }
 
-/// The configurations of both roles.
 #[derive(Clone)]
 pub(crate) struct TlsConfigs {
     pub(crate) client: Arc<ClientConfig>,
@@ -124,7 +123,7 @@ fn provider() -> CryptoProvider {
     }
 }
 
-/// A certificate for another key would only fail at the peer, with an error that helps nobody.
+/// Detects a key mismatch locally; otherwise it would surface as an obscure handshake error at the peer.
 fn check_key_matches(identity: &TlsIdentity) -> Result<(), TlsError> {
     let leaf = identity.chain.first().ok_or(TlsError::NoCertificate)?;
     let leaf = webpki::EndEntityCert::try_from(leaf).map_err(|_| TlsError::BadCertificate)?;

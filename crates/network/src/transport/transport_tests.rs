@@ -167,14 +167,14 @@ async fn a_removed_hub_is_refused_on_both_sides() {
 async fn every_departure_from_the_certificate_profile_is_refused() {
     type Spoil = fn(&mut CertificateParams);
     let cases: [(Spoil, &str); 8] = [
-        (|p| p.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained), "a CA's"),
+        (|p| p.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained), "is a CA certificate"),
         (
             |p| p.subject_alt_names = CertificateParams::new(vec!["other.example".into()]).unwrap().subject_alt_names,
             "domain",
         ),
         (|p| p.subject_alt_names.extend(p.subject_alt_names.clone()), "domain"),
-        (|p| p.not_after = date_time_ymd(2026, 2, 1), "not in force"),
-        (|p| p.not_before = date_time_ymd(2027, 12, 1), "not in force"),
+        (|p| p.not_after = date_time_ymd(2026, 2, 1), "expired or not yet valid"),
+        (|p| p.not_before = date_time_ymd(2027, 12, 1), "expired or not yet valid"),
         (|p| drop(p.extended_key_usages.pop()), "extended key usage"),
         (|p| p.extended_key_usages.push(ExtendedKeyUsagePurpose::CodeSigning), "extended key usage"),
         (|p| p.key_usages.push(KeyUsagePurpose::KeyCertSign), "key usage"),
@@ -221,10 +221,10 @@ async fn a_wrong_authentication_key_is_refused_and_the_dialer_learns_why() {
     let listener = consortium.handshaker(1, consortium.membership());
     let (dialled, listened) = meet(&dialer, &listener).await;
     assert!(refused(listened).contains("does not verify"));
-    assert!(refused(dialled).contains("the peer refuses: our keys are not those of its roster"));
+    assert!(refused(dialled).contains("the peer rejected the connection: our keys do not match its roster"));
 }
 
-/// Whoever is behind is met with the key that it knows; between equals only the newest key counts.
+/// A peer with an older roster authenticates with that roster's key; with equal rosters only the newest key is valid.
 #[tokio::test(flavor = "multi_thread")]
 async fn hubs_meet_while_an_authentication_key_changes() {
     let mut consortium = Consortium::found(2);
@@ -246,7 +246,7 @@ async fn hubs_meet_while_an_authentication_key_changes() {
         assert_eq!((&b.authentication_key, a.limited, b.limited), (key, limited, limited));
         let newest = new();
         assert!(b.roster == RosterRelation::PeerAhead || b.stands(&newest));
-        // A full session ends with its key.
+        // A full session becomes invalid when its key is replaced.
         assert!(!Authenticated { limited: false, authentication_key: former.clone(), ..b }.stands(&newest));
     }
 }
@@ -362,7 +362,7 @@ async fn a_stale_roster_gives_a_limited_session_on_both_sides() {
     assert_eq!((b.roster, b.limited), (RosterRelation::PeerBehind, true));
 }
 
-/// A connection that says nothing is dropped long before the limit of a handshake, and takes no place meanwhile.
+/// A silent connection holds no handshake slot and is dropped well before the handshake timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_connection_takes_no_place_and_ends_soon() {
     let consortium = Consortium::found(2);

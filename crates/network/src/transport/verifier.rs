@@ -19,10 +19,10 @@ use super::membership::{MembershipReader, sha256};
 use super::profile::{Profile, ProfileError, is_domain};
 use super::revocation::Serial;
 
-/// Chain to the consortium's root, certificate profile, and the roster: whose key is it, and may that hub connect.
+/// Checks the chain to the consortium's root, the certificate profile, and that the roster admits the key's hub.
 ///
-/// Every connection is judged against the snapshot of its moment. The server name that rustls passes is ignored: the
-/// roster, not the dialled name, says which domain the certificate must carry.
+/// Uses the membership at the time of the handshake. Ignores the server name from rustls, because the roster determines the
+/// expected domain.
 pub(crate) struct PeerVerifier {
     membership: MembershipReader,
 }
@@ -73,15 +73,15 @@ impl PeerVerifier {
         let against = |rule| refuse(CertificateRefused::Profile(rule));
         profile.check_leaf(leaf, now).map_err(against)?;
         profile.check_path(&certificate, intermediates, &membership.roots(), now, usage).map_err(against)?;
-        // After the path: nobody else's certificate may raise this alarm. The hello then gives a limited session.
+        // Checked after the path, so that a forged certificate cannot trigger this alarm. The hello then limits the session.
         let serial = Serial::new(certificate.serial());
         let revocations = membership.revocations();
         if revocations.refuses(&serial, membership.version) && revocations.note(member.hub, serial) {
             tracing::error!(
                 hub = %member.hub,
                 domain = member.domain,
-                "the issuing CA has revoked this hub's certificate: it gets rosters and nothing else until it shows another or officers \
-                 list its key in a newer roster"
+                "the issuing CA has revoked this hub's certificate: it receives only rosters until it presents a new \
+                 certificate or a newer roster lists its key"
             );
         }
         Ok(())
@@ -179,7 +179,7 @@ pub enum CertificateRefused {
     /// The hub may not connect any more.
     #[error("the peer's hub was removed or has left")]
     NotAdmitted,
-    /// Against our certificate profile.
+    /// The certificate violates our profile.
     #[error(transparent)]
     Profile(ProfileError),
 }
