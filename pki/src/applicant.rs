@@ -1,4 +1,4 @@
-//! Who asks to join: a hub, or a member without a log. Officers decide on both in the same way.
+//! Requests to join, from a hub or an associate. Officers decide on both in the same way.
 
 use std::path::Path;
 
@@ -29,7 +29,7 @@ impl Applicant {
         Self::read(&read_request(path)?, consortium)
     }
 
-    /// The same for the bytes of a request.
+    /// Like `load`, from the bytes of a request.
     pub(crate) fn read(bytes: &[u8], consortium: &ConsortiumId) -> Result<Self, PkiError> {
         if AssociateRequest::from_bytes(bytes).is_ok() {
             return Ok(Self::Associate(CheckedAssociate::read(bytes, consortium, clock::now())?));
@@ -37,7 +37,6 @@ impl Applicant {
         Ok(Self::Hub(Box::new(hub(bytes, consortium, clock::now())?)))
     }
 
-    /// When the request was made.
     pub(crate) fn created(&self) -> UnixSeconds {
         match self {
             Self::Hub(request) => request.body().created,
@@ -53,7 +52,7 @@ impl Applicant {
         }
     }
 
-    /// Its name for people.
+    /// The display name.
     pub(crate) fn name(&self) -> String {
         match self {
             Self::Hub(request) => format!("{} ({})", request.body().domain, request.body().country),
@@ -61,7 +60,7 @@ impl Applicant {
         }
     }
 
-    /// Whether it could join this roster.
+    /// Checks that the applicant could join this roster.
     pub(crate) fn check_against(&self, roster: &VerifiedRoster) -> Result<(), PkiError> {
         match self {
             Self::Hub(request) => Ok(request.check_against(roster)?),
@@ -69,7 +68,7 @@ impl Applicant {
         }
     }
 
-    /// Lists it in the next version, if a quorum has approved.
+    /// Adds the applicant to `body` if a quorum has approved.
     pub(crate) fn admit(
         self,
         approvals: &[Approval],
@@ -87,12 +86,11 @@ impl Applicant {
     }
 }
 
-/// The bytes of a request to join.
 pub(crate) fn read_request(path: &Path) -> Result<Vec<u8>, PkiError> {
     files::read_as(path, ENROLMENT_BYTES_MAX, &[FileKind::EnrolmentRequest, FileKind::AssociateRequest])
 }
 
-/// A hub's request: form, age, possession, PKCS#10.
+/// Parses a hub's request and checks its format, age, proofs of possession and PKCS#10 request.
 pub(crate) fn hub(bytes: &[u8], consortium: &ConsortiumId, now: UnixSeconds) -> Result<CheckedRequest, PkiError> {
     let checked = EnrolmentRequest::from_bytes(bytes)?.check(consortium, now, &Verifier)?;
     check_request(&checked.body().csr, &checked.body().tls_key)?;

@@ -1,7 +1,7 @@
 //! The certification authority: root, issuing CA and hub certificates, with our own profile.
 //!
-//! A hub's request gives its public key and nothing else. Names and key identifiers are set explicitly: the root signs
-//! only the issuing CA, the issuing CA only TLS certificates of hubs.
+//! Only the public key is taken from a hub's request. Names and key identifiers are set explicitly. The root signs only the issuing
+//! CA, which signs only hubs' TLS certificates.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -20,11 +20,9 @@ use rcgen::{
 use crate::clock::DAY;
 use crate::error::PkiError;
 
-/// Name of the root's key in its store.
 pub(crate) const ROOT_KEY: &str = "root";
-/// Name of the issuing CA's key in its store.
 pub(crate) const ISSUING_KEY: &str = "issuing";
-/// Life of a hub's certificate in days; renewed at 60 with the same key.
+/// Validity of a hub certificate in days. It is renewed after 60 with the same key.
 pub(crate) const HUB_DAYS: u64 = 90;
 
 const ROOT_DAYS: u64 = 20 * 365;
@@ -38,26 +36,23 @@ pub(crate) struct AuthorityKey<'a> {
     store: &'a dyn KeyStore,
     name: KeyName,
     public: P384PublicKey,
-    /// Why the store refused: rcgen has no room for it in its own error.
+    /// The key store's last signing error, which rcgen's error type cannot carry.
     refusal: RefCell<Option<KeyStoreError>>,
 }
 
 impl<'a> AuthorityKey<'a> {
-    /// Creates the key.
     pub(crate) fn create(store: &'a dyn KeyStore, name: &str) -> Result<Self, PkiError> {
         let name = KeyName::new(name)?;
         let public = store.generate_p384(&name)?;
         Ok(Self { store, name, public, refusal: RefCell::new(None) })
     }
 
-    /// Finds the key.
     pub(crate) fn open(store: &'a dyn KeyStore, name: &str) -> Result<Self, PkiError> {
         let name = KeyName::new(name)?;
         let public = store.p384(&name)?;
         Ok(Self { store, name, public, refusal: RefCell::new(None) })
     }
 
-    /// Its public half.
     pub(crate) fn public(&self) -> &P384PublicKey {
         &self.public
     }
@@ -112,7 +107,6 @@ pub(crate) fn hub_certificate(
     sign(&params, hub, issuing, &authority_params(consortium, "issuing CA", 0))
 }
 
-/// An entry of a revocation list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Revoked {
     pub(crate) serial: Vec<u8>,
@@ -142,7 +136,7 @@ pub(crate) fn revocation_list(
         crl_number: SerialNumber::from(number),
         issuing_distribution_point: None,
         revoked_certs: revoked.collect(),
-        // As in the issuing CA's certificate, so that the authority key identifier names that one.
+        // Same method as in the issuing CA's certificate, so that the authority key identifier matches.
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let issuer = authority_params(consortium, "issuing CA", 0);

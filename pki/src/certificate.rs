@@ -17,8 +17,8 @@ use x509_cert::{AlgorithmIdentifier, Certificate, SubjectPublicKeyInfo};
 const ECDSA_WITH_SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.3");
 const HALF_BYTES: usize = P384Signature::LEN / 2;
 
-/// Checks that a PKCS#10 request is over this key and signed by it, and asks for nothing else: names are never used, and a request
-/// with attributes (for a CA, for other names) is a misunderstanding at best.
+/// Checks that a PKCS#10 request is for `key`, is signed by it, and has no attributes. The subject is ignored, and requested
+/// extensions are never granted.
 pub(crate) fn check_request(der: &[u8], key: &P384PublicKey) -> Result<(), CertificateError> {
     if der.len() > CERTIFICATE_BYTES_MAX {
         return Err(CertificateError::TooLarge(der.len()));
@@ -34,12 +34,11 @@ pub(crate) fn check_request(der: &[u8], key: &P384PublicKey) -> Result<(), Certi
     check_signature(&request.algorithm, request.signature.raw_bytes(), &signed, key)
 }
 
-/// The key of a PKCS#10 request. What else it says is checked by [`check_request`].
+/// The key of a PKCS#10 request, which [`check_request`] must still verify.
 pub(crate) fn requested_key(der: &[u8]) -> Result<P384PublicKey, CertificateError> {
     spki_key(&CertReq::from_der(der)?.info.public_key)
 }
 
-/// A certificate from DER.
 pub(crate) fn parse(der: &[u8]) -> Result<Certificate, CertificateError> {
     if der.len() > CERTIFICATE_BYTES_MAX {
         return Err(CertificateError::TooLarge(der.len()));
@@ -52,17 +51,14 @@ pub(crate) fn parse_pem(pem: &[u8]) -> Result<Certificate, CertificateError> {
     Certificate::load_pem_chain(pem)?.into_iter().next().ok_or(CertificateError::Empty)
 }
 
-/// PEM text of DER certificates, one after the other.
 pub(crate) fn to_pem(certificates: &[&[u8]]) -> Result<String, CertificateError> {
     certificates.iter().map(|der| Ok(parse(der)?.to_pem(LineEnding::LF)?)).collect()
 }
 
-/// P-384 key of a certificate.
 pub(crate) fn public_key(certificate: &Certificate) -> Result<P384PublicKey, CertificateError> {
     spki_key(certificate.tbs_certificate().subject_public_key_info())
 }
 
-/// When a certificate expires.
 pub(crate) fn not_after(certificate: &Certificate) -> UnixSeconds {
     UnixSeconds(certificate.tbs_certificate().validity().not_after.to_unix_duration().as_secs())
 }
@@ -107,7 +103,7 @@ pub(crate) fn check_issued(
 fn spki_key(spki: &SubjectPublicKeyInfo) -> Result<P384PublicKey, CertificateError> {
     let point = spki.subject_public_key.raw_bytes();
     let key = P384PublicKey::try_from(point).map_err(|_| CertificateError::KeyType)?;
-    // The rest of the structure must be P-384's, too.
+    // Re-encode to check that the algorithm identifier is P-384 too.
     if spki.to_der()? == p384_spki(&key) { Ok(key) } else { Err(CertificateError::KeyType) }
 }
 
@@ -137,7 +133,6 @@ fn signature_from_der(der: &[u8]) -> Result<P384Signature, CertificateError> {
     P384Signature::try_from(raw.as_slice()).map_err(|_| CertificateError::Signature)
 }
 
-/// What is wrong with a certificate or request.
 #[derive(Debug, Error)]
 pub(crate) enum CertificateError {
     #[error("not a certificate or request: {0}")]
@@ -146,9 +141,9 @@ pub(crate) enum CertificateError {
     Empty,
     #[error("certificate or request of {0} bytes is over the limit of {CERTIFICATE_BYTES_MAX}")]
     TooLarge(usize),
-    #[error("certificate request is over another key than the enrolment request's")]
+    #[error("the certificate request and the enrolment request have different keys")]
     OtherKey,
-    #[error("certificate request has attributes; nothing is granted that a request asks for")]
+    #[error("certificate request has attributes, which are not supported")]
     Attributes,
     #[error("key is not on curve P-384")]
     KeyType,
@@ -160,6 +155,6 @@ pub(crate) enum CertificateError {
     Issuer,
     #[error("issuer is not a certification authority")]
     NotAnAuthority,
-    #[error("outside its validity")]
+    #[error("certificate is expired or not yet valid")]
     Validity,
 }

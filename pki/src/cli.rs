@@ -37,9 +37,9 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Make this directory your working directory, and prepare your token.
     Init(InitArguments),
-    /// Show members, expiry dates, what waits for whom, and your next command.
+    /// Show members, expiry dates, pending tasks and your next command.
     Status,
-    /// Do what waits for you: found, approve, sign, issue. Asks before you sign.
+    /// Run your pending tasks: found, approve, sign, issue. Asks before signing.
     Continue(ContinueArguments),
     /// Run the founding ceremony step by step, or verify it.
     #[command(subcommand)]

@@ -4,26 +4,25 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use cresset_protocol::ids::UnixSeconds;
 
-/// Seconds of a day.
 pub(crate) const DAY: u64 = 86_400;
 
-/// Now. A clock before 1970 reads as 0, which every check of age refuses.
+/// The current time. A clock before 1970 yields 0, which fails every age check.
 pub(crate) fn now() -> UnixSeconds {
     UnixSeconds(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
 }
 
-/// A moment for people: RFC 3339 in UTC.
+/// Formats a time as RFC 3339 in UTC.
 pub(crate) fn words(at: UnixSeconds) -> String {
     let seconds = i64::try_from(at.0).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     seconds.map_or_else(|| format!("{at} s"), |timestamp| timestamp.to_string())
 }
 
-/// The day of a moment, in UTC.
+/// Formats the UTC date of a time.
 pub(crate) fn date(at: UnixSeconds) -> String {
     words(at).split('T').next().unwrap_or_default().to_owned()
 }
 
-/// A date of the calendar, its first moment in UTC.
+/// Parses a date as midnight UTC.
 pub(crate) fn parse_date(text: &str) -> Result<UnixSeconds, String> {
     let date: jiff::civil::Date = text.parse().map_err(|_| "expected a date such as 2027-12-31".to_owned())?;
     let start = date.to_zoned(jiff::tz::TimeZone::UTC).map_err(|error| error.to_string())?;

@@ -4,12 +4,12 @@ use std::io::{BufRead, IsTerminal, Write};
 
 use crate::error::PkiError;
 
-/// An officer is responsible for what is signed, so it is shown and confirmed unless a script says otherwise.
+/// Requires confirmation at a terminal unless `yes` is set, because officers are accountable for what they sign.
 pub(crate) fn ask(question: &str, yes: bool) -> Result<(), PkiError> {
     if yes || std::io::stdin().is_terminal() && agrees(question) { Ok(()) } else { Err(PkiError::NotConfirmed) }
 }
 
-/// Asks on stderr and reads one line from stdin. Only `y` and `yes` agree; the end of the input does not.
+/// Prompts on stderr and reads a line from stdin. Returns true only for `y` or `yes`.
 pub(crate) fn agrees(question: &str) -> bool {
     eprint!("{question} [y/N] ");
     let input = std::io::stdin();

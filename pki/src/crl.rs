@@ -1,6 +1,6 @@
-//! `cresset-pki crl`: the revocation list of the issuing CA, for whoever else trusts its certificates.
+//! `cresset-pki crl`: the issuing CA's revocation list, mainly for third parties that rely on its certificates.
 //!
-//! Between hubs the roster decides. A hub that is given the list refuses what it names until a newer roster still lists the key
+//! Between hubs the roster decides. A hub that has the list rejects a revoked certificate until a newer roster lists its key again
 //! (`protocol-spec/05-membership.md` section 10).
 
 use std::io::ErrorKind;
@@ -44,7 +44,7 @@ pub(crate) struct CrlArguments {
     /// Revoke a certificate by its serial number or file, or all certificates of a hub (country, domain or hub id).
     #[arg(long, value_name = "SERIAL|FILE|HUB")]
     revoke: Vec<String>,
-    /// The reason.
+    /// Reason for the revocation.
     #[arg(long, value_enum, default_value_t = Cause::Unspecified, requires = "revoke")]
     reason: Cause,
 }
@@ -63,7 +63,7 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<Report, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let path = arguments.authority.ceremony.join(FILE);
-    // Two at once would each continue the same list, and the revocations of one would be lost.
+    // Concurrent runs would extend the same list, and one's revocations would be lost.
     let _alone = files::lock(&arguments.authority.ceremony)?;
     let now = clock::now();
     let before = newest(&path, &authority)?;
@@ -79,7 +79,7 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<Report, PkiError> {
             }
         }
     }
-    // The time, so that numbers go on rising where the list before was lost.
+    // Use at least the current time, so that numbers keep rising even if the previous list was lost.
     let number = before.as_ref().map_or(0, number_of).saturating_add(1).max(now.0);
     let name = &chain.founding().body().name;
     let der = revocation_list(&authority.key()?, name, number, &revoked, now, DAYS)?;
@@ -106,7 +106,6 @@ pub(crate) fn newest(path: &Path, authority: &IssuingAuthority) -> Result<Option
     }
 }
 
-/// What a list names.
 pub(crate) fn entries(list: &CertificateList) -> Vec<Revoked> {
     let entry = |entry: &RevokedCert| Revoked {
         serial: entry.serial_number.as_bytes().to_vec(),
@@ -116,7 +115,7 @@ pub(crate) fn entries(list: &CertificateList) -> Vec<Revoked> {
     list.tbs_cert_list.revoked_certificates.iter().flatten().map(entry).collect()
 }
 
-/// CRLNumber of a list; 0 if it has none or one that this program never gives.
+/// The list's CRLNumber, or 0 if it is missing or malformed.
 pub(crate) fn number_of(list: &CertificateList) -> u64 {
     let number = extension::<CrlNumber>(list.tbs_cert_list.crl_extensions.as_deref());
     number.map_or(0, |number| number.0.as_bytes().iter().fold(0, |sum: u64, byte| sum << 8 | u64::from(*byte)))
@@ -128,7 +127,7 @@ fn reason_of(entry: &RevokedCert) -> RevocationReason {
         Some(CrlReason::AffiliationChanged) => RevocationReason::AffiliationChanged,
         Some(CrlReason::Superseded) => RevocationReason::Superseded,
         Some(CrlReason::CessationOfOperation) => RevocationReason::CessationOfOperation,
-        // This program gives no other reasons.
+        // This program writes no other reasons.
         _ => RevocationReason::Unspecified,
     }
 }
@@ -150,7 +149,8 @@ fn extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(
     T::from_der(found.extn_value.as_bytes()).ok()
 }
 
-/// One serial number, or those of all certificates that a hub was given. Each is in the register: the desk gives their keys no other.
+/// Resolves a hub, certificate file or serial number to serial numbers. They must be in the register, so that the issuing service
+/// can refuse to certify their keys again.
 fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<Vec<u8>>, PkiError> {
     if let Some(hub) = hub(text, roster) {
         let issued = authority.issued(&hub)?;
@@ -173,7 +173,7 @@ fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) ->
     Ok(vec![serial])
 }
 
-/// The serial number of a certificate that may be missing in the register. If a hub has its key, it is there afterwards.
+/// Returns the serial number of a certificate file, and adds the certificate to the register if its key belongs to a hub.
 fn registered(path: &Path, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<u8>, PkiError> {
     let certificate = parse_pem(&files::read(path, PEM_BYTES_MAX)?)?;
     check_issued(&certificate, authority.certificate(), clock::now())?;
@@ -183,7 +183,7 @@ fn registered(path: &Path, roster: &VerifiedRoster, authority: &IssuingAuthority
     Ok(certificate.tbs_certificate().serial_number().as_bytes().to_vec())
 }
 
-/// Also a hub that was removed: that is when its certificates are revoked.
+/// Also finds removed hubs, whose certificates are the ones usually revoked.
 fn hub(text: &str, roster: &VerifiedRoster) -> Option<HubId> {
     let by_name = roster.find(text).ok().map(|hub| hub.id);
     by_name

@@ -1,7 +1,7 @@
-//! `cresset-pki desk`: answers hubs that renew their certificates by themselves.
+//! `cresset-pki desk`: the issuing service, at which hubs renew their certificates automatically.
 //!
-//! A request authenticates itself: the hub's listed keys have signed it. Nothing is decided here that the newest roster has not
-//! decided, and what goes out is public. So the desk speaks plain HTTP, and whoever repeats a request gains nothing.
+//! Plain HTTP is enough: requests are signed with the hub's roster keys, the newest roster decides the outcome, and responses are
+//! public. Replaying a request gains nothing.
 
 mod callers;
 
@@ -40,13 +40,11 @@ use crate::membership::ChainArguments;
 use crate::report::Report;
 use crate::{crl, membership};
 
-/// Requests in work at once; others are told to come back.
+/// Maximum concurrent requests; others get 503.
 const CONCURRENT_MAX: usize = 2;
-/// A request comes within this time or not at all.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-/// A hub gets one new certificate in this time, and the same one again if it asks again.
+/// Minimum interval between new certificates for a hub. Repeated requests get the same certificate.
 const PAUSE_SECONDS: u64 = DAY;
-/// What a hub that is turned away waits at least.
 const RETRY_AFTER_SECONDS: &str = "60";
 
 #[derive(Clone, Debug, Args)]
@@ -61,13 +59,13 @@ pub(crate) struct DeskArguments {
     listen: SocketAddr,
 }
 
-/// Time and size of a file: they change with its content.
+/// Modification time and size, to detect changes to a file.
 type FileState = (SystemTime, u64);
 
 struct Desk {
     authority: IssuingAuthority,
     arguments: DeskArguments,
-    /// The last chain that was read, with time and size of its file: reading one takes long, and anybody can ask.
+    /// Cached because verifying the chain is expensive and anybody can send requests.
     chain: Mutex<Option<(FileState, Arc<RosterChain>)>>,
     places: Semaphore,
 }
@@ -79,7 +77,7 @@ pub(crate) fn run(arguments: &DeskArguments) -> Result<Report, PkiError> {
         chain: Mutex::default(),
         places: Semaphore::new(CONCURRENT_MAX),
     };
-    // A wrong path or consortium shows now, not at the first request.
+    // Fail at start-up on a wrong path or consortium id.
     desk.chain()?;
     if let Some(warning) = desk.authority.warning(clock::now()) {
         tracing::warn!("{warning}");
@@ -87,7 +85,7 @@ pub(crate) fn run(arguments: &DeskArguments) -> Result<Report, PkiError> {
     let address = arguments.listen;
     let serving = tokio::runtime::Runtime::new().and_then(|runtime| runtime.block_on(serve(Arc::new(desk), address)));
     serving.map_err(|source| PkiError::Serve { address, source })?;
-    Ok(Report::new(vec!["The desk is closed.".to_owned()], json!({ "listen": address })))
+    Ok(Report::new(vec!["The issuing service has stopped.".to_owned()], json!({ "listen": address })))
 }
 
 async fn serve(desk: Arc<Desk>, address: SocketAddr) -> std::io::Result<()> {
@@ -106,7 +104,7 @@ async fn serve(desk: Arc<Desk>, address: SocketAddr) -> std::io::Result<()> {
             _ = ended.recv() => {}
         }
     };
-    // Without a tap axum tells handlers no address.
+    // axum provides `ConnectInfo` for a custom listener only through `tap_io`.
     axum::serve(callers.tap_io(|_| {}), router).with_graceful_shutdown(end).await
 }
 
@@ -131,7 +129,7 @@ async fn revocation_list(State(desk): State<Arc<Desk>>, ConnectInfo(from): Conne
     }
 }
 
-/// Does something that blocks, in one of the few places.
+/// Runs a blocking task, or returns `Busy` if no slot is free.
 async fn work<T: Send + 'static>(
     desk: Arc<Desk>,
     task: impl FnOnce(&Desk) -> Result<T, PkiError> + Send + 'static,
@@ -143,9 +141,9 @@ async fn work<T: Send + 'static>(
     tokio::task::spawn_blocking(run).await.unwrap_or(Err(PkiError::Busy))
 }
 
-/// Says why, as far as it is the hub's business.
+/// Maps an error to a response without revealing internal errors.
 fn refuse(error: &PkiError, from: SocketAddr) -> Response {
-    tracing::warn!(%from, %error, "a request is refused");
+    tracing::warn!(%from, %error, "request rejected");
     match error {
         PkiError::Busy => {
             (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, RETRY_AFTER_SECONDS)]).into_response()
@@ -158,7 +156,7 @@ fn refuse(error: &PkiError, from: SocketAddr) -> Response {
 }
 
 impl Desk {
-    /// Certificates from the hub's own up to the root, as in a welcome bundle.
+    /// Handles a renewal request and returns the encoded certificate chain, leaf first.
     fn answer(&self, request: &[u8]) -> Result<Vec<u8>, PkiError> {
         let request = RenewalRequest::from_bytes(request)?;
         let chain = self.chain()?;
@@ -174,7 +172,7 @@ impl Desk {
         let is_revoked = |one: &Certificate| {
             revoked.iter().any(|entry| entry.serial == one.tbs_certificate().serial_number().as_bytes())
         };
-        // An officer revoked it for a reason, and issues the next one by hand.
+        // A revoked key is never renewed automatically; the next certificate must be issued by hand.
         if issued.iter().any(is_revoked) {
             return Err(PkiError::Revoked(hub.id.to_string()));
         }
@@ -182,7 +180,7 @@ impl Desk {
             Some(recent) => self.authority.with_issuers(recent)?,
             None => self.authority.certify(&chain, &hub.id, key)?,
         };
-        tracing::info!(hub = %hub.id, domain = hub.domain, "a certificate is handed out");
+        tracing::info!(hub = %hub.id, domain = hub.domain, "certificate sent");
         Ok(codec::encode(&certificates.map(CertificateDer).to_vec()))
     }
 
@@ -195,7 +193,7 @@ impl Desk {
         crl::newest(&self.arguments.authority.ceremony.join(crl::FILE), &self.authority)
     }
 
-    /// The chain as its file has it now.
+    /// The roster chain, reloaded if its file has changed.
     fn chain(&self) -> Result<Arc<RosterChain>, PkiError> {
         let path = &self.arguments.chain.roster;
         let file = fs::metadata(path).and_then(|file| Ok((file.modified()?, file.len())));

@@ -1,5 +1,5 @@
-//! A key holder's own encryption key: officers read group documents with it, members without a log what hubs encrypt to them. It lies
-//! beside the configuration, wrapped by a key of the store.
+//! A key holder's encryption key. Officers decrypt sharing group documents with it, and associates data from hubs. It is stored
+//! next to the configuration, wrapped by a key in the key store.
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_protocol::domain;
@@ -13,7 +13,6 @@ const WRAP: &str = "wrap";
 const FILE: &str = "encryption.key";
 const WRAPPED_BYTES_MAX: usize = 4 << 10;
 
-/// The key pair; made at the first call.
 pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair, PkiError> {
     if !holder.directory.join(FILE).exists() {
         let wrap = KeyName::new(WRAP)?;
@@ -28,7 +27,6 @@ pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair, Pk
     open(holder)
 }
 
-/// The key pair.
 pub(crate) fn open(holder: &Keyholder) -> Result<EncryptionKeyPair, PkiError> {
     let wrapped = files::read(&holder.directory.join(FILE), WRAPPED_BYTES_MAX)?;
     let secret = holder.store()?.unwrap(&KeyName::new(WRAP)?, &context(holder.role()?), &wrapped)?;

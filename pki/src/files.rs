@@ -12,14 +12,13 @@ use crate::error::PkiError;
 
 const PUBLIC: u32 = 0o644;
 const SECRET: u32 = 0o600;
-/// Entries of a folder that is searched: the files of 256 hubs, with 16 officers' decisions on each, stay below it.
+/// Maximum entries in a scanned directory. Enough for 256 hubs with 16 officers' decisions on each.
 const FOLDER_ENTRIES_MAX: usize = 8192;
-/// A file that is too large for its purpose is read up to this size, to say what it is.
+/// Oversized files are read up to this size, so that the error can name their type.
 const IDENTIFY_BYTES_MAX: usize = 16 << 20;
-/// A document of evidence, as on the hub's side.
+/// Maximum size of an evidence document; the same limit as at the hub.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
 
-/// Reads a file of at most `max` bytes.
 pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>, PkiError> {
     let cannot = |source| PkiError::Read { path: path.to_owned(), source };
     let file = File::open(path).map_err(cannot)?;
@@ -32,7 +31,7 @@ pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>, PkiError> {
     Ok(bytes)
 }
 
-/// Reads a file that should be of one of these kinds, and names its kind if it is of another.
+/// Reads a file of an `expected` kind. If it has another known kind, the error names that kind.
 pub(crate) fn read_as(path: &Path, max: usize, expected: &[FileKind]) -> Result<Vec<u8>, PkiError> {
     let bytes = read(path, max.max(IDENTIFY_BYTES_MAX))?;
     if !expected.iter().any(|kind| kind.fits(&bytes))
@@ -60,7 +59,7 @@ pub(crate) fn list(folder: &Path, max: usize) -> Result<Vec<PathBuf>, PkiError> 
     Ok(paths)
 }
 
-/// A path that somebody else may have chosen, safe for a terminal and for pasting into a shell.
+/// Quotes an untrusted path so that it is safe to print and to paste into a shell.
 pub(crate) fn shown(path: &Path) -> String {
     let text = path.to_string_lossy();
     if text.chars().all(|c| c.is_alphanumeric() || "/._-+@".contains(c)) {
@@ -70,28 +69,26 @@ pub(crate) fn shown(path: &Path) -> String {
     format!("'{}'", text.chars().map(printable).collect::<String>().replace('\'', r"'\''"))
 }
 
-/// The directory that a file is in.
 pub(crate) fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Writes a public file, whole or not at all.
+/// Atomically writes a world-readable file.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), PkiError> {
     write_with_mode(path, bytes, PUBLIC)
 }
 
-/// Writes a file that only the owner may read, whole or not at all.
+/// Atomically writes a file that only the owner may read.
 pub(crate) fn write_secret(path: &Path, bytes: &[u8]) -> Result<(), PkiError> {
     write_with_mode(path, bytes, SECRET)
 }
 
-/// Waits until nobody else holds a directory, and holds it until dropped.
+/// Blocks until it gets an exclusive lock on the directory. Dropping the file releases the lock.
 pub(crate) fn lock(directory: &Path) -> Result<File, PkiError> {
     let held = File::open(directory).and_then(|file| file.lock().map(|()| file));
     held.map_err(|source| PkiError::Write { path: directory.to_owned(), source })
 }
 
-/// Creates a directory and its parents.
 pub(crate) fn create_directory(path: &Path) -> Result<(), PkiError> {
     fs::create_dir_all(path).map_err(|source| PkiError::Write { path: path.to_owned(), source })
 }
@@ -100,7 +97,7 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), PkiError>
     let cannot = |source| PkiError::Write { path: path.to_owned(), source };
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
-    // Never through what is there: in a shared folder it may be a link to one of our own files.
+    // Never write through an existing file: in a shared directory it may be a link to one of our own.
     let _ = fs::remove_file(&temporary);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary).map_err(cannot)?;
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(cannot)?;

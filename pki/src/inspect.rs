@@ -1,4 +1,4 @@
-//! Says in words what a file is, and as far as the file alone shows it, whether it is sound.
+//! `cresset-pki inspect`: identifies a file, describes it, and verifies what it can.
 
 mod verdict;
 
@@ -88,13 +88,14 @@ pub(crate) fn run(arguments: &InspectArguments) -> Result<Report, PkiError> {
     Err(PkiError::UnknownDocument { path: arguments.file.clone() })
 }
 
-/// The reader has checked what the file alone shows; a roster says what it is worth.
+/// Verifies the file against the roster, if one was given. Standalone checks have already run.
 fn judge(arguments: &InspectArguments, bytes: &[u8]) -> Result<String, PkiError> {
     let (Some(roster), Some(consortium)) = (&arguments.roster, &arguments.consortium) else {
-        return Ok("well-formed; with --roster and --consortium it is judged by the members' list".to_owned());
+        return Ok("well-formed; pass --roster and --consortium to verify it against the roster".to_owned());
     };
     let chain = membership::verify(roster, &membership::parse_id(consortium)?)?;
-    Ok(verdict::by_roster(bytes, &chain)?.unwrap_or_else(|| "well-formed; no roster judges it".to_owned()))
+    Ok(verdict::by_roster(bytes, &chain)?
+        .unwrap_or_else(|| "well-formed; no roster check applies to this file type".to_owned()))
 }
 
 fn certificate(_: &Path, bytes: &[u8]) -> Reading {
@@ -148,7 +149,7 @@ fn chain(path: &Path, bytes: &[u8]) -> Reading {
         return Ok(None);
     }
     let chain = membership::verify_in_itself(path)?;
-    let mut lines = vec![format!("Roster chain of {} versions, consistent in itself", chain.iter().count())];
+    let mut lines = vec![format!("Roster chain of {} versions, internally consistent", chain.iter().count())];
     lines.extend(roster::describe(
         &chain,
         &roster::Suspended::find(&chain, &[], &[files::parent(path)])?,
@@ -159,7 +160,7 @@ fn chain(path: &Path, bytes: &[u8]) -> Reading {
 
 fn enrolment(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(parsed) = codec::decode::<EnrolmentRequest>(bytes, ENROLMENT_BYTES_MAX) else { return Ok(None) };
-    // A renewal has the same outer form.
+    // A renewal request has the same outer structure, so check the body too.
     let Ok(body) = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX) else { return Ok(None) };
     let checked = parsed.check(&body.consortium, clock::now(), &Verifier)?;
     check_request(&body.csr, &body.tls_key)?;
@@ -207,8 +208,9 @@ fn succession(_: &Path, bytes: &[u8]) -> Reading {
 /// Two rosters of one version, signed by a quorum each.
 fn twins(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(twins) = codec::decode::<TwinEvidence>(bytes, 2 * ROSTER_BYTES_MAX) else { return Ok(None) };
-    let mut lines =
-        vec!["Evidence that officers signed two rosters of one version (checked by whoever has the chain)".to_owned()];
+    let mut lines = vec![
+        "Evidence that officers signed two rosters of one version (verifying it needs the roster chain)".to_owned(),
+    ];
     for roster in [&twins.first, &twins.second] {
         let roles: Vec<_> = roster.signatures.iter().map(|signature| signature.role.as_str()).collect();
         lines.push(format!("  {} signed by {}", roster_digest(&roster.body), roles.join(", ")));

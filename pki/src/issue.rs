@@ -1,4 +1,4 @@
-//! The certificate and welcome bundle of a hub, for whom an officer hands over files.
+//! `cresset-pki issue`: issues a hub's certificate and welcome bundle as files.
 
 use std::path::PathBuf;
 
@@ -69,7 +69,6 @@ pub(crate) fn run(arguments: &IssueArguments) -> Result<Report, PkiError> {
     Ok(Report::new(lines, json))
 }
 
-/// Issues a certificate for a request, and returns the hub's welcome file.
 pub(crate) fn welcome_file(
     authority: &IssuingAuthority,
     chain: &RosterChain,
@@ -80,7 +79,7 @@ pub(crate) fn welcome_file(
     Ok(welcome(chain, &applicant, certificates)?.to_bytes())
 }
 
-/// Who asks for a certificate, for which key, and with which key an answer reaches it.
+/// The requesting hub, the key to certify, and the key to encrypt the response to.
 struct Applicant {
     hub: HubId,
     tls_key: P384PublicKey,

@@ -1,7 +1,6 @@
-//! The issuing CA at work: certificates for hubs that the roster lists, and a register of all that were issued.
+//! The issuing CA: certifies hubs listed in the roster and keeps a register of issued certificates.
 //!
-//! It decides nothing: domain and key come from the newest quorum-signed roster, so a certificate can neither add a member nor
-//! outlive one.
+//! Domain and key come from the newest quorum-signed roster, so a certificate can neither grant nor extend membership.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,7 +28,7 @@ use crate::{clock, files, newest};
 /// Folder beside the issuing CA's configuration: `issued/<hub id>/<serial number>.pem`.
 const REGISTER: &str = "issued";
 pub(crate) const PEM_BYTES_MAX: usize = 64 << 10;
-/// From when on people are told that the issuing CA's own certificate ends.
+/// How long before the issuing CA's certificate expires warnings begin.
 const WARN_SECONDS: u64 = 365 * DAY;
 
 /// The issuing CA.
@@ -43,7 +42,6 @@ pub(crate) struct AuthorityArguments {
     pub(crate) ceremony: PathBuf,
 }
 
-/// The issuing CA's key and certificates.
 pub(crate) struct IssuingAuthority {
     holder: Keyholder,
     root: Certificate,
@@ -65,17 +63,16 @@ impl IssuingAuthority {
         Ok(authority)
     }
 
-    /// Its key.
     pub(crate) fn key(&self) -> Result<AuthorityKey<'_>, PkiError> {
         AuthorityKey::open(self.holder.store()?, ISSUING_KEY)
     }
 
-    /// Its own certificate.
     pub(crate) fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// Certificates from the hub's own up to the root, DER. The newest roster lists the key for an active hub, or there is none.
+    /// Issues a certificate and returns the DER chain, leaf first. Fails unless the newest roster lists the key for this active
+    /// hub.
     pub(crate) fn certify(
         &self,
         chain: &RosterChain,
@@ -100,24 +97,24 @@ impl IssuingAuthority {
         self.with_issuers(&parse(&leaf)?)
     }
 
-    /// What to do soon, if its certificate ends within a year: hubs have no way to the root without it.
+    /// A warning if the issuing CA's certificate expires within a year, since every hub's chain depends on it.
     pub(crate) fn warning(&self, now: UnixSeconds) -> Option<String> {
         let until = not_after(&self.certificate);
         let is_near = until.0.saturating_sub(now.0) < WARN_SECONDS;
         is_near.then(|| {
             format!(
-                "the issuing CA's certificate ends {}: renew it with `cresset-pki issuing request`",
+                "the issuing CA's certificate expires {}: renew it with `cresset-pki issuing request`",
                 clock::words(until)
             )
         })
     }
 
-    /// A certificate of a hub and those above it, up to the root, DER.
+    /// The DER chain of leaf, issuing CA and root.
     pub(crate) fn with_issuers(&self, leaf: &Certificate) -> Result<[Vec<u8>; 3], PkiError> {
         Ok([der(leaf)?, der(&self.certificate)?, der(&self.root)?])
     }
 
-    /// What was issued to a hub and is in the register.
+    /// The hub's certificates in the register.
     pub(crate) fn issued(&self, hub: &HubId) -> Result<Vec<Certificate>, PkiError> {
         registered(&self.holder.directory, hub)
     }
@@ -138,7 +135,6 @@ impl IssuingAuthority {
         Ok(false)
     }
 
-    /// Puts a certificate of a hub into the register.
     pub(crate) fn register(&self, hub: &HubId, leaf: &[u8]) -> Result<(), PkiError> {
         let serial = HEXLOWER.encode(parse(leaf)?.tbs_certificate().serial_number().as_bytes());
         let folder = folder(&self.holder.directory, hub);

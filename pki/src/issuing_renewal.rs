@@ -1,6 +1,6 @@
 //! A new certificate for the issuing CA, before its five years are over or after its token is lost.
 //!
-//! The root signs it and nothing else changes: hubs find a path to the root whichever certificate of an issuing CA lies between.
+//! Only the root has to sign: hubs accept any issuing CA certificate that chains to the root.
 
 use std::path::PathBuf;
 
@@ -44,7 +44,7 @@ pub(crate) struct RequestArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct CertifyArguments {
-    /// What the issuing CA sent.
+    /// The issuing CA's certificate request.
     request: PathBuf,
     #[command(flatten)]
     chain: ChainArguments,

@@ -1,7 +1,7 @@
-//! An officer's signing journal: never two digests for one roster version.
+//! An officer's signing journal, which prevents signing two different rosters with the same version.
 //!
-//! Lost: the guard is gone, so restore it from backup or note the highest signed version by hand. Edited: the officer may
-//! be led to sign a twin, which every hub then reports as evidence.
+//! If it is lost, restore it from backup or note the highest signed version by hand. If it is tampered with, the officer may sign a
+//! conflicting roster, which every hub then reports as evidence.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -17,7 +17,7 @@ use crate::error::PkiError;
 use crate::files;
 
 const FILE: &str = "signing-journal.cbor";
-/// Beside the journal, which is replaced whole at each entry and so cannot carry a lock itself.
+/// A separate lock file, because each write replaces the journal file.
 const LOCK_FILE: &str = "signing-journal.lock";
 const JOURNAL_BYTES_MAX: usize = 1 << 20;
 
@@ -37,13 +37,12 @@ struct Signed {
     digest: RosterDigest,
 }
 
-/// Versions and digests of a journal's bytes, to be shown; `None` if they are no journal.
+/// Parses a journal for display; `None` if the bytes are not a journal.
 pub(crate) fn read(bytes: &[u8]) -> Option<Vec<(RosterVersion, RosterDigest)>> {
     let file: JournalFile = codec::decode(bytes, JOURNAL_BYTES_MAX).ok()?;
     Some(file.signed.iter().map(|entry| (entry.version, entry.digest)).collect())
 }
 
-/// What an officer has signed so far. While it is open no other process can open it.
 #[derive(Debug)]
 pub(crate) struct Journal {
     _lock: File,
@@ -52,8 +51,7 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Opens the journal in an officer's directory, waiting for another process that has it open. There is none before
-    /// the first signature.
+    /// Opens the journal, waiting for any other process that has it open. The file does not exist before the first signature.
     pub(crate) fn open(directory: &Path) -> Result<Self, PkiError> {
         let lock = lock(directory.join(LOCK_FILE))?;
         let path = directory.join(FILE);
@@ -63,19 +61,18 @@ impl Journal {
                 let file: JournalFile = codec::decode(&bytes, JOURNAL_BYTES_MAX)?;
                 signed.extend(file.signed.iter().map(|entry| (entry.version, entry.digest)));
             }
-            // Only a journal that is surely absent is an empty one.
+            // Only a missing file counts as empty; any other error must prevent signing.
             Err(PkiError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
         Ok(Self { _lock: lock, path, signed })
     }
 
-    /// Whether the officer has signed nothing yet.
     pub(crate) fn is_empty(&self) -> bool {
         self.signed.is_empty()
     }
 
-    /// Notes the digest durably before it is signed. Signing the same digest again is allowed.
+    /// Durably records the digest before it is signed. Signing the same digest again is allowed.
     pub(crate) fn commit(&mut self, version: RosterVersion, digest: RosterDigest) -> Result<(), PkiError> {
         match self.signed.get(&version) {
             Some(signed) if *signed == digest => return Ok(()),
@@ -89,7 +86,7 @@ impl Journal {
     }
 }
 
-/// Ends when the file is closed, by whatever means the process ends.
+/// The lock is released when the file is closed, even if the process crashes.
 fn lock(path: PathBuf) -> Result<File, PkiError> {
     let opened = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path);
     let locked = opened.and_then(|file| file.lock().map(|()| file));
@@ -113,7 +110,7 @@ mod tests {
     #[test]
     fn a_journal_that_is_there_and_cannot_be_read_is_not_an_empty_one() {
         let directory = tempfile::tempdir().unwrap();
-        // A link to itself: there, and yet opening it fails.
+        // A symlink loop exists but cannot be opened.
         std::os::unix::fs::symlink(FILE, directory.path().join(FILE)).unwrap();
         assert!(matches!(Journal::open(directory.path()), Err(PkiError::Read { .. })));
     }

@@ -19,7 +19,6 @@ const CONFIG_BYTES_MAX: usize = 64 << 10;
 struct KeyholderConfig {
     /// Role id of an officer; absent for a certification authority.
     role: Option<String>,
-    /// Where the keys are.
     keystore: KeyStoreConfig,
 }
 
@@ -30,14 +29,13 @@ pub(crate) struct Keyholder {
     role: Option<String>,
     config: PathBuf,
     keystore: KeyStoreConfig,
-    /// A PIN that was typed a moment ago.
+    /// A PIN that the user has already entered.
     pin: Option<Pin>,
     /// `None` after a failed attempt: a refused PIN is never sent again.
     store: OnceLock<Option<Arc<dyn KeyStore>>>,
 }
 
 impl Keyholder {
-    /// Reads the configuration.
     pub(crate) fn open(config_path: &Path) -> Result<Self, PkiError> {
         let bytes = files::read(config_path, CONFIG_BYTES_MAX)?;
         let parsed = toml::from_str::<KeyholderConfig>(&String::from_utf8_lossy(&bytes));
@@ -57,11 +55,10 @@ impl Keyholder {
     pub(crate) fn store(&self) -> Result<&dyn KeyStore, PkiError> {
         let mut failure = None;
         let store = self.store.get_or_init(|| self.log_in().map_err(|error| failure = Some(error)).ok());
-        let earlier = || KeyStoreError::Token { code: "an error at the login".to_owned() };
+        let earlier = || KeyStoreError::Token { code: "an earlier login failure".to_owned() };
         store.as_deref().ok_or_else(|| failure.unwrap_or_else(earlier).into())
     }
 
-    /// The officer's role id.
     pub(crate) fn role(&self) -> Result<&str, PkiError> {
         self.role.as_deref().ok_or_else(|| PkiError::NoRole { path: self.config.clone() })
     }

@@ -1,7 +1,7 @@
 //! `cresset-pki`: ceremonies, enrolment, approval and the roster, for officers with tokens.
 //!
-//! Every step reads and writes small files, so that each officer works on their own machine. Only the issuing desk listens on
-//! the network. Private keys stay in key stores; an officer's encryption key is wrapped by one.
+//! Every step reads and writes small files, so that each officer works on their own machine. Only the issuing service listens on
+//! the network. Private keys stay in key stores, or are wrapped by them.
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
@@ -49,7 +49,7 @@ use crate::report::Report;
 use crate::workdir::Workdir;
 
 fn main() -> ExitCode {
-    // Settings that cannot be used supply no defaults; `status` says what is wrong with them.
+    // Ignore unusable settings here; `status` reports the problem.
     let workdir = Workdir::find().ok().flatten();
     let program = match &workdir {
         Some(workdir) => workdir.with_defaults(Cli::command(), Workdir::has_consortium()),

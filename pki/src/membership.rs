@@ -17,7 +17,7 @@ use crate::{clock, files};
 
 const ID_FILE_BYTES_MAX: usize = 256;
 
-/// Which chain to work on, and how to know that it is the right one.
+/// The roster chain and the consortium id to verify it against.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ChainArguments {
     /// Roster file, with all signed versions.
@@ -28,12 +28,11 @@ pub(crate) struct ChainArguments {
     pub(crate) consortium: String,
 }
 
-/// Reads a chain and verifies it from the consortium id on.
+/// Reads a chain and verifies it against the consortium id.
 pub(crate) fn load(arguments: &ChainArguments) -> Result<RosterChain, PkiError> {
     verify(&arguments.roster, &parse_id(&arguments.consortium)?)
 }
 
-/// Verifies a chain file against a consortium id.
 pub(crate) fn verify(path: &Path, consortium: &ConsortiumId) -> Result<RosterChain, PkiError> {
     let file = read(path)?;
     let found = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
@@ -43,7 +42,7 @@ pub(crate) fn verify(path: &Path, consortium: &ConsortiumId) -> Result<RosterCha
     Ok(RosterChain::verify_file(consortium, &file, clock::now(), &Verifier)?)
 }
 
-/// Verifies a chain against the id that its own version 0 gives.
+/// Checks only internal consistency, using the consortium id derived from the chain's own version 0.
 pub(crate) fn verify_in_itself(path: &Path) -> Result<RosterChain, PkiError> {
     let file = read(path)?;
     let own = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
@@ -52,7 +51,7 @@ pub(crate) fn verify_in_itself(path: &Path) -> Result<RosterChain, PkiError> {
 
 /// A consortium id in hexadecimal or digits, or from a file that holds it.
 pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId, PkiError> {
-    // The text first: a file that somebody named like another id must not count instead.
+    // Try the literal first, so that a file named like an id cannot override it.
     let told = read_consortium_id(text);
     if told.is_ok() || !Path::new(text).is_file() {
         return Ok(told?);

@@ -1,7 +1,8 @@
-//! The newest roster that a key holder has worked with. Whoever hands over an older chain would have a hub certified that is long
-//! removed, or a version signed by officers who have no seat any more.
+//! Rollback protection: records the newest roster that a key holder has used. An older chain could otherwise get a removed hub
+//! certified, or a version signed by former officers.
 //!
-//! Lost: the guard begins anew with the next chain. Edited: right chains are refused, or old ones are not.
+//! If the record is lost, protection restarts with the next chain. If it is edited, valid chains may be rejected or old ones
+//! accepted.
 
 use std::io::ErrorKind;
 
@@ -26,7 +27,7 @@ struct Newest {
     digest: RosterDigest,
 }
 
-/// Refuses a chain without the newest version that this key holder knows, and notes a newer one.
+/// Rejects a chain that lacks the recorded roster, and records a newer one.
 pub(crate) fn check(holder: &Keyholder, chain: &RosterChain) -> Result<(), PkiError> {
     let path = holder.directory.join(FILE);
     let current = chain.current();
@@ -46,7 +47,7 @@ pub(crate) fn check(holder: &Keyholder, chain: &RosterChain) -> Result<(), PkiEr
                 return Ok(());
             }
         }
-        // Only a note that is surely absent is none.
+        // Only a missing file counts as "no record"; any other error is fatal.
         Err(PkiError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }

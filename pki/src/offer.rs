@@ -1,4 +1,4 @@
-//! A new officer's keys, made on that officer's own machine and offered to those who have a seat.
+//! `officer offer`: a new officer creates keys on their own machine and submits them to the current officers.
 
 use std::path::PathBuf;
 

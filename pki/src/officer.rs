@@ -15,7 +15,7 @@ use crate::keyholder::Keyholder;
 const P384: &str = "officer-p384";
 const ML_DSA: &str = "officer-ml-dsa";
 
-/// Makes an officer's keys. Those of a ceremony that broke off are used again; those of an officer who signs already are not.
+/// Creates an officer's keys, or reuses those of an interrupted ceremony. Fails if they have already signed a roster.
 pub(crate) fn prepare(holder: &Keyholder) -> Result<Officer, PkiError> {
     let role = holder.role()?.to_owned();
     if !Journal::open(&holder.directory)?.is_empty() {
@@ -41,7 +41,7 @@ fn or_generate<K>(
     }
 }
 
-/// Signs a roster version, after the journal has noted it.
+/// Records a roster version in the signing journal, then signs it.
 pub(crate) fn sign_roster(
     holder: &Keyholder,
     consortium: &ConsortiumId,
@@ -49,17 +49,17 @@ pub(crate) fn sign_roster(
     digest: RosterDigest,
 ) -> Result<RosterSignature, PkiError> {
     let role = holder.role()?.to_owned();
-    // Before the journal: a mistyped PIN must not commit the officer to a digest.
+    // Log in before writing the journal: a mistyped PIN must not commit the officer to a digest.
     holder.store()?;
     let mut journal = Journal::open(&holder.directory)?;
     journal.commit(version, digest)?;
     let signatures = sign(holder, &roster_signing_bytes(consortium, version, &digest))?;
-    // Held until here: whoever else signs for this officer has to read what was noted.
+    // Hold the journal lock until signing is done, to exclude concurrent signers.
     drop(journal);
     Ok(RosterSignature { role, signatures })
 }
 
-/// Both halves over a message that starts with a domain separator.
+/// Signs with both P-384 and ML-DSA-87. The message must start with a domain separator.
 pub(crate) fn sign(holder: &Keyholder, message: &[u8]) -> Result<OfficerSignatures, PkiError> {
     Ok(OfficerSignatures {
         p384: holder.store()?.sign_p384(&KeyName::new(P384)?, message)?,
@@ -67,12 +67,12 @@ pub(crate) fn sign(holder: &Keyholder, message: &[u8]) -> Result<OfficerSignatur
     })
 }
 
-/// Refuses to work for a roster that does not list this officer with the keys of this store.
+/// Checks that the roster lists this officer with the keys in this key store.
 pub(crate) fn check_seat(holder: &Keyholder, roster: &VerifiedRoster) -> Result<(), PkiError> {
     check_seat_among(holder, &roster.body().officers)
 }
 
-/// The same for a list of officers.
+/// Checks that `officers` lists this officer with the keys in this key store.
 pub(crate) fn check_seat_among(holder: &Keyholder, officers: &[Officer]) -> Result<(), PkiError> {
     let role = holder.role()?;
     let stranger = || PkiError::NotAnOfficer { role: role.to_owned() };
@@ -85,7 +85,6 @@ pub(crate) fn holds(holder: &Keyholder, officer: &Officer) -> Result<bool, PkiEr
     Ok(officer.keys == keys(holder)?)
 }
 
-/// The signing keys of this store.
 pub(crate) fn keys(holder: &Keyholder) -> Result<OfficerKeys, PkiError> {
     let p384 = holder.store()?.p384(&KeyName::new(P384)?)?;
     let ml_dsa_87 = holder.store()?.ml_dsa_87(&KeyName::new(ML_DSA)?)?;

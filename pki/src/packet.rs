@@ -1,4 +1,4 @@
-//! The one file that an officer hands on after a step: all of that officer's open decisions, and the proposal that the officer signed.
+//! An officer's packet: one file with that officer's pending decisions and signed roster proposal.
 //!
 //! The packet has no signature of its own. Each part is verified exactly as if it had arrived as a separate file.
 

@@ -12,7 +12,7 @@ use crate::error::PkiError;
 use crate::files;
 use crate::report::{Reading, Report};
 
-/// Takes the place of a digest where no bundle is to be in force.
+/// The `--policy` value that removes the policy bundle.
 const NONE: &str = "none";
 
 #[derive(Debug, Subcommand)]
@@ -25,13 +25,13 @@ pub(crate) enum PolicyCommand {
 pub(crate) struct BundleArguments {
     /// A directory with *.cedar files, or one such file.
     policies: PathBuf,
-    /// Name of the bundle, for people.
+    /// Display name of the bundle.
     #[arg(long, default_value = "agreement")]
     name: String,
     /// Version of the bundle; increase it with each change.
     #[arg(long)]
     version: u64,
-    /// Where to write it.
+    /// Where to write the bundle.
     #[arg(long, short, value_name = "FILE")]
     out: PathBuf,
 }
@@ -40,7 +40,7 @@ pub(crate) fn run(command: &PolicyCommand) -> Result<Report, PkiError> {
     let PolicyCommand::Bundle(arguments) = command;
     let source = Source::read(&arguments.policies)?;
     let bundle = source.bundle(&arguments.name, arguments.version, Layer::Consortium);
-    // What does not load here would stop every hub's releases.
+    // A bundle that fails to load would stop releases at every hub.
     Engine::with_bundles(&[PolicyBundle::baseline(), bundle.clone()])?;
     files::write(&arguments.out, &bundle.to_bytes())?;
     let digest = bundle.digest().to_string();
@@ -53,7 +53,7 @@ pub(crate) fn run(command: &PolicyCommand) -> Result<Report, PkiError> {
     Ok(Report::new(lines, json))
 }
 
-/// What the roster is to name: the digest of a bundle's file, or nothing. A bare digest says nothing about what would be in force.
+/// Resolves `--policy` to a digest. Requires the bundle file, because a bare digest could not be validated.
 pub(crate) fn named(text: &str) -> Result<Option<PolicyDigest>, PkiError> {
     if text == NONE {
         return Ok(None);
@@ -62,12 +62,11 @@ pub(crate) fn named(text: &str) -> Result<Option<PolicyDigest>, PkiError> {
     if bundle.layer != Layer::Consortium {
         return Err(PkiError::BadValue { what: "policy bundle of a consortium", value: text.to_owned() });
     }
-    // As in [`run`]; the file may come from somebody else, or from another version of this program.
+    // Validate again: the file may come from somebody else, or from another version of this program.
     Engine::with_bundles(&[PolicyBundle::baseline(), bundle.clone()])?;
     Ok(Some(bundle.digest()))
 }
 
-/// For `cresset-pki inspect`.
 pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(bundle) = PolicyBundle::from_bytes(bytes) else { return Ok(None) };
     let mut lines = vec![
@@ -78,7 +77,7 @@ pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("policy bundle", lines)))
 }
 
-/// Officers judge by what they read: text of others must neither drive the terminal nor hide a part of itself.
+/// Escapes control and bidi characters, so that untrusted text cannot control the terminal or hide content from officers.
 fn visible(line: &str) -> String {
     let is_hidden = |c: char| {
         c.is_control() || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

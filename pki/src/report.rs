@@ -1,4 +1,4 @@
-//! What a command says: lines for people, or one JSON document. Data goes to stdout, talk to stderr.
+//! Command output as text or JSON. Results go to stdout; prompts and diagnostics go to stderr.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -23,17 +23,16 @@ impl Report {
         Self { lines, json, code: 0 }
     }
 
-    /// The same, of something that does not pass: the program ends with the exit code for what does not verify.
+    /// Sets the exit code for failed verification.
     pub(crate) fn refused(self) -> Self {
         Self { code: INTEGRITY, ..self }
     }
 
-    /// The same, of a token that will not do.
+    /// Sets the exit code for an unsuitable token.
     pub(crate) fn of_unfit_token(self) -> Self {
         Self { code: TOKEN, ..self }
     }
 
-    /// Prints the form asked for.
     pub(crate) fn print(&self, json: bool) -> ExitCode {
         let text = if json { format!("{:#}", self.json) } else { self.lines.join("\n") };
         match writeln!(std::io::stdout(), "{text}") {

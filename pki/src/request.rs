@@ -56,7 +56,7 @@ pub(crate) struct RejectArguments {
     /// Configuration of the officer's key store.
     #[arg(long, value_name = "CONFIG")]
     officer: PathBuf,
-    /// The reason.
+    /// Reason for the rejection.
     #[arg(long)]
     reason: String,
     /// Where to write the rejection [default: beside the request].
@@ -78,7 +78,6 @@ pub(crate) fn reject(arguments: &RejectArguments) -> Result<Report, PkiError> {
     decide(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
-/// What an officer says about a request.
 pub(crate) struct Decision {
     verdict: Verdict,
     reason: Option<String>,
@@ -167,7 +166,6 @@ fn evidence(text: &str) -> Result<Evidence, PkiError> {
     Ok(Evidence { kind: kind.to_owned(), digest: files::digest(Path::new(path))? })
 }
 
-/// A hub's request in words.
 pub(crate) fn describe(request: &CheckedRequest) -> Vec<String> {
     let body = request.body();
     let mut lines = vec![
@@ -190,7 +188,6 @@ pub(crate) fn describe(request: &CheckedRequest) -> Vec<String> {
     lines
 }
 
-/// Where post-quantum signature keys live, in a word.
 pub(crate) fn custody(pq: PqCustody) -> &'static str {
     match pq {
         PqCustody::Token => "token",

@@ -1,4 +1,4 @@
-//! What an officer sees of an enrolment request: each check with its result, and what no program can check.
+//! `cresset-pki review`: lists each check of a request to join, including those that the officer must make by hand.
 
 use std::path::PathBuf;
 
@@ -36,12 +36,11 @@ pub(crate) struct ReviewArguments {
     evidence: Vec<PathBuf>,
 }
 
-const FORM: &str = "as the specification says";
+const FORM: &str = "conforms to the specification";
 
-/// How a check ended.
 enum Outcome {
     Passed(String),
-    /// For the officer to judge.
+    /// Needs the officer's judgement.
     Look(String),
     Failed(String),
 }
@@ -110,7 +109,7 @@ pub(crate) fn examine(bytes: &[u8], roster: &VerifiedRoster, evidence: &[Documen
 
 fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[Document]) -> Result<Review, PkiError> {
     let parsed = EnrolmentRequest::from_bytes(bytes)?;
-    // Age is a check of its own, so that an old request is still shown whole.
+    // Age is checked separately, so that an expired request is still shown in full.
     let made = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX)?.created;
     let (lines, checks) = match parsed.check(&roster.consortium(), made, &Verifier) {
         Ok(checked) => (request::describe(&checked), all(&checked, roster, evidence, clock::now())),
@@ -146,7 +145,7 @@ fn all(request: &CheckedRequest, roster: &VerifiedRoster, evidence: &[Document],
         passed("form", FORM),
         passed("possession", "tls, authentication and both log keys have signed the request"),
         judged("age", request.check_age(now), &days_left(body.created, now)),
-        judged("certificate request", check_request(&body.csr, &body.tls_key), "over the tls key and signed by it"),
+        judged("certificate request", check_request(&body.csr, &body.tls_key), "for the tls key and signed by it"),
         judged("new to the roster", request.check_against(roster), "hub id, domain, log and every key"),
         one_per_country(request, roster),
         document("designation act", DESIGNATION, &body.evidence, evidence),
@@ -164,21 +163,21 @@ fn one_per_country(request: &CheckedRequest, roster: &VerifiedRoster) -> Check {
     Check { what: "one hub per country", outcome }
 }
 
-/// The digest proves nothing by itself: the officer has to have got the same document from whoever issued it.
+/// Compares the request's evidence digest with documents that the officer obtained independently from their issuer.
 fn document(what: &'static str, kind: &str, named: &[Evidence], held: &[Document]) -> Check {
     let same = held.iter().find(|held| named.iter().any(|named| named.kind == kind && named.digest == held.digest));
     let outcome = match (same, held.is_empty()) {
-        // By name: with several documents at hand, a request may name another member's.
+        // Show the file name, because the request might match another member's document.
         (Some(same), _) => Outcome::Passed(format!("the document that you have: {}", files::shown(&same.path))),
         (None, true) => Outcome::Look("compare it: `--evidence FILE`, with the document that you were sent".to_owned()),
-        (None, false) => Outcome::Failed("names another document than those that you have".to_owned()),
+        (None, false) => Outcome::Failed("matches none of the documents that you have".to_owned()),
     };
     Check { what, outcome }
 }
 
 fn days_left(made: UnixSeconds, now: UnixSeconds) -> String {
     let left = (made.0.saturating_add(ENROLMENT_SECONDS_MAX)).saturating_sub(now.0) / DAY;
-    format!("good for another {left} days")
+    format!("valid for another {left} days")
 }
 
 fn custody(pq: PqCustody) -> Check {

@@ -53,7 +53,7 @@ pub(crate) struct ReinstateArguments {
 }
 
 pub(crate) fn run(arguments: &SuspendArguments) -> Result<Report, PkiError> {
-    // Only this file lifts the suspension, so that a second one must not take its place.
+    // Never overwrite: an earlier suspension's file is needed to lift it.
     if arguments.out.exists() {
         return Err(PkiError::Exists { path: arguments.out.clone() });
     }
@@ -84,7 +84,7 @@ pub(crate) fn run(arguments: &SuspendArguments) -> Result<Report, PkiError> {
     Ok(Report::new(lines, json!({ "hub": hub.id.to_string(), "until": body.until.0, "file": arguments.out })))
 }
 
-/// Signs the same suspension again, with its end now.
+/// Lifts a suspension by signing it again with the current time as its end.
 pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<Report, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let before = SignedSuspension::from_bytes(&files::read_as(

@@ -77,7 +77,6 @@ pub(crate) fn initialise(module: &Path, label: &str, new: &NewToken) -> Result<(
     Ok((token, user_pin))
 }
 
-/// The message that a token is initialised.
 pub(crate) fn ready(label: &str, token: &InitialisedToken) -> String {
     format!("Token `{label}` is ready in slot {} (serial {}).", token.slot, token.serial.trim())
 }

@@ -1,4 +1,4 @@
-//! Files of members without a log, in words.
+//! `inspect` output for associates' files.
 
 use std::path::Path;
 

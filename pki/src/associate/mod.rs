@@ -1,4 +1,4 @@
-//! Members without a log, on their own machine: they ask to join, and open what hubs encrypt to them.
+//! Commands for associates (members without a hub): requesting to join, and decrypting data from hubs.
 
 pub(crate) mod inspect;
 mod open;
@@ -95,11 +95,10 @@ fn request(arguments: &RequestArguments) -> Result<Report, PkiError> {
     Ok(Report::new(lines, json))
 }
 
-/// A request in words.
 pub(crate) fn describe(checked: &CheckedAssociate) -> Vec<String> {
     let request = checked.request();
     let mut lines = vec![
-        format!("Request of `{}` to join without a log, as {}", request.name, request.role.word()),
+        format!("Request of `{}` to join without a hub, as {}", request.name, request.role.word()),
         format!("  digest          {}", HEXLOWER.encode(checked.digest())),
         format!("  may read        {}", request.role.rights()),
         format!("  jurisdiction    {}", cresset_cli::country::describe(request.jurisdiction.as_str())),

@@ -1,4 +1,4 @@
-//! What a hub encrypted to a member without a log.
+//! `associate open`: decrypts the contact directory that a hub encrypted to an associate.
 
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: usize = HUBS_MAX * CONTACTS_BYTES_MAX + (4 << 10);
 
 #[derive(Debug, Args)]
 pub(crate) struct OpenArguments {
-    /// File of `cresset contacts copy`.
+    /// File written by `cresset contacts copy`.
     file: PathBuf,
     /// Configuration of the member's key store.
     #[arg(long, value_name = "CONFIG")]
@@ -36,11 +36,11 @@ pub(super) fn run(arguments: &OpenArguments) -> Result<Report, PkiError> {
     let copy = DirectoryCopy::from_bytes(&files::read(&arguments.file, FILE_BYTES_MAX)?)?;
     let holder = Keyholder::open(&arguments.member)?;
     let DirectoryCopy { from, to, sealed, .. } = &copy;
-    // The consortium is that of the chain, whatever the file says.
+    // Use the verified chain's consortium id, not the file's.
     let info = DirectoryCopy::info(Suite::Hybrid2026, &roster.consortium(), from, to);
     let opened = hpke_open(&encryption_key::open(&holder)?, &info, &[], sealed)?;
     let directory = ContactDirectory::from_bytes(&opened)?;
-    let mut lines = vec![format!("Contacts as {} knew them", name(&roster, from))];
+    let mut lines = vec![format!("Contacts provided by {}", name(&roster, from))];
     let mut hubs = Vec::new();
     for (hub, card) in directory.cards.iter().filter(|(_, card)| !card.contacts.is_empty()) {
         lines.push(format!("{}, confirmed {}", name(&roster, hub), clock::words(card.confirmed)));

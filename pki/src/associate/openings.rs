@@ -1,5 +1,5 @@
-//! An auditor's own look into a hub: opens the backups that other hubs keep of its log, and writes the bundle that the hub itself would
-//! have exported. `cresset-audit` replays it, so that nothing here has to be believed.
+//! Lets an auditor rebuild a hub's audit bundle from the encrypted backups that other hubs keep of its log. `cresset-audit`
+//! verifies the result, so this code need not be trusted.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -60,11 +60,9 @@ pub(super) fn run(arguments: &OpeningsArguments) -> Result<Report, PkiError> {
     let written = bundle.write_as(&log, &leaves, &arguments.out)?;
     let lines = vec![
         format!("Opened {} records of {} out of {backups} backups.", leaves.len(), hub.domain),
-        format!(
-            "  {closed} backups are not encrypted to this key: they are older than your listing, or of an older key"
-        ),
+        format!("  {closed} backups are not encrypted to this key: they predate your admission, or use an older key"),
         format!("  written to {}", arguments.out.display()),
-        "Next: `cresset-audit replay` on that directory. Records that no backup holds yet are named as missing."
+        "Next: `cresset-audit replay` on that directory. Records that are not yet backed up are reported as missing."
             .to_owned(),
     ];
     let json = json!({
@@ -74,11 +72,10 @@ pub(super) fn run(arguments: &OpeningsArguments) -> Result<Report, PkiError> {
     Ok(Report::new(lines, json))
 }
 
-/// What the backups of a log hold.
 struct Opened {
     leaves: BTreeMap<u64, BackedUpLeaf>,
     backups: usize,
-    /// Backups that the key does not open.
+    /// Number of backups that the key cannot decrypt.
     closed: usize,
 }
 
@@ -103,7 +100,7 @@ impl Bundle {
     fn read(&self, path: &str) -> Result<Vec<u8>, PkiError> {
         let altered = || PkiError::Altered { path: path.to_owned() };
         let file = self.manifest.file(path).ok_or_else(altered)?;
-        // The manifest's paths have no way up.
+        // Manifest paths cannot escape the directory.
         let bytes = files::read(&self.directory.join(path), BUNDLE_FILE_BYTES_MAX)?;
         if file.matches(&bytes) { Ok(bytes) } else { Err(altered()) }
     }
@@ -120,7 +117,7 @@ impl Bundle {
         Ok(self.leaves(log, n, width)?.get(at).copied())
     }
 
-    /// Later backups know more of a leaf than the slot that carries them.
+    /// Decrypts a log's backups. A later backup's record of a slot leaf is more complete, so it replaces the slot's own opening.
     fn open_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<Opened, PkiError> {
         let mut opened = Opened { leaves: BTreeMap::new(), backups: 0, closed: 0 };
         let prefix = LogPaths(*log).backup(LeafIndex(0));
@@ -155,7 +152,7 @@ impl Bundle {
         Some((opened.opening, Backup::from_payload(&opened.payload.into_vec().ok()?).ok()?))
     }
 
-    /// Writes the bundle as the owner of a log would: with its openings, and without those of whoever exported it.
+    /// Writes the bundle as the owner of `log` would: with its private openings instead of the exporter's.
     fn write_as(&self, log: &LogId, opened: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize, PkiError> {
         let mut writer = Writer { directory: out.to_owned(), files: BTreeMap::new() };
         let exporter = self.manifest.logs.iter().find(|listed| listed.own && listed.log != *log).map(|own| own.log);
@@ -183,7 +180,7 @@ impl Bundle {
         writer.finish(manifest)
     }
 
-    /// What stands beside the leaves of a log: headers, public openings, and of the private ones exactly these.
+    /// Writes a log's sidecar files with headers, public openings, and only the private openings in `opened`.
     fn write_beside(
         &self,
         writer: &mut Writer,
@@ -234,7 +231,7 @@ impl Writer {
         std::fs::write(&full, content).map_err(|source| PkiError::Write { path: full, source })
     }
 
-    /// The manifest comes last: what broke off before is no bundle.
+    /// Writes the manifest last, so that interrupted output is not a valid bundle.
     fn finish(self, mut manifest: BundleManifest) -> Result<usize, PkiError> {
         manifest.files = self.files.values().cloned().collect();
         self.write(MANIFEST_PATH, &manifest.to_bytes())?;

@@ -30,7 +30,7 @@ pub(crate) struct FoundArguments {
     /// Plan file with name, officers, quorum and days.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["quorum", "days"])]
     pub(super) plan: Option<PathBuf>,
-    /// Name of the consortium, where there is no plan file.
+    /// Name of the consortium, if there is no plan file.
     #[arg(long)]
     pub(super) name: Option<String>,
     /// Configuration of the root's key store.
@@ -55,7 +55,7 @@ pub(crate) struct FoundArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct FolderArguments {
-    /// Folder of the ceremony, with `plan.toml`.
+    /// Ceremony directory, containing `plan.toml`.
     #[arg(value_name = "DIRECTORY")]
     pub(super) folder: PathBuf,
 }
@@ -63,7 +63,7 @@ pub(crate) struct FolderArguments {
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("holder").required(true).args(["officer", "issuing"])))]
 pub(crate) struct KeysArguments {
-    /// Folder of the ceremony, with `plan.toml`.
+    /// Ceremony directory, containing `plan.toml`.
     #[arg(value_name = "DIRECTORY")]
     pub(super) folder: PathBuf,
     /// Configuration of the officer's key store.
@@ -76,7 +76,7 @@ pub(crate) struct KeysArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct DraftArguments {
-    /// Folder of the ceremony.
+    /// Ceremony directory.
     #[arg(value_name = "DIRECTORY")]
     pub(super) folder: PathBuf,
     /// Configuration of the root's key store.
@@ -86,7 +86,7 @@ pub(crate) struct DraftArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct SignArguments {
-    /// Folder of the ceremony.
+    /// Ceremony directory.
     #[arg(value_name = "DIRECTORY")]
     pub(super) folder: PathBuf,
     /// Configuration of the officer's key store.

@@ -1,4 +1,4 @@
-//! The folder that goes round in a ceremony: plan, one small file per step, and in the end what the consortium starts with.
+//! The directory that key holders pass around in a ceremony: the plan, one file per step, and finally the founding files.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -16,13 +16,12 @@ use crate::files;
 pub(super) const PLAN_FILE: &str = "plan.toml";
 pub(super) const PLAN_BYTES_MAX: usize = 16 << 10;
 
-/// The folder of one ceremony.
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) plan: Plan,
 }
 
-/// What a role contributes, and the ending of its file's name.
+/// A ceremony round. It determines the extension of the step files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Round {
     Keys,
@@ -54,7 +53,7 @@ impl Folder {
         Ok(Self { path: path.to_owned(), plan: Plan::parse(&String::from_utf8_lossy(&text))? })
     }
 
-    /// A new folder, or that of the same plan whose ceremony broke off.
+    /// Creates the directory, or reopens that of an interrupted ceremony with the same plan.
     pub(super) fn create(path: &Path, plan: Plan) -> Result<Self, PkiError> {
         if path.exists() {
             let begun = Self::open(path).map_err(|_| PkiError::Exists { path: path.to_owned() })?;
@@ -74,8 +73,8 @@ impl Folder {
         self.path.join(super::ID_FILE).exists()
     }
 
-    /// Makes a step and stores it. One that is there stays, if it was made with the same keys: a ceremony that broke off goes on
-    /// where it stopped, and nobody does another's step.
+    /// Creates and stores a step. An existing step is kept if the same keys signed it, so that an interrupted ceremony can resume.
+    /// A step signed with other keys is an error.
     pub(super) fn add(
         &self,
         role: &str,
@@ -96,20 +95,20 @@ impl Folder {
         if is_own { Ok(path) } else { Err(CeremonyError::NotYours(role.to_owned()).into()) }
     }
 
-    /// The first round, complete and checked.
+    /// Loads and verifies the first round.
     pub(super) fn seated(&self) -> Result<Seated, PkiError> {
         let mut steps = self.steps(&self.seats(), Round::Keys)?;
         let issuing = steps.pop().ok_or(CeremonyError::OtherOfficers)?;
         Ok(Seated::check(self.plan.clone(), &steps, &issuing)?)
     }
 
-    /// The second round, complete and checked.
+    /// Loads and verifies the first two rounds.
     pub(super) fn drafted(&self) -> Result<Drafted, PkiError> {
         let seated = self.seated()?;
         Ok(Drafted::check(&seated, &self.draft_step()?)?)
     }
 
-    /// Everything, complete and not checked yet.
+    /// Loads all steps without verifying them.
     pub(super) fn transcript(&self) -> Result<Transcript, PkiError> {
         let mut officers = self.steps(&self.seats(), Round::Keys)?;
         let issuing = officers.pop().ok_or(CeremonyError::OtherOfficers)?;

@@ -1,4 +1,4 @@
-//! Files of a ceremony in words.
+//! `inspect` output for ceremony files.
 
 use std::path::Path;
 
@@ -11,7 +11,6 @@ use super::transcript::Transcript;
 use super::words;
 use crate::report::Reading;
 
-/// The file that holds the consortium id.
 pub(crate) fn id(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(id) = read_consortium_id(&String::from_utf8_lossy(bytes)) else { return Ok(None) };
     let mut lines = vec![format!("Consortium id {id}"), "  by telephone".to_owned()];
@@ -19,19 +18,17 @@ pub(crate) fn id(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("consortium-id", lines)))
 }
 
-/// What was agreed before the ceremony.
 pub(crate) fn plan(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(plan) = Plan::parse(&String::from_utf8_lossy(bytes)) else { return Ok(None) };
     let lines = vec![
         format!("Plan to found `{}`", plan.name),
         format!("  officers  {}", plan.officers.join(", ")),
         format!("  quorum    {} of {}", plan.quorum, plan.officers.len()),
-        format!("  life      {} days", plan.days),
+        format!("  validity  {} days", plan.days),
     ];
     Ok(Some(("ceremony-plan", lines)))
 }
 
-/// One key holder's step.
 pub(crate) fn step(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(step) = codec::decode::<Step>(bytes, STEP_BYTES_MAX) else { return Ok(None) };
     let Ok(body) = step.peek() else { return Ok(None) };
@@ -39,7 +36,7 @@ pub(crate) fn step(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("ceremony-step", vec![title, format!("  {}", words::step(&body))])))
 }
 
-/// A whole ceremony, repeated.
+/// Verifies a transcript and lists its steps.
 pub(crate) fn transcript(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(transcript) = Transcript::from_bytes(bytes) else { return Ok(None) };
     let founded = transcript.verify()?;

@@ -1,7 +1,7 @@
 //! The ceremony that founds a consortium.
 //!
-//! A folder goes round between key holders. Each adds one small signed file, which rests on everything before it; nobody needs
-//! another's token. `found` does the same steps where all tokens are at one machine.
+//! Key holders pass a directory around. Each adds a signed file that commits to all earlier rounds, so nobody needs another's
+//! token. `found` runs all steps on one machine that has every token.
 
 mod arguments;
 mod folder;
@@ -33,13 +33,9 @@ use crate::keyholder::Keyholder;
 use crate::report::Report;
 use crate::{clock, consent, files, membership};
 
-/// Consortium id, for out-of-band transfer.
 pub(crate) const ID_FILE: &str = "consortium.id";
-/// Root certificate.
 pub(crate) const ROOT_FILE: &str = "root.pem";
-/// Certificate of the issuing CA.
 pub(crate) const ISSUING_FILE: &str = "issuing.pem";
-/// Roster chain.
 pub(crate) const ROSTER_FILE: &str = "roster.cbor";
 const TRANSCRIPT_FILE: &str = "transcript.cbor";
 const PAGE_FILE: &str = "summary.txt";
@@ -58,7 +54,6 @@ pub(crate) fn run(command: &CeremonyCommand) -> Result<Report, PkiError> {
     }
 }
 
-/// All steps, one after the other.
 fn found(arguments: &FoundArguments) -> Result<Report, PkiError> {
     let root = Keyholder::open(&arguments.root)?;
     let issuing = Keyholder::open(&arguments.issuing)?;
@@ -79,7 +74,7 @@ fn found(arguments: &FoundArguments) -> Result<Report, PkiError> {
     finish(&folder)
 }
 
-/// The plan file, or one from the arguments. The officers at the table are the officers of the plan.
+/// Loads the plan file or builds a plan from the arguments, and checks that it lists exactly these officers.
 fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Plan, PkiError> {
     let mut roles = officers.iter().map(|officer| officer.role().map(str::to_owned)).collect::<Result<Vec<_>, _>>()?;
     let plan = match (&arguments.plan, &arguments.name) {
@@ -100,7 +95,7 @@ fn keys(arguments: &KeysArguments) -> Result<Report, PkiError> {
         (None, Some(issuing)) => turns::issuing_key(&folder, &Keyholder::open(issuing)?)?,
         (None, None) => return Err(PkiError::Needs("--officer or --issuing")),
     };
-    Ok(status(&folder, &format!("Keys are made. Give {} to the others.", path.display())))
+    Ok(status(&folder, &format!("Keys created. Give {} to the others.", path.display())))
 }
 
 fn draft(arguments: &DraftArguments) -> Result<Report, PkiError> {
@@ -114,7 +109,7 @@ fn draft(arguments: &DraftArguments) -> Result<Report, PkiError> {
     Ok(status(&folder, &line))
 }
 
-/// The officer reads everything first, and compares it with what the others see.
+/// Shows the draft, so that the officer can compare it with the others, and signs after confirmation.
 fn sign(arguments: &SignArguments) -> Result<Report, PkiError> {
     let folder = Folder::open(&arguments.folder)?;
     let draft = folder.drafted()?;
@@ -139,7 +134,7 @@ fn status(folder: &Folder, line: &str) -> Report {
 }
 
 fn finish(folder: &Folder) -> Result<Report, PkiError> {
-    // The chain in the folder may have grown since.
+    // Do not overwrite the roster chain, which may have grown since.
     if folder.is_finished() {
         return Err(PkiError::Exists { path: folder.path.join(ID_FILE) });
     }
@@ -152,13 +147,15 @@ fn finish(folder: &Folder) -> Result<Report, PkiError> {
     files::write(&at(ROSTER_FILE), &founded.chain.to_file().to_bytes())?;
     files::write(&at(TRANSCRIPT_FILE), &cresset_protocol::codec::encode(&transcript))?;
     files::write(&at(PAGE_FILE), words::page(&founded).as_bytes())?;
-    // Last: where it stands, the ceremony is over.
+    // Written last, because this file marks the ceremony as finished.
     files::write(&at(ID_FILE), format!("{consortium}\n").as_bytes())?;
     let mut lines = vec![format!("Founded {}", words::draft(&founded.draft).join("\n"))];
     lines.push(format!("  public files   {}", folder.path.display()));
     lines.push(format!("Next: print {}, and have everybody present sign it.", at(PAGE_FILE).display()));
-    lines
-        .push("Give the consortium id to every hub over a second channel; everything else follows from it.".to_owned());
+    lines.push(
+        "Give the consortium id to every hub over a second channel; all other files are verified against it."
+            .to_owned(),
+    );
     Ok(Report::new(lines, to_json(&founded, &folder.path)))
 }
 

@@ -9,34 +9,31 @@ use super::step::Head;
 use crate::clock::DAY;
 use crate::error::CeremonyError;
 
-/// Role of the offline root in a ceremony.
 pub(crate) const ROOT: &str = "root";
-/// Role of the issuing CA in a ceremony.
 pub(crate) const ISSUING: &str = "issuing";
 
 const LIFE_DAYS: u64 = 365;
 
-/// What is agreed. Unknown keys are refused.
+/// The contents of `plan.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Terms {
-    /// Name of the consortium.
     pub(super) name: String,
     /// Roles of the officers.
     pub(super) officers: Vec<String>,
     /// Officers whose signatures make a roster valid; a majority of them if absent.
     pub(super) quorum: Option<u32>,
-    /// Life of roster version 0.
+    /// Validity of roster version 0 in days.
     #[serde(default = "life_days")]
     pub(super) days: u64,
 }
 
-/// A plan that can be carried out, with the text that everybody agreed on.
+/// A validated plan with its original text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Plan {
     text: String,
     pub(super) name: String,
-    /// Ascending.
+    /// Sorted roles.
     pub(super) officers: Vec<String>,
     pub(super) quorum: u32,
     pub(super) days: u64,
@@ -61,30 +58,28 @@ impl Plan {
             return wrong("officer's role", role);
         }
         if let Some(role) = officers.iter().zip(officers.iter().skip(1)).find_map(|(a, b)| (a == b).then_some(a)) {
-            return wrong("second officer of one role", role);
+            return wrong("officer's role (duplicate)", role);
         }
         if quorum > count || quorum.saturating_mul(2) <= count {
-            return wrong("quorum: more than half of the officers sign", &quorum.to_string());
+            return wrong("quorum (must be a majority of the officers)", &quorum.to_string());
         }
         if terms.days == 0 || terms.days.saturating_mul(DAY) > ROSTER_LIFETIME_SECONDS_MAX {
-            return wrong("life in days", &terms.days.to_string());
+            return wrong("validity in days", &terms.days.to_string());
         }
         Ok(Self { text: text.to_owned(), name: terms.name, officers, quorum, days: terms.days })
     }
 
-    /// A plan from single terms.
     pub(super) fn new(terms: &Terms) -> Result<Self, CeremonyError> {
         Self::parse(
             &toml::to_string(terms).map_err(|_| CeremonyError::Term { what: "name", value: terms.name.clone() })?,
         )
     }
 
-    /// The text that was agreed on.
     pub(super) fn text(&self) -> &str {
         &self.text
     }
 
-    /// Where the transcript starts.
+    /// The initial transcript digest.
     pub(super) fn head(&self) -> Head {
         domain::TRANSCRIPT.digest(&[&Head::default(), self.text.as_bytes()])
     }
@@ -105,12 +100,12 @@ mod tests {
         for (text, reason) in [
             ("name = \"Test\"\nofficers = []", "number of officers"),
             ("name = \" Test\"\nofficers = [\"a\"]", "name"),
-            ("name = \"Test\"\nofficers = [\"a\", \"a\"]", "second officer"),
+            ("name = \"Test\"\nofficers = [\"a\", \"a\"]", "duplicate"),
             ("name = \"Test\"\nofficers = [\"root\"]", "role"),
             ("name = \"Test\"\nofficers = [\"A\"]", "role"),
             ("name = \"Test\"\nofficers = [\"a\", \"b\"]\nquorum = 1", "quorum"),
             ("name = \"Test\"\nofficers = [\"a\", \"b\"]\nquorum = 3", "quorum"),
-            ("name = \"Test\"\nofficers = [\"a\"]\ndays = 401", "life"),
+            ("name = \"Test\"\nofficers = [\"a\"]\ndays = 401", "validity"),
             ("name = \"Test\"\nofficers = [\"a\"]\npin = \"1\"", "plan"),
         ] {
             let error = Plan::parse(text).unwrap_err().to_string();

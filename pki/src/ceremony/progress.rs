@@ -1,4 +1,4 @@
-//! The ceremony as `init`, `continue` and `status` see it: whose turn it is, and doing one's own steps.
+//! Ceremony support for `init`, `continue` and `status`: finds whose turn it is and runs the user's steps.
 
 use std::path::{Path, PathBuf};
 
@@ -11,9 +11,7 @@ use crate::error::PkiError;
 use crate::keyholder::Keyholder;
 use crate::{consent, files};
 
-/// Where a ceremony stands.
 pub(crate) struct Progress {
-    /// Name of the consortium.
     pub(crate) name: String,
     /// What is missing, and from whom; `None` when all steps are there.
     pub(crate) waiting: Option<(&'static str, Vec<String>)>,
@@ -30,10 +28,10 @@ pub(crate) fn progress(path: &Path) -> Result<Option<Progress>, PkiError> {
     }))
 }
 
-/// Does every step of this role that is due, and returns the files that were added. Steps that are there already are checked
-/// against the holder's keys. The root and a signing officer keep the consortium id that they were shown.
+/// Runs all due steps of this role and returns the new files. Existing steps are checked against the holder's keys. The root and
+/// each signing officer save the consortium id that they were shown.
 pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<PathBuf>, PkiError> {
-    // Who arrives after the founding, with a new token for example, has no step in it.
+    // A key holder who arrives after the founding, for example with a new token, has no steps to run.
     let Some(folder) = open(path)?.filter(|folder| !folder.is_finished()) else { return Ok(Vec::new()) };
     let rounds = [Round::Keys, Round::Draft, Round::Signature];
     let mut added: Vec<_> =

@@ -1,5 +1,5 @@
-//! The three rounds of a ceremony. Each type holds what a complete round has shown, and only the next one accepts it: keys are
-//! [`Seated`], root and roster [`Drafted`], signatures make it [`Founded`].
+//! The three rounds of a ceremony as typestates: [`Seated`] (keys created), [`Drafted`] (certificates and roster written) and
+//! [`Founded`] (roster signed).
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
@@ -56,7 +56,7 @@ impl Seated {
         Ok(Self { plan, head: head_after(&start, &round), officers: seats, issuing: key })
     }
 
-    /// Version 0 as plan and keys have it.
+    /// Builds roster version 0 from the plan and keys.
     pub(super) fn body(&self, root: &[u8], nonce: [u8; 32], issued: UnixSeconds) -> RosterBody {
         RosterBody {
             version: RosterVersion(0),
@@ -80,7 +80,7 @@ impl Seated {
     }
 }
 
-/// The root has certified the issuing CA and written version 0, which says what plan and keys say.
+/// The root has certified the issuing CA and written a roster version 0 that matches the plan and keys.
 pub(super) struct Drafted {
     pub(super) head: Head,
     pub(super) root: Vec<u8>,
@@ -90,7 +90,6 @@ pub(super) struct Drafted {
 }
 
 impl Drafted {
-    /// Checks the second round.
     pub(super) fn check(seated: &Seated, step: &Step) -> Result<Self, CeremonyError> {
         let said = step.read(ROOT, &seated.head)?;
         let Act::Draft { root, issuing, body: bytes } = said.act else {
@@ -141,7 +140,7 @@ impl Founded {
             step.check_signature(role, &Signer::Officer(officer.keys.clone()))?;
             signatures.push(RosterSignature { role: role.clone(), signatures: given });
         }
-        // Refuses missing signatures, too: version 0 needs every officer's.
+        // Also rejects missing signatures: every officer must sign version 0.
         let signed = SignedRoster::new(draft.bytes.clone(), signatures);
         let chain = RosterChain::found(&draft.consortium(), &signed, &Verifier)?;
         let round: Vec<&Step> = steps.iter().collect();

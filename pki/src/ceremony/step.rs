@@ -1,5 +1,4 @@
-//! One step of a ceremony: what a key holder did, signed with the keys that it is about (`protocol-spec/05-membership.md`
-//! section 14).
+//! A ceremony step: a key holder's action, signed with that holder's keys (`protocol-spec/05-membership.md` section 14).
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
@@ -24,7 +23,6 @@ const TOOL: &str = concat!("cresset-pki ", env!("CARGO_PKG_VERSION"));
 /// Digest of the transcript up to a round.
 pub(super) type Head = [u8; 32];
 
-/// What was done.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(flat)]
 pub(super) enum Act {
@@ -40,7 +38,7 @@ pub(super) enum Act {
         /// The root's certificate.
         #[n(0)]
         root: CertificateDer,
-        /// That of the issuing CA.
+        /// The issuing CA's certificate.
         #[n(1)]
         issuing: CertificateDer,
         /// Canonical bytes of the roster's body.
@@ -56,7 +54,7 @@ pub(super) enum Act {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct StepBody {
-    /// Everything that was done in earlier rounds, by digest.
+    /// Transcript digest of all earlier rounds.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub(super) before: Head,
     #[n(1)]
@@ -70,7 +68,7 @@ pub(super) struct StepBody {
     pub(super) act: Act,
 }
 
-/// A step as it travels.
+/// A signed step, as stored in its file.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Step {
@@ -108,7 +106,7 @@ impl StepBody {
 }
 
 impl Step {
-    /// What the step says, if it is this role's and rests on these rounds. Its signature is checked next.
+    /// Decodes the body and checks its role and preceding digest. The caller must check the signature.
     pub(super) fn read(&self, role: &str, before: &Head) -> Result<StepBody, CeremonyError> {
         let body = self.peek()?;
         if body.role != role {
@@ -120,7 +118,7 @@ impl Step {
         Ok(body)
     }
 
-    /// What the step says, not verified, but fit to be shown: no text in it can steer a terminal.
+    /// Decodes the body without verifying it. Rejects text that is unsafe to print to a terminal.
     pub(super) fn peek(&self) -> Result<StepBody, CeremonyError> {
         let body: StepBody = codec::decode(&self.body, STEP_BYTES_MAX)?;
         let seat = if let Act::OfficerKeys(officer) = &body.act { &officer.role } else { &body.role };

@@ -8,10 +8,9 @@ use super::rounds::{Drafted, Founded, Seated};
 use super::step::{Step, StepBody};
 use crate::error::CeremonyError;
 
-/// 32 officers with two steps each stay below it.
+/// Enough for 32 officers with two steps each.
 pub(crate) const TRANSCRIPT_BYTES_MAX: usize = 2 << 20;
 
-/// The file.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Transcript {
@@ -37,7 +36,7 @@ impl Transcript {
         Ok(codec::decode(bytes, TRANSCRIPT_BYTES_MAX)?)
     }
 
-    /// Repeats the ceremony.
+    /// Verifies all three rounds.
     pub(super) fn verify(&self) -> Result<Founded, CeremonyError> {
         let seated = Seated::check(Plan::parse(&self.plan)?, &self.officers, &self.issuing)?;
         let draft = Drafted::check(&seated, &self.draft)?;

@@ -1,4 +1,4 @@
-//! What each key holder does when the folder comes by: make keys, draft, sign.
+//! Each key holder's ceremony actions: creating keys, drafting and signing.
 
 use std::path::PathBuf;
 
@@ -19,7 +19,6 @@ use crate::error::{CeremonyError, PkiError};
 use crate::keyholder::Keyholder;
 use crate::{clock, files, officer};
 
-/// An officer makes keys.
 pub(super) fn officer_keys(folder: &Folder, holder: &Keyholder) -> Result<PathBuf, PkiError> {
     let role = holder.role()?;
     if !folder.plan.officers.iter().any(|officer| officer == role) {
@@ -36,7 +35,6 @@ pub(super) fn officer_keys(folder: &Folder, holder: &Keyholder) -> Result<PathBu
     )
 }
 
-/// The issuing CA makes its key.
 pub(super) fn issuing_key(folder: &Folder, holder: &Keyholder) -> Result<PathBuf, PkiError> {
     folder.add(
         ISSUING,
@@ -53,7 +51,7 @@ pub(super) fn issuing_key(folder: &Folder, holder: &Keyholder) -> Result<PathBuf
     )
 }
 
-/// The root makes its key, certifies the issuing CA and writes version 0: all that it ever does before it is locked away.
+/// Creates the root key, certifies the issuing CA and writes roster version 0. The root token is then locked away.
 pub(super) fn draft(folder: &Folder, holder: &Keyholder) -> Result<PathBuf, PkiError> {
     let seated = folder.seated()?;
     folder.add(
@@ -76,7 +74,8 @@ pub(super) fn draft(folder: &Folder, holder: &Keyholder) -> Result<PathBuf, PkiE
     )
 }
 
-/// An officer signs version 0, after having confirmed it, and keeps the id that was shown: the folder may say another one tomorrow.
+/// Signs roster version 0, which the officer has confirmed. Saves the consortium id locally, since the shared directory is
+/// untrusted.
 pub(super) fn signature(folder: &Folder, draft: &Drafted, holder: &Keyholder) -> Result<PathBuf, PkiError> {
     let role = holder.role()?;
     let path = folder.add(
@@ -93,7 +92,7 @@ pub(super) fn signature(folder: &Folder, draft: &Drafted, holder: &Keyholder) ->
     Ok(path)
 }
 
-/// The officer's seat in version 0, if it is held with the keys of this store.
+/// The officer's entry in version 0, if its keys are in this key store.
 pub(super) fn own_seat<'a>(draft: &'a Drafted, holder: &Keyholder) -> Result<&'a Officer, PkiError> {
     let role = holder.role()?;
     let seat = draft.body.officers.iter().find(|officer| officer.role == role);
@@ -102,7 +101,7 @@ pub(super) fn own_seat<'a>(draft: &'a Drafted, holder: &Keyholder) -> Result<&'a
     if officer::holds(holder, seat)? { Ok(seat) } else { Err(stranger()) }
 }
 
-/// The key of a ceremony that broke off is used again.
+/// Creates the key, or reuses the one from an interrupted ceremony.
 fn authority_key<'a>(holder: &'a Keyholder, name: &str) -> Result<AuthorityKey<'a>, PkiError> {
     match AuthorityKey::open(holder.store()?, name) {
         Err(PkiError::Token(KeyStoreError::NotFound { .. })) => AuthorityKey::create(holder.store()?, name),
@@ -131,7 +130,7 @@ mod tests {
     use super::super::plan::Plan;
     use super::*;
 
-    /// The root's holder is alone with the draft: whatever it says beyond plan and keys is refused by those who sign.
+    /// The root's holder writes the draft alone, so the officers must reject any deviation from the plan and keys.
     #[test]
     fn a_dishonest_root_is_noticed() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! A ceremony for people: what is signed, the consortium id by telephone and camera, and the page for the safe.
+//! Human-readable ceremony output: the draft, the consortium id as digits and QR code, and the printed summary.
 
 use std::fmt::Write;
 
@@ -15,12 +15,11 @@ use super::rounds::{Drafted, Founded};
 use super::step::{Act, Head, StepBody};
 use crate::clock;
 
-/// Groups of digits that are read in one breath.
 const GROUPS_PER_LINE: usize = 4;
-/// Octets of a key's digest that people compare.
+/// Bytes of a key digest that are shown for comparison.
 const SHOWN_BYTES: usize = 8;
 
-/// Version 0 and the authorities, as everybody reads them to each other before signing.
+/// Describes roster version 0 and the CAs, for participants to compare before signing.
 pub(super) fn draft(draft: &Drafted) -> Vec<String> {
     let body = &draft.body;
     let consortium = draft.consortium();
@@ -49,10 +48,10 @@ pub(super) fn spoken(id: &ConsortiumId) -> Vec<String> {
     spoken_groups(id).chunks(GROUPS_PER_LINE).map(|groups| groups.join(" ")).collect()
 }
 
-/// What a QR code is shown on: cameras want the dark modules dark.
+/// The background of a QR code. Scanners need dark modules on a light background.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Surface {
-    /// Light letters on a dark ground.
+    /// Light text on a dark background.
     Terminal,
     Paper,
 }
@@ -112,7 +111,6 @@ pub(super) fn page(founded: &Founded) -> String {
     page
 }
 
-/// A transcript's digest, whole.
 pub(super) fn head(head: &Head) -> String {
     HEXLOWER.encode(head)
 }

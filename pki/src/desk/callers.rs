@@ -1,4 +1,4 @@
-//! Who may be connected to the desk, and for how long: a caller that says nothing must not keep others out.
+//! Connection limits for the issuing service, so that idle clients cannot lock others out.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,12 +16,11 @@ use tokio::time::Sleep;
 
 /// Connections at once; others wait.
 const CONNECTIONS_MAX: usize = 512;
-/// Connections of one address; more are closed.
+/// Maximum connections per IP address; further ones are closed.
 const PER_SOURCE_MAX: usize = 16;
-/// A hub waits no longer for its answer.
+/// Maximum lifetime of a connection. Hubs time out by then anyway.
 const LIFE: Duration = Duration::from_secs(30);
 
-/// Accepts connections.
 pub(super) struct Callers {
     listener: TcpListener,
     places: Arc<Semaphore>,
@@ -31,7 +30,7 @@ pub(super) struct Callers {
 #[derive(Clone, Default)]
 struct Sources(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
 
-/// A connection that ends by itself.
+/// A connection whose I/O fails once its lifetime is over.
 pub(super) struct Caller {
     stream: TcpStream,
     end: Pin<Box<Sleep>>,
@@ -55,7 +54,7 @@ impl Listener for Callers {
 
     async fn accept(&mut self) -> (Caller, SocketAddr) {
         loop {
-            // Never closed, so that there is always a place in the end.
+            // The semaphore is never closed, so this cannot fail.
             let Ok(place) = self.places.clone().acquire_owned().await else { return std::future::pending().await };
             let (stream, from) = Listener::accept(&mut self.listener).await;
             if let Some(counted) = self.sources.count(from.ip()) {

@@ -1,4 +1,4 @@
-//! What can be wrong with a ceremony.
+//! Ceremony errors.
 
 use cresset_protocol::codec::CodecError;
 use cresset_protocol::membership::rules::RosterFault;
@@ -7,12 +7,11 @@ use thiserror::Error;
 
 use crate::certificate::CertificateError;
 
-/// Why a ceremony does not go on, or does not verify.
 #[derive(Debug, Error)]
 pub(crate) enum CeremonyError {
     #[error("invalid plan.toml")]
     Plan(#[source] Box<toml::de::Error>),
-    #[error("the plan names `{value}` as {what}, which is not allowed")]
+    #[error("invalid {what} in the plan: `{value}`")]
     Term { what: &'static str, value: String },
     #[error("the officers given are not those of the plan")]
     OtherOfficers,
@@ -20,11 +19,11 @@ pub(crate) enum CeremonyError {
     Missing { what: &'static str, who: Vec<String> },
     #[error("the file for `{expected}` holds a step of `{found}`")]
     Role { expected: String, found: String },
-    #[error("the step of `{0}` rests on another plan or on other steps")]
+    #[error("the step of `{0}` is based on a different plan or different earlier steps")]
     OtherBefore(String),
     #[error("the step of `{0}` is of the wrong kind for this round")]
     Act(String),
-    #[error("signature of `{0}` under its step does not verify")]
+    #[error("the signature on the step of `{0}` does not verify")]
     Signature(String),
     #[error("the folder has a step of `{0}` that was not made with your keys")]
     NotYours(String),
@@ -45,7 +44,6 @@ pub(crate) enum CeremonyError {
 }
 
 impl CeremonyError {
-    /// What the reader can do about it.
     pub(crate) fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Plan(_) | Self::Term { .. } | Self::OtherOfficers => Some(
@@ -53,7 +51,7 @@ impl CeremonyError {
             ),
             Self::Missing { .. } => Some("`cresset-pki ceremony status DIRECTORY` says whose turn it is"),
             Self::OtherBefore(_) => {
-                Some("somebody worked with other files: compare them, delete the step and have it done again")
+                Some("somebody used different files: compare them, delete the step and have it repeated")
             }
             Self::NotYours(_) => {
                 Some("somebody else did your step: tell all others, delete the file, and repeat the command")

@@ -1,4 +1,4 @@
-//! What can go wrong, with the exit code that it has in every Cresset program.
+//! Errors, with their hints and the exit codes shared by all Cresset programs.
 
 mod ceremony;
 
@@ -39,7 +39,6 @@ const NOT_FOUND: u8 = 5;
 pub(crate) const TOKEN: u8 = 7;
 pub(crate) const INTEGRITY: u8 = 9;
 
-/// A command failed.
 #[derive(Debug, Error)]
 pub(crate) enum PkiError {
     #[error("cannot read `{path}`")]
@@ -62,11 +61,11 @@ pub(crate) enum PkiError {
     SignedTwins { first: RosterDigest, second: RosterDigest },
     #[error("the two PINs differ; the token was not changed")]
     PinsDiffer,
-    #[error("a token with the label `{0}` exists already")]
+    #[error("a token with the label `{0}` already exists")]
     LabelTaken(String),
     #[error("cannot write `{path}`")]
     Write { path: PathBuf, source: std::io::Error },
-    #[error("`{path}` exists already")]
+    #[error("`{path}` already exists")]
     Exists { path: PathBuf },
     #[error("`{path}` is too large: at least {len} bytes, and at most {max} are allowed")]
     TooLarge { path: PathBuf, len: u64, max: usize },
@@ -92,7 +91,7 @@ pub(crate) enum PkiError {
     PartnerTerm { name: String, option: &'static str },
     #[error(transparent)]
     Partners(#[from] PartnersError),
-    #[error("only `{role}`, who suspended the hub, can lift that")]
+    #[error("only `{role}`, who suspended the hub, can lift the suspension")]
     OthersSuspension { role: String },
     #[error("`{role}` is not an officer in this roster, or the roster lists other keys for this role")]
     NotAnOfficer { role: String },
@@ -100,9 +99,11 @@ pub(crate) enum PkiError {
     Seated(String),
     #[error("`{0}` is not an officer")]
     NoSeat(String),
-    #[error("there is a sharing group `{0}` already")]
+    #[error("sharing group `{0}` already exists")]
     GroupExists(String),
-    #[error("--group-uuid names `{0}`, which this version does not create; a sharing group keeps its UUID for life")]
+    #[error(
+        "--group-uuid names `{0}`, which this version does not create; the UUID of an existing sharing group cannot change"
+    )]
     GroupNotNew(String),
     #[error("another sharing group has or had the UUID {0}; use a new sharing group in MISP")]
     GroupUuidTaken(String),
@@ -165,7 +166,7 @@ pub(crate) enum PkiError {
     Associate(#[from] AssociateError),
     #[error(transparent)]
     Contacts(#[from] ContactError),
-    #[error("the bundle has no backup of {hub} that this key opens, and {closed} that it does not")]
+    #[error("this key decrypts none of the {closed} backups of {hub} in the bundle")]
     NoBackups { hub: String, closed: usize },
     #[error("`{path}` does not match its digest in the bundle's manifest")]
     Altered { path: String },
@@ -244,7 +245,6 @@ impl PkiError {
         }
     }
 
-    /// What the reader can do about it.
     pub(crate) fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Token(KeyStoreError::PinRefused) => {
@@ -254,7 +254,7 @@ impl PkiError {
                 Some("the key store has no such key; is this the right token?")
             }
             Self::Token(KeyStoreError::Module { .. } | KeyStoreError::NoToken { .. }) => {
-                Some("`cresset-pki token doctor --module FILE --no-login` shows what the module has")
+                Some("`cresset-pki token doctor --module FILE --no-login` lists the module's tokens")
             }
             Self::NoWorkdir => Some("change to your working directory, or create one with `cresset-pki init`"),
             Self::IdFromExchange => {
@@ -268,7 +268,7 @@ impl PkiError {
             Self::SignedTwins { .. } => Some("keep all files and tell the other officers: somebody signed twice"),
             Self::WrongKind { .. } => Some("`cresset-pki inspect FILE` shows what a file contains"),
             Self::NotConfirmed => Some("answer `yes` at a terminal; in a script, pass --yes"),
-            Self::OthersSuspension { .. } => Some("a quorum can give that role other keys"),
+            Self::OthersSuspension { .. } => Some("a quorum can replace that officer's keys"),
             Self::Approval(ApprovalError::Quorum { .. }) => {
                 Some("in a working directory, `cresset-pki status` shows whose approval is missing")
             }
@@ -281,9 +281,9 @@ impl PkiError {
             Self::OtherHistory { .. } => Some(
                 "compare both digests with hubs and officers over a second channel; only if this roster is right, move the named file away",
             ),
-            Self::Roster(RosterError::RescueNeeded) => {
-                Some("hubs, root key and new officers agree to the resolution: see docs/guides/lose-a-token.md")
-            }
+            Self::Roster(RosterError::RescueNeeded) => Some(
+                "the resolving version needs approval by the hubs, the root key and the new officers: see docs/guides/lose-a-token.md",
+            ),
             Self::NotListed(_) => {
                 Some("first put the hub into the roster: `cresset-pki roster next`, `sign`, `assemble`")
             }
@@ -297,10 +297,10 @@ impl PkiError {
             Self::NoBackups { .. } => Some(
                 "ask for a bundle from another hub that keeps this hub's backups; you can open those made since you joined",
             ),
-            Self::Partners(PartnersError::Ceiling { .. }) => Some("set a lower one with `--ceiling`"),
-            Self::Seated(_) => Some("`--replace-officer` gives it other keys"),
+            Self::Partners(PartnersError::Ceiling { .. }) => Some("set a lower ceiling with `--ceiling`"),
+            Self::Seated(_) => Some("use `--replace-officer` to change an officer's keys"),
             Self::Group(GroupError::Fault(GroupFault::RefusedMember(_))) => {
-                Some("leave it out with `--group NAME=HUBS`, or let such hubs in with `--accept-software-keys NAME`")
+                Some("omit the hub from `--group NAME=HUBS`, or allow such hubs with `--accept-software-keys NAME`")
             }
             Self::OldChain { .. } => Some("get the newest roster from any hub or officer"),
             Self::RosterExpired(_) => Some("renew it first: `cresset-pki roster next --renew`, `sign`, `assemble`"),
@@ -310,9 +310,9 @@ impl PkiError {
             Self::Enrolment(EnrolmentError::Expired) | Self::Renewal(RenewalError::Overtaken) => {
                 Some("ask the hub for a new request")
             }
-            Self::NotRegistered(_) => {
-                Some("name the certificate's file instead of its number, so that the desk gives its key no other one")
-            }
+            Self::NotRegistered(_) => Some(
+                "pass the certificate file instead of its serial number, so that the issuing service stops certifying its key",
+            ),
             _ => None,
         }
     }

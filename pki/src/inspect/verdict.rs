@@ -1,4 +1,4 @@
-//! What a file is worth among the members: judged by a roster chain that was itself verified from the consortium id on.
+//! Verifies an inspected file against a trusted roster chain.
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
@@ -20,7 +20,7 @@ use crate::certificate::{parse_pem, public_key};
 use crate::clock;
 use crate::error::PkiError;
 
-/// The verdict in words; an error if the file does not hold before this roster. `None` for files that no roster judges.
+/// Returns the verdict as text, or `None` if no roster check applies. Fails if verification fails.
 pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>, PkiError> {
     let roster = chain.current();
     let now = clock::now();
@@ -40,7 +40,7 @@ pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<Stri
         let found = if own { "belongs to your consortium" } else { "belongs to ANOTHER consortium" };
         return Ok(Some(found.to_owned()));
     }
-    // Several files have the same outer form: the body says which it is.
+    // Several file types share the same outer structure; the body tells them apart.
     if let Ok(request) = EnrolmentRequest::from_bytes(bytes)
         && codec::decode::<EnrolmentBody>(&request.body, ENROLMENT_BYTES_MAX).is_ok()
     {

@@ -84,7 +84,7 @@ pub(crate) struct NextArguments {
     /// Allow a country more than one active hub: "CC: reason".
     #[arg(long, value_name = "TEXT")]
     pub(crate) exception: Vec<String>,
-    /// Set the wire version that every hub must speak. Hubs that do not are cut off: `cresset status` names them beforehand.
+    /// Set the wire version that every hub must support. Other hubs are cut off; check `cresset status` first.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(WIRE_VERSIONS.max)))]
     pub(crate) wire_version: Option<u16>,
     /// Extend the validity of the roster, with no other change.
@@ -156,7 +156,7 @@ pub(crate) struct ShowArguments {
 pub(crate) struct MembersArguments {
     #[command(flatten)]
     pub(crate) chain: ShowArguments,
-    /// An officer's suspension, or its end. Those in the roster's folder are found automatically.
+    /// An officer's suspension or reinstatement file. Those in the roster's directory are found automatically.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) suspension: Vec<PathBuf>,
 }
@@ -205,7 +205,7 @@ pub(crate) struct GroupChanges {
     /// Exclude hubs whose post-quantum keys are not on a token from a sharing group.
     #[arg(long, value_name = "NAME")]
     pub(crate) refuse_software_keys: Vec<String>,
-    /// Allow such hubs in a sharing group again.
+    /// Allow hubs with software post-quantum keys in a sharing group again.
     #[arg(long, value_name = "NAME")]
     pub(crate) accept_software_keys: Vec<String>,
     /// Dissolve a sharing group.
@@ -228,16 +228,16 @@ pub(crate) struct PartnerChanges {
     /// The agreement with a partner. The roster lists its SHA-256.
     #[arg(long, value_name = "NAME=FILE")]
     pub(crate) agreement: Vec<String>,
-    /// Highest label that crosses: clear, green or amber; over an air gap also amber+strict.
+    /// Strictest TLP label that may be transferred: clear, green or amber; over an air gap also amber+strict.
     #[arg(long, value_name = "NAME=TLP")]
     pub(crate) ceiling: Vec<String>,
-    /// Last day on which objects cross, in UTC. Withdrawals go on crossing.
+    /// Last day (UTC) on which objects are transferred. Withdrawals continue afterwards.
     #[arg(long, value_name = "NAME=DATE")]
     pub(crate) until: Vec<String>,
     /// Accept files from only this hub of a partner: its hub id, or `any`.
     #[arg(long, value_name = "NAME=ID")]
     pub(crate) partner_sender: Vec<String>,
-    /// Remove a partner. This ends recall: its withdrawals stop, and imported objects stay. To stop only objects, set `--until`.
+    /// Remove a partner. Withdrawals are no longer transferred, and imported objects stay. To stop only objects, set `--until`.
     #[arg(long, value_name = "NAME")]
     pub(crate) remove_partner: Vec<String>,
 }
@@ -286,7 +286,7 @@ pub(crate) struct EndorseArguments {
     pub(crate) out: PathBuf,
 }
 
-// What replaces a lost quorum.
+// The approvals that replace a lost quorum.
 #[derive(Debug, Args)]
 pub(crate) struct RescueFiles {
     /// The root key's endorsement, from `cresset-pki roster endorse`.

@@ -1,4 +1,4 @@
-//! Joins a body and its officers' signatures to the chain.
+//! Appends a signed roster body to the chain.
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
@@ -37,7 +37,7 @@ pub(super) fn run(arguments: &AssembleArguments) -> Result<Report, PkiError> {
         format!("Version {} is valid, signed by {}.", newest.version(), roles.join(", ")),
         format!("  digest {}", newest.digest()),
         format!("  written to {}", arguments.out.display()),
-        "Next: `cresset-pki issue` for hubs that are new; `cresset roster import` at any hub brings it to all others."
+        "Next: `cresset-pki issue` for new hubs; `cresset roster import` at any hub distributes the roster to all others."
             .to_owned(),
     ];
     let json = json!({
@@ -46,8 +46,8 @@ pub(super) fn run(arguments: &AssembleArguments) -> Result<Report, PkiError> {
     Ok(Report::new(lines, json))
 }
 
-/// As many of the hubs' consents as are needed, so that the version stays small. Those that do not hold are left out, unless there are
-/// too few without them: then the refusal says what is wrong.
+/// Keeps only as many valid hub consents as needed, so that the roster stays small. If there are too few, invalid ones are included
+/// so that verification reports what is wrong with them.
 fn read_rescue(
     before: &VerifiedRoster,
     successor: &RosterDigest,

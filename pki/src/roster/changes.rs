@@ -1,7 +1,6 @@
-//! What a version changes, field by field: an officer signs what these lines say, so nothing that changed is left out.
+//! A field-by-field diff of roster versions. Officers sign based on it, so it must not omit any change.
 //!
-//! Keys stand as the first 16 hexadecimal digits of a SHA-256: of the SubjectPublicKeyInfo for P-384, of the raw key
-//! otherwise.
+//! Keys are shown as the first 16 hex digits of the SHA-256 of the SubjectPublicKeyInfo (P-384) or of the raw key.
 
 use std::fmt::Write;
 
@@ -20,14 +19,14 @@ use super::recall;
 use crate::clock;
 use crate::request::custody;
 
-/// Octets of a key's digest that people compare.
+/// Bytes of a key digest that are shown for comparison.
 const SHOWN_BYTES: usize = 8;
 const NOTHING: &str = "none";
 
 type Field = (&'static str, String);
 
-/// What the new body changes. Version, predecessors and times always change and are not listed; the nonce never does.
-/// `bytes` are those of `new`, which have its partners.
+/// Lists the changes, except version, predecessors and times, which always change. `bytes` is the encoding of `new`, which also
+/// contains its partners.
 pub(crate) fn changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
     let old = before.body();
     let mut lines = hub_lines(&old.hubs, &new.hubs);
@@ -39,7 +38,7 @@ pub(crate) fn changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -
     lines
 }
 
-/// The [`changes`] of a version that would follow a chain, with the warnings that only the whole chain shows.
+/// The [`changes`] of a proposed version, plus warnings that depend on the whole chain.
 pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
     let before = chain.effective();
     let partners = Partners::of(bytes).unwrap_or_default();
@@ -55,12 +54,12 @@ pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> V
     lines
 }
 
-/// An officer's keys as the others see them before they sign.
+/// The fingerprints of an officer's keys, as shown before signing.
 pub(crate) fn officer_words(officer: &Officer) -> Vec<String> {
     officer_fields(officer).into_iter().map(|(what, value)| format!("{what}: {value}")).collect()
 }
 
-/// Whether a group's entry says anything else than before; another encryption of the same document counts.
+/// Whether a group's entry differs from before, even if it was only re-encrypted.
 pub(super) fn is_changed(old: &RosterBody, group: &GroupEntry) -> bool {
     !old.groups.contains(group)
 }
@@ -99,10 +98,10 @@ fn group_lines(old: &[GroupEntry], new: &[GroupEntry]) -> Vec<String> {
                 lines.push(format!("~ sharing group {}: version {} to {}", group.id, before.version, group.version));
             }
             Some(before) if before.commitment != group.commitment => {
-                lines.push(format!("~ sharing group {}: other content, same version", group.id));
+                lines.push(format!("~ sharing group {}: different content, same version", group.id));
             }
             Some(before) if before.document != group.document => {
-                lines.push(format!("~ sharing group {}: encrypted anew, same content", group.id));
+                lines.push(format!("~ sharing group {}: re-encrypted, same content", group.id));
             }
             Some(_) => {}
         }
@@ -177,7 +176,7 @@ fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
             }
             Some(_) => {}
         }
-        // Also the effect of another change, such as a role that its hub loses.
+        // An unchanged partner can become invalid too, for example when its hub loses a role.
         let fault = partner.check(body).err();
         if fault != known.and_then(|known| known.check(before.body()).err()) {
             lines.extend(fault.map(|fault| format!("! {fault}")));

@@ -1,5 +1,5 @@
-//! The root key agrees to a version for which the quorum is lost. Alone it changes nothing: more than half of the active hubs have to
-//! agree in their logs.
+//! `roster endorse`: the root key endorses a version after the quorum is lost. More than half of the active hubs must also consent
+//! in their logs.
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;

@@ -1,4 +1,4 @@
-//! Sharing groups of the next version: open, change, encrypt anew.
+//! Decrypts, edits and re-encrypts the sharing groups for the next roster version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +17,9 @@ use crate::keyholder::Keyholder;
 use crate::report::Report;
 use crate::{clock, encryption_key, membership, newest, officer};
 
-/// Group documents as somebody entitled reads them.
+/// Decrypted group documents.
 type Documents = BTreeMap<GroupId, GroupDocument>;
 
-/// Shows the groups in force.
 pub(super) fn show(arguments: &GroupsArguments) -> Result<Report, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.effective();
@@ -45,8 +44,7 @@ pub(super) fn show(arguments: &GroupsArguments) -> Result<Report, PkiError> {
     Ok(Report::new(lines, json!({ "version": roster.version().0, "groups": groups })))
 }
 
-/// Rebuilds the groups of `body`. Documents are encrypted anew each time, so that each has one stanza per hub in standing and per
-/// officer of this version.
+/// Rebuilds the groups of `body`. Documents are always re-encrypted, so that each has one stanza per current hub and officer.
 pub(super) fn rebuild(
     chain: &RosterChain,
     body: &mut RosterBody,
@@ -137,7 +135,7 @@ fn adopted_ids<'a>(chain: &RosterChain, texts: &'a [String]) -> Result<BTreeMap<
     Ok(adopted)
 }
 
-/// A random UUID of version 4: MISP accepts no sharing group with arbitrary bytes for one.
+/// A random version 4 UUID, because MISP rejects sharing groups whose id is not a valid UUID.
 fn random_id() -> Result<GroupId, PkiError> {
     let mut bytes: [u8; 16] = random_bytes()?;
     let [_, _, _, _, _, _, version, _, variant, ..] = &mut bytes;
@@ -146,7 +144,7 @@ fn random_id() -> Result<GroupId, PkiError> {
     Ok(GroupId(bytes))
 }
 
-/// `NAME=HUB,HUB`: a new group, or other members for one.
+/// Applies `NAME=HUB,HUB`: creates the group or replaces its members.
 fn set_members(
     body: &RosterBody,
     documents: &mut Documents,
@@ -177,7 +175,7 @@ fn pair<'a>(text: &'a str, what: &'static str) -> Result<(&'a str, &'a str), Pki
     text.split_once('=').ok_or_else(|| PkiError::BadValue { what, value: text.to_owned() })
 }
 
-/// Gives a document the next version and a new salt, unless all that it has to continue says the same.
+/// Assigns the next version and a new salt, unless the document is identical in every predecessor roster.
 fn number(chain: &RosterChain, known: Option<&GroupDocument>, document: &mut GroupDocument) -> Result<(), PkiError> {
     let newest = chain.newest();
     let entries = newest.iter().filter_map(|roster| roster.group(&document.id));

@@ -1,4 +1,4 @@
-//! Looks back along a chain: what each version changed, when, and who signed it.
+//! Roster history: what each version changed, when, and who signed it.
 
 use cresset_protocol::ids::RosterVersion;
 use cresset_protocol::membership::digest::roster_digest;
@@ -13,7 +13,6 @@ use crate::error::PkiError;
 use crate::report::Report;
 use crate::{clock, packet};
 
-/// What lies between two versions.
 pub(super) fn diff(arguments: &DiffArguments) -> Result<Report, PkiError> {
     let chain = show::open(&arguments.chain)?;
     if let Some(path) = &arguments.body {
@@ -29,7 +28,7 @@ pub(super) fn diff(arguments: &DiffArguments) -> Result<Report, PkiError> {
     Ok(Report::new(lines, json!({ "from": from.0, "to": to.0, "changes": changes })))
 }
 
-/// What somebody is asked to sign, or to agree to.
+/// Shows the changes of an unsigned proposal.
 fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<Report, PkiError> {
     let body = chain.check_unsigned(bytes, clock::now())?;
     let before = chain.effective();
@@ -44,7 +43,7 @@ fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<Report, PkiError> 
     Ok(Report::new(lines, json))
 }
 
-/// Every version, twins among them.
+/// Lists every version, including conflicting rosters.
 pub(super) fn all(arguments: &ShowArguments) -> Result<Report, PkiError> {
     let chain = show::open(arguments)?;
     let mut lines = Vec::new();
@@ -60,7 +59,7 @@ pub(super) fn all(arguments: &ShowArguments) -> Result<Report, PkiError> {
             clock::words(roster.body().issued),
             show::signed_by(roster)
         ));
-        lines.extend(has_twin.then(|| "  ! one of two twins: officers' keys were misused".to_owned()));
+        lines.extend(has_twin.then(|| "  ! one of two conflicting rosters: officers' keys were misused".to_owned()));
         lines.extend(
             agreed_by
                 .as_ref()
@@ -78,12 +77,12 @@ pub(super) fn all(arguments: &ShowArguments) -> Result<Report, PkiError> {
 
 fn words(changes: &[String]) -> Vec<String> {
     match changes {
-        [] => vec!["  nothing but dates".to_owned()],
+        [] => vec!["  only the dates changed".to_owned()],
         changes => changes.iter().map(|change| format!("  {change}")).collect(),
     }
 }
 
-/// Hubs that stood in for a lost quorum, by domain.
+/// The domains of the hubs that consented in place of a lost quorum.
 fn agreed_by(chain: &RosterChain, roster: &VerifiedRoster) -> Option<Vec<String>> {
     let rescue = roster.signed().rescue.as_ref()?;
     let newest = chain.current();

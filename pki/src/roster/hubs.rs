@@ -6,7 +6,7 @@ use cresset_protocol::membership::snapshot::FindHubError;
 
 use crate::error::PkiError;
 
-/// A hub in standing of a body under construction: country, domain or hub id.
+/// Finds a current member in a draft roster by country, domain or hub id.
 pub(super) fn find(body: &RosterBody, text: &str) -> Result<HubId, PkiError> {
     let country = Country::parse(&text.to_ascii_uppercase()).ok();
     let fits = |hub: &&HubEntry| {

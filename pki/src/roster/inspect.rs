@@ -1,4 +1,4 @@
-//! Files that change officers or stand in for them, in words.
+//! `inspect` output for officer offers, root endorsements, and hubs' consents and departures.
 
 use std::path::Path;
 
@@ -31,7 +31,7 @@ pub(crate) fn offer(_: &Path, bytes: &[u8]) -> Reading {
 
 pub(crate) fn endorsement(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(parsed) = codec::decode::<Endorsement>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
-    // An authority's step of the ceremony has the same outer form, and no certificate in this place.
+    // A CA's ceremony step has the same outer structure, but no certificate in this field.
     if parse(&parsed.root_certificate).is_err() {
         return Ok(None);
     }
@@ -39,7 +39,7 @@ pub(crate) fn endorsement(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("endorsement", vec![line.to_owned()])))
 }
 
-/// What a hub said in its log: it agrees to a version, or has left.
+/// A statement from a hub's log: its consent to a roster version, or its departure.
 pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> Reading {
     let Ok(parsed) = codec::decode::<ProvenLeaf>(bytes, PROVEN_LEAF_BYTES_MAX) else { return Ok(None) };
     let leaf = ProofFile::parse(&parsed.proof).map(|proof| proof.leaf);
@@ -59,7 +59,7 @@ pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> Reading {
         Some(PublicShare::Close(CloseShare { destruction: Some(destruction), .. })) => Some((
             "departure",
             vec![
-                "A hub has left in order (signatures not checked: that needs the roster)".into(),
+                "A hub's notice of departure (signatures not checked: that needs the roster)".into(),
                 log,
                 format!("  it says     {}", destruction_words(destruction)),
             ],
@@ -68,10 +68,10 @@ pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> Reading {
     })
 }
 
-/// What became of what a hub that left held of others, in its own words.
+/// Describes what a departed hub declares it did with other hubs' data.
 pub(super) fn destruction_words(destruction: Destruction) -> &'static str {
     match destruction {
-        Destruction::Complete => "everything that it held of others is destroyed",
-        Destruction::SomeKept => "what it held of others is destroyed, but for some that it keeps on a legal ground",
+        Destruction::Complete => "all data from other hubs is destroyed",
+        Destruction::SomeKept => "data from other hubs is destroyed, except for some kept on legal grounds",
     }
 }

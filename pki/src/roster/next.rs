@@ -80,9 +80,9 @@ pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
     let mut lines = vec![format!("Version {} of `{}`, not signed yet", body.version, body.name)];
     lines.push(format!("  digest {digest}"));
     if chain.is_disputed() {
-        lines.push("  resolves the twins: what they changed is undone".to_owned());
+        lines.push("  resolves the conflicting rosters: their changes are undone".to_owned());
         lines.push(
-            "  hubs that one of them took out are suspended: say `--remove` or `--reinstate` of each; new ones are admitted again"
+            "  hubs that either roster excluded are suspended: pass `--remove` or `--reinstate` for each; hubs that they added must be admitted again"
                 .to_owned(),
         );
     }
@@ -138,8 +138,8 @@ fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments
     Ok(())
 }
 
-/// Lists next generations. The officers' signatures over the roster are the approval: there is no other. Gives where the logs
-/// before them end, which the roster itself does not say.
+/// Adds the requested log generations; signing the roster is their only approval. Returns notes on where the previous logs end,
+/// which the roster does not record.
 fn continue_logs(
     prev: &VerifiedRoster,
     body: &mut RosterBody,
@@ -164,7 +164,7 @@ fn continue_logs(
     Ok(ends)
 }
 
-/// Lists hubs as gone that have left in order, and tells what each says of what it held.
+/// Records hubs' departures, and returns what each declares about the data that it held.
 fn see_off(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>, PkiError> {
     let mut words = Vec::new();
     for path in &arguments.left {
@@ -178,11 +178,12 @@ fn see_off(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArgumen
     Ok(words)
 }
 
-/// Lists new keys of enrolled hubs. Again the signatures over the roster are the approval.
+/// Applies hubs' key renewals. Signing the roster is their only approval.
 fn renew_keys(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<(), PkiError> {
     let prev = chain.effective();
     let ahead = u64::try_from(arguments.changeover.as_secs()).ok().filter(|ahead| *ahead > 0);
-    let bad = || PkiError::BadValue { what: "changeover ahead", value: arguments.changeover.to_string() };
+    let bad =
+        || PkiError::BadValue { what: "changeover delay (must be positive)", value: arguments.changeover.to_string() };
     let changeover = UnixSeconds(body.issued.0.saturating_add(ahead.ok_or_else(bad)?));
     for path in &arguments.renewal {
         let request =

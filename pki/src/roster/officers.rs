@@ -12,7 +12,7 @@ use super::arguments::OfficerChanges;
 use crate::error::PkiError;
 use crate::{clock, files};
 
-/// Takes and gives seats. The quorum before decides, as about everything.
+/// Removes, replaces and adds officers. Like any change, this needs the previous version's quorum.
 pub(super) fn change(
     body: &mut RosterBody,
     consortium: &ConsortiumId,

@@ -1,5 +1,5 @@
-//! Changed sharing groups as the signing officer reads them. Their documents are encrypted, and whoever made the body could
-//! have put any hub into a group: the officer who signs opens each one first.
+//! Decrypts changed sharing groups for the signing officer to review, because a proposal's author could hide any hub in an
+//! encrypted group.
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::group::{GroupError, open_group_document};
@@ -20,7 +20,7 @@ pub(super) struct OpenedGroup {
 }
 
 enum Content {
-    /// The new body takes the officer's seat or key away: no stanza is theirs.
+    /// Not encrypted to this officer, because the proposal removes them or replaces their key.
     Closed,
     Dissolved(Option<Words>),
     Open {
@@ -29,7 +29,7 @@ enum Content {
     },
 }
 
-/// A group document in words.
+/// A group document formatted for display.
 #[derive(PartialEq)]
 pub(super) struct Words {
     pub(super) name: String,
@@ -40,8 +40,8 @@ pub(super) struct Words {
     pub(super) custody: &'static str,
 }
 
-/// Opens every changed group of the unsigned body with the officer's key. One that should open and does not is refused:
-/// zeros, or a stanza that fails, mean that the maker shut this officer out.
+/// Decrypts every changed group of the proposal. Fails if a remaining officer's stanza is zeroed or invalid, which means that the
+/// author excluded them.
 pub(super) fn open_changed(
     prev: &VerifiedRoster,
     body: &RosterBody,
@@ -74,14 +74,13 @@ pub(super) fn open_changed(
 }
 
 impl OpenedGroup {
-    /// In words.
     pub(super) fn lines(&self) -> Vec<String> {
         let id = &self.entry.id;
         let version = self.entry.version;
         match &self.content {
             Content::Closed => {
                 vec![format!(
-                    "sharing group {id} version {version}: CLOSED to you, who lose seat or key; ask who keeps theirs"
+                    "sharing group {id} version {version}: CLOSED to you, because this version removes you or replaces your key; ask a remaining officer"
                 )]
             }
             Content::Dissolved(None) => vec![format!("sharing group {id}: dissolved; you cannot read it")],
@@ -92,7 +91,7 @@ impl OpenedGroup {
                 ]
             }
             Content::Open { now, before } if before.as_ref() == Some(now) => {
-                vec![format!("sharing group `{}` ({id}): encrypted anew, same content", now.name)]
+                vec![format!("sharing group `{}` ({id}): re-encrypted, same content", now.name)]
             }
             Content::Open { now, before } => {
                 let mut lines = vec![format!("sharing group `{}` ({id}) version {version}", now.name)];
@@ -115,7 +114,6 @@ impl OpenedGroup {
         }
     }
 
-    /// For programs.
     pub(super) fn to_json(&self) -> Value {
         let id = self.entry.id.to_string();
         let version = self.entry.version;

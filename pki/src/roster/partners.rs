@@ -1,4 +1,4 @@
-//! Partners: the other consortia with which a hub exchanges files. They are an extension of a body's bytes, not a field of it.
+//! Partners: other consortia with which a hub exchanges files. They are an extension of the encoded body, not a `RosterBody` field.
 
 use std::path::Path;
 
@@ -17,18 +17,18 @@ use crate::clock::{self, DAY};
 use crate::error::PkiError;
 use crate::{files, membership};
 
-/// The bytes of the next version, with the partners in force. Encoding the body alone would end every agreement.
+/// Encodes the next version with the current partners. Encoding the body alone would drop them all.
 pub(crate) fn encode_next(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>, PkiError> {
     encode_changed(chain, body, &PartnerChanges::default())
 }
 
-/// The same, with changes to the partners.
+/// Encodes the next version after applying `changes` to the partners.
 pub(super) fn encode_changed(
     chain: &RosterChain,
     body: &RosterBody,
     changes: &PartnerChanges,
 ) -> Result<Vec<u8>, PkiError> {
-    // What twins changed is undone. `of_chain` would drop each partner that they differ about, and end its withdrawals.
+    // Undo changes by conflicting rosters. `of_chain` would drop each disputed partner, and so stop its withdrawals.
     let mut partners = Partners::of_roster(&chain.effective()).unwrap_or_default().all().to_vec();
     for name in &changes.remove_partner {
         let at = partners.iter().position(|partner| partner.name == *name);
@@ -48,7 +48,7 @@ impl PartnerChanges {
             [&self.partner, &self.partner_hub, &self.partner_sender, &self.agreement, &self.ceiling, &self.until];
         let mut names = Vec::new();
         for text in options.into_iter().flatten() {
-            let bad = || PkiError::BadValue { what: "term of a partner (NAME=VALUE)", value: text.clone() };
+            let bad = || PkiError::BadValue { what: "partner setting (NAME=VALUE)", value: text.clone() };
             names.push(text.split_once('=').ok_or_else(bad)?.0);
         }
         names.sort_unstable();
@@ -57,7 +57,7 @@ impl PartnerChanges {
     }
 }
 
-/// A new partner needs every term. A known one keeps those that are not given.
+/// Applies the options to one partner. A new partner needs all required options; an existing one keeps omitted values.
 fn changed(
     name: &str,
     before: Option<&Partner>,
@@ -93,7 +93,7 @@ fn changed(
     Ok(partner)
 }
 
-/// What an option says about this partner.
+/// Parses this partner's value from a repeated `NAME=VALUE` option.
 fn term<T>(
     name: &str,
     option: &[String],
@@ -106,7 +106,7 @@ fn term<T>(
     }
 }
 
-/// Our hub, and the link that its roles give.
+/// Finds our hub, and derives the link type from its roles.
 fn end_at(body: &RosterBody, text: &str) -> Result<(HubId, Link), PkiError> {
     let id = find(body, text)?;
     Ok((id, body.hubs.iter().find(|hub| hub.id == id).map_or(Link::AirGap, Link::of)))
@@ -130,12 +130,12 @@ fn parse_sender(text: &str) -> Result<Option<HubId>, PkiError> {
     if text == "any" { Ok(None) } else { HubId::from_hex(text).map(Some).map_err(bad) }
 }
 
-/// The last second at which objects cross.
+/// Formats the last second at which objects are transferred.
 pub(super) fn last_moment(partner: &Partner) -> String {
     clock::words(UnixSeconds(partner.until.0.saturating_sub(1)))
 }
 
-/// The partners of a version, for people, and what keeps any of them from being used.
+/// Describes a roster's partners, with warnings about unusable ones.
 pub(super) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String> {
     let partners = match Partners::of_roster(roster) {
         Ok(partners) => partners,
@@ -152,13 +152,12 @@ pub(super) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String>
         lines.extend(partner.sender.map(|sender| format!("       sender     {sender}")));
         lines.extend(partner.check(roster.body()).err().map(|error| format!("  warning: {error}")));
         if !partner.is_in_force(now) {
-            lines.push(format!("  warning: the agreement with `{name}` has ended; only withdrawals cross"));
+            lines.push(format!("  warning: the agreement with `{name}` has ended; only withdrawals are transferred"));
         }
     }
     lines
 }
 
-/// The same for programs.
 pub(super) fn to_json(roster: &VerifiedRoster) -> Vec<Value> {
     let partner = |partner: &Partner| {
         json!({

@@ -1,4 +1,4 @@
-//! Where a hub is: its endpoints on each network, and whose law governs relaying through it.
+//! Changes to a hub's endpoints and jurisdiction.
 
 use cresset_protocol::ids::Country;
 use cresset_protocol::membership::roster::{Endpoint, HubEntry, RosterBody};
@@ -7,7 +7,7 @@ use super::arguments::NextArguments;
 use super::hubs::find;
 use crate::error::PkiError;
 
-/// Moves hubs. The officers' signatures over the roster are the approval.
+/// Applies `--endpoints` and `--jurisdiction`. Signing the roster is their only approval.
 pub(super) fn change(body: &mut RosterBody, arguments: &NextArguments) -> Result<(), PkiError> {
     for text in &arguments.endpoints {
         let what = "list of endpoints (HUB=HOST:PORT[@NETWORK],...)";

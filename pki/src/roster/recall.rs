@@ -1,4 +1,4 @@
-//! Warns officers before a version keeps a partner from withdrawing what was imported from it (18.1).
+//! Warns officers if a proposal would stop a partner from withdrawing objects imported from it (specification 18.1).
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,12 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::RosterBody;
 
-/// What a change does to the withdrawal of objects that were imported before it.
+/// A warning if the change affects the withdrawal of objects already imported from `known`.
 pub(super) fn warning(known: &Partner, new: &Partners, body: &RosterBody) -> Option<String> {
     let name = &known.name;
     let Some(partner) = new.of_consortium(&known.consortium) else {
         return Some(format!(
-            "! recall ends: `{name}` cannot withdraw what was imported from it; `--until` stops only objects"
+            "! withdrawals stop: `{name}` cannot withdraw what was imported from it; `--until` stops only objects"
         ));
     };
     if partner.hub == known.hub {
@@ -27,7 +27,7 @@ pub(super) fn warning(known: &Partner, new: &Partners, body: &RosterBody) -> Opt
     })
 }
 
-/// The same for hubs that an earlier version has replaced.
+/// Warnings about hubs that served a partner in an earlier version and could no longer process its withdrawals.
 pub(super) fn warnings_about_replaced_hubs(chain: &RosterChain, new: &Partners, body: &RosterBody) -> BTreeSet<String> {
     let before = chain.effective();
     let mut lines = BTreeSet::new();
@@ -51,7 +51,7 @@ fn can_recall(hub: HubId, partner: &Partner, body: &RosterBody) -> bool {
 
 fn ends_at(hub: HubId, partner: &str, body: &RosterBody) -> String {
     let old = domain(hub, body);
-    format!("! recall ends for what {old} imported from `{partner}`: that hub must stay active, with its role")
+    format!("! withdrawals stop for what {old} imported from `{partner}`: that hub must stay active, with its role")
 }
 
 fn domain(hub: HubId, body: &RosterBody) -> &str {

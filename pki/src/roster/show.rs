@@ -20,12 +20,12 @@ pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Res
     let suspended = Suspended::find(&chain, &arguments.suspension, &folders)?;
     let mut lines = words::describe(&chain, &suspended, clock::now());
     if arguments.chain.consortium.is_none() {
-        lines.push("  note: consistent in itself; pass --consortium to know that it is yours".to_owned());
+        lines.push("  note: internally consistent; pass --consortium to verify that it is yours".to_owned());
     }
     Ok(Report::new(lines, to_json(&chain, &suspended, clock::now())))
 }
 
-/// Verifies a chain, from the consortium id on if there is one.
+/// Verifies a chain, against the consortium id if one was given.
 pub(super) fn open(arguments: &ShowArguments) -> Result<RosterChain, PkiError> {
     match &arguments.consortium {
         Some(id) => membership::verify(&arguments.roster, &membership::parse_id(id)?),
@@ -33,12 +33,10 @@ pub(super) fn open(arguments: &ShowArguments) -> Result<RosterChain, PkiError> {
     }
 }
 
-/// Roles of the officers who signed a version.
 pub(super) fn signers(roster: &VerifiedRoster) -> Vec<&str> {
     roster.signed().signatures.iter().map(|signature| signature.role.as_str()).collect()
 }
 
-/// The same in words.
 pub(super) fn signed_by(roster: &VerifiedRoster) -> String {
     format!("signed by {}", signers(roster).join(", "))
 }
@@ -55,7 +53,6 @@ pub(super) fn verify(arguments: &VerifyArguments) -> Result<Report, PkiError> {
     Ok(Report::new(lines, to_json(&chain, &Suspended::default(), clock::now())))
 }
 
-/// The newest version, for programs.
 pub(crate) fn to_json(chain: &RosterChain, suspended: &Suspended, now: UnixSeconds) -> Value {
     let roster: &VerifiedRoster = &chain.current();
     let hub = |hub: &cresset_protocol::membership::roster::HubEntry| {

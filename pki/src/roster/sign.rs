@@ -16,7 +16,7 @@ use crate::keyholder::Keyholder;
 use crate::report::Report;
 use crate::{clock, consent, encryption_key, files, membership, newest, officer, packet};
 
-/// A body as the officer has seen it.
+/// A proposal as it was shown to the officer.
 pub(crate) struct Presented {
     body: RosterBody,
     digest: RosterDigest,
@@ -31,7 +31,7 @@ pub(crate) fn present(
     bytes: &[u8],
     is_rescue: bool,
 ) -> Result<Presented, PkiError> {
-    // While twins are unresolved, the officers of the version before them decide.
+    // While a roster conflict is unresolved, the officers of the preceding version decide.
     let prev = chain.effective();
     newest::check(holder, chain)?;
     let body = chain.check_unsigned(bytes, clock::now())?;
@@ -43,8 +43,7 @@ pub(crate) fn present(
     groups.iter().flat_map(OpenedGroup::lines).for_each(|line| eprintln!("  {line}"));
     if let Some((hub, from)) = passed_changeover(prev.body(), &body, clock::now()) {
         eprintln!(
-            "  warning: the log keys of hub {hub} change at {}, which has passed; until it hears of this version its checkpoints count \
-             for nothing",
+            "  warning: the log keys of hub {hub} change at {}, which has passed; its checkpoints are invalid until it receives this version",
             clock::words(from)
         );
     }
@@ -84,7 +83,7 @@ pub(super) fn show(body: &RosterBody, digest: RosterDigest, changes: &[String]) 
     changes.iter().for_each(|change| eprintln!("  {change}"));
 }
 
-/// The changed groups; the encryption key is unwrapped only if there is one.
+/// Decrypts the changed groups. Unwraps the encryption key only if a group has changed.
 fn opened_groups(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -> Result<Vec<OpenedGroup>, PkiError> {
     if body.groups == prev.body().groups {
         return Ok(Vec::new());

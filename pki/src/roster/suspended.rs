@@ -1,4 +1,4 @@
-//! Hubs that are kept out although the roster lists them as active. One officer's suspension is a separate file, not part of the chain.
+//! Hubs that are suspended although the roster lists them as active. An officer's suspension is a separate file outside the chain.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody,
 use crate::error::PkiError;
 use crate::{clock, files};
 
-/// The suspensions in force, counted as a hub counts them.
+/// The suspensions in force, evaluated by the same rules as at a hub.
 #[derive(Default)]
 pub(crate) struct Suspended {
     by_officer: BTreeMap<HubId, SuspensionBody>,
@@ -37,7 +37,7 @@ impl Suspended {
             }
         }
         let mut all = Suspensions::new();
-        // A hub, too, drops an officer's second suspension within 30 days.
+        // Like a hub, ignore an officer's second suspension within 30 days.
         verified.into_iter().for_each(|suspension| drop(all.accept(suspension)));
         let counting = all.counting(chain.effective().active_hubs().count(), now);
         let by_officer = counting.into_iter().map(|(hub, body)| (hub, body.clone())).collect();

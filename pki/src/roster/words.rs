@@ -1,4 +1,4 @@
-//! Rosters in words: what a version says.
+//! Human-readable description of a roster.
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
@@ -9,7 +9,6 @@ use super::suspended::Suspended;
 use crate::clock;
 use crate::request::custody;
 
-/// The newest version of a chain, for people.
 pub(crate) fn describe(chain: &RosterChain, suspended: &Suspended, now: UnixSeconds) -> Vec<String> {
     let roster = chain.current();
     let body = roster.body();
@@ -42,7 +41,7 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &Suspended, now: UnixSeco
     }
     for associate in &body.associates {
         lines.push(format!(
-            "    {} {:<9} {:<28} without a log; may read: {}",
+            "    {} {:<9} {:<28} without a hub; may read: {}",
             associate.jurisdiction,
             associate.role.word(),
             associate.name,
@@ -57,7 +56,6 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &Suspended, now: UnixSeco
     lines
 }
 
-/// Where the roster stands in its life, in a word.
 pub(crate) fn validity_word(validity: Validity) -> &'static str {
     match validity {
         Validity::Current => "in force",

@@ -1,4 +1,4 @@
-//! `cresset-pki token doctor`: will this token do, and what has to be set for it?
+//! `cresset-pki token doctor`: tests whether a token is suitable, and prints its settings.
 
 use std::path::{Path, PathBuf};
 
@@ -37,7 +37,7 @@ pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<Report, PkiError> 
     let profile = arguments.profile.clone();
     let examination = Examination::begin(&arguments.module, token, profile)?;
     let mut checks = examination.look()?;
-    // A PIN that the token would not take, or that could lock it, is not even asked for.
+    // Do not ask for a PIN if the token would reject it or a failed login could lock it.
     let may_log_in = checks.iter().any(|check| check.check == "pin" && check.verdict != Verdict::Fail);
     if may_log_in && !arguments.no_login {
         let pin = read_pin(arguments.pin_file.as_deref(), &format!("the token with {}", examination.token()))?;
@@ -58,14 +58,13 @@ pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<Report, PkiError> 
     Ok(if verdict == Suitability::Unfit { report.of_unfit_token() } else { report })
 }
 
-/// What comes out of all checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Suitability {
-    /// Every key on the token.
+    /// The token can hold every key.
     Full,
-    /// Everything but the ML-DSA keys.
+    /// The token can hold all but the ML-DSA keys.
     WithSoftwareKeys,
-    /// Nothing speaks against it yet.
+    /// No check has failed, but those that need a login have not run.
     Untried,
     Unfit,
 }

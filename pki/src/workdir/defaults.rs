@@ -1,4 +1,4 @@
-//! What a working directory supplies for options that are left out. Outside one, those options are required.
+//! Option defaults from the working directory. Without one, these options are required.
 
 use std::path::Path;
 
@@ -23,7 +23,7 @@ impl Workdir {
         program.mut_subcommands(|command| self.apply(command.get_name().to_owned(), command, has_consortium))
     }
 
-    /// Brings the remembered roster up to date if the command is about to use it.
+    /// Updates the saved roster if the command is about to use it.
     pub(crate) fn refresh(&self, matches: &ArgMatches) -> Result<(), PkiError> {
         if let Some((_, inner)) = matches.subcommand() {
             return self.refresh(inner);
@@ -52,7 +52,7 @@ impl Workdir {
         let text = |path: &Path| path.to_str().map(str::to_owned);
         match (command, option) {
             (_, "roster" | "consortium") if !has_consortium => None,
-            // The desk runs for months and reads its file again whenever that changes.
+            // The issuing service runs for months, so it follows the shared file.
             ("desk", "roster") | ("roster assemble", "out") => text(&self.shared_roster()),
             ("roster next", "out") => text(&self.exchange.join(format!("{}.body", self.role))),
             (_, "roster") => Some(ROSTER_FILE.to_owned()),

@@ -1,4 +1,4 @@
-//! Everything that expires, as far as this key holder's files show it.
+//! Collects expiry dates from the key holder's files.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ pub(super) struct Expiry {
     pub(super) what: String,
     /// Who does what about it.
     pub(super) remedy: String,
-    /// Days before the date from which `status` reminds of it.
+    /// How many days in advance `status` warns.
     notice_days: u64,
 }
 
@@ -64,7 +64,7 @@ pub(super) fn all(workdir: &Workdir, roster: &VerifiedRoster) -> Result<Vec<Expi
         add(associate.vet_again, 30, format!("vetting of {}", associate.name), "it makes a new request");
     }
 
-    // These files come from the exchange folder: only those that lead to the roster's root count.
+    // The exchange directory is untrusted, so use only certificates that chain to the roster's root.
     let read = |name: &str| files::read(&workdir.exchange.join(name), PEM_BYTES_MAX).ok();
     let is_ours = |der: Vec<u8>| <[u8; 32]>::from(Sha256::digest(der)) == roster.body().root_certificate;
     let root = read(ROOT_FILE).and_then(|pem| parse_pem(&pem).ok()).filter(|root| root.to_der().is_ok_and(is_ours));

@@ -36,7 +36,7 @@ pub(crate) struct InitArguments {
     /// Keep the keys in files instead of on a token. For trials only.
     #[arg(long)]
     key_files: bool,
-    /// Folder for the files that you exchange with the others.
+    /// Directory for the files that you exchange with other key holders.
     #[arg(long, value_name = "DIRECTORY", default_value = "exchange")]
     exchange: PathBuf,
     /// Id of a consortium that exists, as an officer told it to you: hexadecimal, digits, or a file.
@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<Report, PkiError> {
         return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
     }
     let id = arguments.consortium.as_deref().map(|text| workdir.told_id(text)).transpose()?;
-    // A misheard id is refused before it is remembered.
+    // Reject a mistyped id before saving it.
     if let Some(id) = id.filter(|_| workdir.shared_roster().exists()) {
         crate::membership::verify(&workdir.shared_roster(), &id)?;
     }
@@ -85,7 +85,7 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<Report, PkiError> {
     steps::report(&workdir, done)
 }
 
-/// The text of a new `holder.toml`; `None` if the one that exists stays.
+/// The text of a new `holder.toml`, or `None` to keep the existing file.
 fn holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<String>, PkiError> {
     let exists = Path::new(HOLDER_FILE).exists();
     let keystore = match &arguments.module {

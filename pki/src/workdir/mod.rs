@@ -7,7 +7,7 @@
 //! | `consortium.id` | the id that the holder confirmed; it is never taken from the exchange folder |
 //! | `roster.cbor` | the newest verified chain |
 //!
-//! The exchange folder is shared or carried, and nothing in it is trusted.
+//! The exchange directory is shared or passed around, and nothing in it is trusted.
 
 pub(crate) mod defaults;
 mod expiry;
@@ -72,12 +72,13 @@ impl Workdir {
         }
     }
 
-    /// The roster that everybody else reads.
+    /// The roster file in the exchange directory.
     fn shared_roster(&self) -> PathBuf {
         self.exchange.join(ROSTER_FILE)
     }
 
-    /// The newest chain: the remembered one, or the one in the exchange folder if that continues it. An older one there is ignored.
+    /// Returns the saved chain, first updating it if the one in the exchange directory extends it. An older shared chain is
+    /// ignored.
     fn chain(&self) -> Result<Option<RosterChain>, PkiError> {
         let Some(id) = consortium()? else { return Ok(None) };
         let load = |path: &Path| {
@@ -100,7 +101,7 @@ impl Workdir {
     }
 }
 
-/// Whether a chain has the newest version of another, or all of its twins.
+/// Whether `chain` contains the newest rosters of `other` (several if they conflict).
 fn contains(chain: &RosterChain, other: &RosterChain) -> bool {
     other.newest().iter().all(|roster| chain.by_digest(&roster.digest()).is_some())
 }
@@ -114,7 +115,7 @@ fn consortium() -> Result<Option<ConsortiumId>, PkiError> {
     Path::new(ID_FILE).exists().then(|| membership::parse_id(ID_FILE)).transpose()
 }
 
-/// Remembers an id that the holder was told. It never replaces another one.
+/// Saves a consortium id that the holder received out of band. Never replaces a different id.
 fn confirm_consortium(id: &ConsortiumId) -> Result<(), PkiError> {
     match consortium()? {
         None => files::write(Path::new(ID_FILE), format!("{id}\n").as_bytes()),

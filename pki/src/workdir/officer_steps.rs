@@ -1,4 +1,4 @@
-//! An officer's part of `cresset-pki continue`: approve requests, propose the next version, sign it. Each signature is asked for.
+//! An officer's part of `cresset-pki continue`: approving requests, proposing and signing. Each signature needs confirmation.
 
 use std::path::Path;
 
@@ -15,11 +15,9 @@ use crate::request::Decision;
 use crate::review::Document;
 use crate::{clock, consent, files, officer, request, review, roster};
 
-/// An officer at work on the exchange folder.
 pub(super) struct OfficerSteps<'a> {
     pub(super) holder: &'a Keyholder,
     pub(super) chain: &'a RosterChain,
-    /// Where the officer's packet goes.
     pub(super) packet: &'a Path,
     pub(super) done: &'a mut Vec<String>,
 }
@@ -66,7 +64,7 @@ impl OfficerSteps<'_> {
         }
         let count = pending.proposals.len();
         if count > 0 {
-            // One of them may be a rejection, so the officer has to know before signing.
+            // An ignored file may be a rejection, so show the warnings before signing.
             pending.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         }
         for proposal in &mut pending.proposals {
@@ -135,10 +133,10 @@ impl OfficerSteps<'_> {
     }
 }
 
-/// New members of a body that are not exactly what an approved request asks for.
+/// Names the new members in `body` that do not exactly match an approved request.
 fn unapproved(body: &RosterBody, roster: &VerifiedRoster, requests: &[Request]) -> Vec<String> {
     let mut approved = roster.body().clone();
-    // A request that is not approved adds nothing, which is what gets reported.
+    // Ignore errors: an unapproved request adds no member, so it is reported below.
     requests.iter().for_each(|request| drop(request.admit(roster, &mut approved)));
     let hubs = body.hubs.iter().filter(|hub| roster.hub(&hub.id).is_none() && !approved.hubs.contains(hub));
     let associates = body.associates.iter().filter(|associate| !approved.associates.contains(associate));

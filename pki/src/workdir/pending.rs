@@ -1,4 +1,4 @@
-//! What the files of the exchange folder ask for. Every signature is verified against the roster before it counts.
+//! Finds pending work in the exchange directory. Every signature is verified against the roster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use crate::error::PkiError;
 use crate::packet::{PACKET_BYTES_MAX, Packet};
 use crate::{clock, files};
 
-/// Different proposals for one version that are considered. Two are already a mistake.
+/// Maximum number of competing proposals to consider. Normally there is one.
 const PROPOSALS_MAX: usize = 8;
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(super) struct Pending {
     pub(super) requests: Vec<Request>,
     /// Bodies for the next version.
     pub(super) proposals: Vec<Proposal>,
-    /// Requests to join of hubs that are active in the roster by now.
+    /// Enrolment requests of hubs that are now active in the roster.
     pub(super) admitted: Vec<Admitted>,
     /// Renewal requests of members.
     pub(super) renewals: Vec<Renewal>,
@@ -114,7 +114,7 @@ impl Pending {
     }
 
     fn ignore(&mut self, path: &Path, error: &PkiError) {
-        // The error may quote text from the file, which must not drive the terminal.
+        // The error may quote the file, so replace terminal control characters.
         let reason = error.to_string().replace(char::is_control, "?");
         self.warnings.push(format!("ignored {}: {reason}", files::shown(path)));
     }
@@ -145,7 +145,7 @@ impl Pending {
         Ok(())
     }
 
-    /// A renewal that no longer authenticates has expired, or was carried out.
+    /// Silently skips renewals that no longer authenticate: they have expired or were already applied.
     fn add_renewal(&mut self, path: &Path, bytes: &[u8], roster: &VerifiedRoster) {
         let Ok(request) = RenewalRequest::from_bytes(bytes) else { return };
         let Ok(body) = request.authenticate(roster, clock::now(), &Verifier) else { return };
@@ -180,7 +180,6 @@ impl Pending {
 }
 
 impl Request {
-    /// Roles of the officers who approved.
     pub(super) fn approved_by(&self) -> BTreeSet<&str> {
         let approvals = self.decisions.iter().filter(|(body, _)| body.verdict == Verdict::Approve);
         approvals.map(|(body, _)| body.role.as_str()).collect()
@@ -206,7 +205,7 @@ impl Request {
 }
 
 impl Proposal {
-    /// Counts the signature if an officer made it over this body. Those of earlier versions stay in the folder.
+    /// Adds the signature if it is an officer's over this body. The directory may also hold signatures of earlier versions.
     pub(super) fn add_signature(&mut self, signature: &RosterSignature, roster: &VerifiedRoster) {
         let message = roster_signing_bytes(&roster.consortium(), self.body.version, &self.digest);
         let officer = roster.body().officers.iter().find(|officer| officer.role == signature.role);

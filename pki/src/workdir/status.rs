@@ -1,4 +1,4 @@
-//! `cresset-pki status`: members, expiry dates, what waits for whom, and the next command. Needs no PIN.
+//! `cresset-pki status`: members, expiry dates, pending tasks and the next command. Needs no PIN.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -21,7 +21,7 @@ use crate::roster::Suspended;
 use crate::{clock, files, issuing, roster};
 
 const CONTINUE: &str = "cresset-pki continue";
-/// Dates in the text, besides all that are due; `--json` has every one.
+/// Expiry dates shown in text output. Due dates are always shown, and `--json` lists all.
 const DATES_SHOWN: usize = 8;
 
 pub(crate) fn run() -> Result<Report, PkiError> {
@@ -51,16 +51,14 @@ pub(crate) fn run() -> Result<Report, PkiError> {
     Ok(Report::new(lines, json))
 }
 
-/// What is open, and what this key holder does next.
+/// The pending tasks and this key holder's next command.
 #[derive(Default)]
 pub(super) struct Outlook {
     pub(super) waiting: Vec<Waiting>,
     pub(super) warnings: Vec<String>,
-    /// This key holder's next command.
     pub(super) next: Option<String>,
 }
 
-/// Something that waits for people.
 #[derive(Serialize)]
 pub(super) struct Waiting {
     what: String,
@@ -110,7 +108,7 @@ impl Outlook {
                 let command = if is_new { "cresset-pki init --role ROLE --module FILE" } else { CONTINUE };
                 self.wait(format!("founding of `{name}`: {what} missing from {}", who.join(", ")), who, Some(command));
             }
-            Some(_) if is_confirmed => self.wait("founding: all steps are there".to_owned(), me, Some(CONTINUE)),
+            Some(_) if is_confirmed => self.wait("founding: all steps are complete".to_owned(), me, Some(CONTINUE)),
             None if is_confirmed => {
                 self.wait(format!("copy roster.cbor from an officer into {folder}"), me, Some(CONTINUE))
             }
@@ -185,7 +183,7 @@ impl Outlook {
     }
 }
 
-/// Whether the issuing CA's register has no certificate that was issued to the hub after it asked.
+/// Whether the register lacks a certificate issued to the hub since its request at `asked`.
 pub(super) fn needs_certificate(hub: &HubId, asked: UnixSeconds) -> Result<bool, PkiError> {
     let newest = issuing::registered(Path::new("."), hub)?.iter().map(not_after).max();
     Ok(newest.is_none_or(|ends| ends.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) < asked.0.saturating_add(HUB_DAYS * DAY)))

@@ -1,4 +1,4 @@
-//! `cresset-pki continue`: does every step that waits for this key holder, with the checks of the single commands.
+//! `cresset-pki continue`: runs the key holder's pending steps, with the same checks as the individual commands.
 
 use std::path::{Path, PathBuf};
 
@@ -36,7 +36,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<Report, PkiError> {
     let evidence = Document::read_all(&arguments.evidence)?;
     if let Some(text) = &arguments.consortium {
         let id = workdir.told_id(text)?;
-        // A misheard id is refused before it is remembered.
+        // Reject a mistyped id before saving it.
         if workdir.shared_roster().exists() {
             membership::verify(&workdir.shared_roster(), &id)?;
         }
@@ -48,7 +48,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<Report, PkiError> {
     let Some(mut chain) = workdir.chain()? else { return report(&workdir, done) };
 
     if workdir.role == ISSUING {
-        // The desk reads the shared file, which a stale copy could replace.
+        // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
         crate::newest::check(&holder, &chain)?;
     }
     let mut pending = Pending::read(&workdir.exchange, &chain)?;
@@ -82,7 +82,7 @@ pub(super) fn found(workdir: &Workdir, holder: &Keyholder, done: &mut Vec<String
         done.extend(added.iter().map(|path| format!("Hand on {}.", files::shown(path))));
     }
     let Some(id) = super::consortium()? else { return Ok(()) };
-    // Remembered first: finishing writes version 0 into the folder.
+    // Save the shared chain first, because finishing overwrites it with version 0.
     workdir.chain()?;
     if ceremony::finish_if_complete(&workdir.exchange, &id)? {
         done.push(format!("Founded consortium {id}. Print summary.txt, and have everybody sign it by hand."));
@@ -90,7 +90,7 @@ pub(super) fn found(workdir: &Workdir, holder: &Keyholder, done: &mut Vec<String
     Ok(())
 }
 
-/// What was done, and what waits now.
+/// Reports completed and pending steps.
 pub(super) fn report(workdir: &Workdir, done: Vec<String>) -> Result<Report, PkiError> {
     let outlook = status::Outlook::of(workdir, workdir.chain()?.as_ref())?;
     let json = json!({ "done": done, "waiting": outlook.waiting, "warnings": outlook.warnings, "next": outlook.next });
@@ -136,7 +136,7 @@ fn welcome(workdir: &Workdir, chain: &RosterChain, done: &mut Vec<String>) -> Re
     let authority = AuthorityArguments { issuing: HOLDER_FILE.into(), ceremony: workdir.exchange.clone() };
     let authority = IssuingAuthority::open(&authority)?;
     for admitted in waiting {
-        // Replacing any other ending could give two hubs one file name.
+        // Replacing any other extension could give two hubs the same file name.
         let is_usual = admitted.path.extension().is_some_and(|ending| ending == "request");
         let path = if is_usual {
             admitted.path.with_extension("welcome")

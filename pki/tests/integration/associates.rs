@@ -1,4 +1,4 @@
-//! Members without a log: from their own machine into the roster, what they may read, and every file that is refused on the way.
+//! Associates: joining the roster, access rights, and rejection of invalid files.
 
 use std::fs;
 
@@ -40,7 +40,7 @@ fn request(consortium: &Consortium, name: &str, role: &str) {
         "associate request --member {name}/config.toml --role {role} --jurisdiction eu --evidence mandate.pdf \
          --consortium public/consortium.id -o {name}.request"
     );
-    contains(&consortium.run(&request, 0), &[&format!("`{name}` to join without a log, as {role}")]);
+    contains(&consortium.run(&request, 0), &[&format!("`{name}` to join without a hub, as {role}")]);
 }
 
 #[test]
@@ -116,7 +116,6 @@ fn a_coordinator_opens_the_contacts_that_a_hub_copied_for_it() {
     open(&[good.as_slice(), &[0]].concat(), 9);
 }
 
-/// Nothing of this gets a name into the roster.
 #[test]
 fn hostile_requests_and_rosters_are_refused() {
     let consortium = with_request();
@@ -145,7 +144,7 @@ fn hostile_requests_and_rosters_are_refused() {
     let bytes = good.to_bytes();
     refuse("trailing byte", &[bytes.as_slice(), &[0]].concat(), "trailing bytes");
     refuse("cut", &bytes[..bytes.len() - 1], "truncated");
-    // Key 2, the role, with a code that nobody knows.
+    // Set CBOR key 2, the role, to an unknown code.
     let at = bytes.windows(2).position(|pair| pair == [0x02, AssociateRole::Auditor as u8]).unwrap();
     let unknown = [&bytes[..=at], &[9], &bytes[at + 2..]].concat();
     refuse("unknown role", &unknown, "unexpected CBOR shape");
@@ -158,7 +157,7 @@ fn hostile_requests_and_rosters_are_refused() {
     let twice = "roster next --request court.request --approval court.approval-1 --approval court.approval-1 -o x";
     contains(&consortium.on_chain(twice, 9), &["1 officers have approved, 2 are needed"]);
 
-    // Whoever makes the body changes what the officers approved.
+    // The proposal's author alters what the officers approved.
     consortium.on_chain(&format!("roster next {approved} -o next.body"), 0);
     let body: RosterBody = codec::decode(&fs::read(consortium.path("next.body")).unwrap(), ROSTER_BYTES_MAX).unwrap();
     let sign = |what: &str, change: &dyn Fn(&mut RosterBody), reason: &str| {

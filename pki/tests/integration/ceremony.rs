@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 const OFFICERS: [&str; 3] = ["officer-1", "officer-2", "officer-3"];
 
-/// A folder that goes round, and a directory for each key holder.
+/// The shared ceremony directory and one directory per key holder.
 struct Ceremony(TempDir);
 
 impl Ceremony {
@@ -85,8 +85,8 @@ fn each_step_waits_for_the_one_before_and_names_who_is_missing() {
     ceremony.refuse("finish folder", 0, "Founded `Test`");
     ceremony.refuse("status folder", 0, "the consortium is founded");
     // The chain in the folder may have grown: it is not put back to version 0.
-    ceremony.refuse("finish folder", 1, "exists already");
-    // What the officer saw counts, whatever the folder says later; and an id is not read from a file of its name.
+    ceremony.refuse("finish folder", 1, "already exists");
+    // The id that the officer saw is saved locally. A file named like an id does not override it.
     let id = fs::read_to_string(ceremony.0.path().join("officer-1.d/consortium.id")).unwrap();
     ceremony.write(id.trim(), &"00".repeat(32));
     ceremony.refuse(&format!("verify folder/transcript.cbor --consortium {}", id.trim()), 0, "the one you named");
@@ -97,7 +97,7 @@ fn each_step_waits_for_the_one_before_and_names_who_is_missing() {
         "belongs to consortium",
     );
 
-    // Whoever signs rosters already founds nothing else with the same keys.
+    // Keys that already sign rosters cannot found another consortium.
     ceremony.write("other/plan.toml", "name = \"Other\"\nofficers = [\"officer-1\"]\n");
     ceremony.refuse("keys other --officer officer-1.d/holder.toml", 7, "have signed a roster already");
 }
@@ -107,13 +107,17 @@ fn whoever_works_with_other_files_is_noticed() {
     let ceremony = Ceremony::new();
     ceremony.keys();
 
-    // Another plan than the one under which the keys were made.
+    // The plan changes after the keys were created.
     ceremony.copy("folder/plan.toml", "plan.toml");
     ceremony.write(
         "folder/plan.toml",
         "name = \"Test\"\nofficers = [\"officer-1\", \"officer-2\", \"officer-3\"]\nquorum = 3\n",
     );
-    ceremony.refuse("draft folder --root root.d/holder.toml", 9, "rests on another plan or on other steps");
+    ceremony.refuse(
+        "draft folder --root root.d/holder.toml",
+        9,
+        "is based on a different plan or different earlier steps",
+    );
     ceremony.copy("plan.toml", "folder/plan.toml");
 
     // One officer's step in the place of another's.
@@ -135,10 +139,10 @@ fn whoever_works_with_other_files_is_noticed() {
     ceremony.refuse(
         "sign folder --officer officer-1.d/holder.toml --yes",
         9,
-        "the step of `root` rests on another plan or on other steps",
+        "the step of `root` is based on a different plan or different earlier steps",
     );
 
-    // Somebody else's root, put into the folder before the real one came.
+    // An impostor's draft is in the directory before the real root's turn.
     ceremony.refuse("draft folder --root issuing.d/holder.toml", 9, "was not made with your keys");
 
     // The root's holder repeats the step, and the ceremony goes on.
@@ -148,7 +152,7 @@ fn whoever_works_with_other_files_is_noticed() {
     ceremony.run("finish folder", 0);
 }
 
-/// Seeded changes of single octets: what is signed, digested or expected never verifies when changed.
+/// Seeded single-byte mutations of a transcript must all fail verification.
 #[test]
 fn no_changed_transcript_verifies() {
     let ceremony = Ceremony::new();
@@ -168,7 +172,7 @@ fn no_changed_transcript_verifies() {
     }
 }
 
-/// One command at one machine does the same steps, and goes on where it broke off.
+/// `ceremony found` resumes an interrupted ceremony.
 #[test]
 fn a_ceremony_that_broke_off_goes_on() {
     let ceremony = Ceremony::new();
@@ -178,5 +182,5 @@ fn a_ceremony_that_broke_off_goes_on() {
     ceremony.refuse(found, 2, "not those of the plan");
     let found = format!("{found} --officer officer-2.d/holder.toml");
     ceremony.refuse(&found, 0, "Founded `Test`");
-    ceremony.refuse(&found, 1, "exists already");
+    ceremony.refuse(&found, 1, "already exists");
 }

@@ -1,4 +1,4 @@
-//! What the issuing CA publishes and hands out, judged by OpenSSL and by requests that should fail.
+//! Tests the issuing CA's certificates and CRLs with OpenSSL and with invalid requests.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -30,7 +30,7 @@ fn issue(consortium: &Consortium, country: &str) {
     consortium.on_chain(&format!("issue {AUTHORITY} --request {country}.request --certificate {country}.pem"), 0);
 }
 
-/// A hub's certificate stands until its hub is revoked; lists have rising numbers and keep what they named.
+/// A certificate is valid until revoked. CRL numbers increase, and entries carry over.
 #[test]
 fn openssl_accepts_chain_and_revocation_list() {
     let (consortium, _) = enrolled();
@@ -61,7 +61,7 @@ fn openssl_accepts_chain_and_revocation_list() {
         assert!(!output.status.success() && text.contains("certificate revoked"), "{text}");
     }
     consortium.on_chain(&format!("crl {AUTHORITY} --revoke nowhere.example"), 2);
-    // The desk looks into the register: what is missing there is revoked by its file, and is there again.
+    // A certificate missing from the register must be revoked by file, which registers it again.
     fs::remove_dir_all(consortium.path("issuing/issued")).unwrap();
     consortium.on_chain(&format!("crl {AUTHORITY} --revoke 0102"), 5);
     consortium.on_chain(&format!("crl {AUTHORITY} --revoke EE"), 5);
@@ -75,7 +75,7 @@ fn openssl_accepts_chain_and_revocation_list() {
     consortium.on_chain(&format!("crl {AUTHORITY}"), 9);
 }
 
-/// The desk while a test runs.
+/// A running issuing service.
 struct Desk(Child, SocketAddr);
 
 impl Drop for Desk {
@@ -170,17 +170,17 @@ fn the_desk_serves_active_hubs_only() {
     assert_eq!(desk.ask("POST", "/v1/certificate", &vec![0; 1 << 20]).0, 400);
     assert_eq!(desk.ask("GET", "/v1/crl", b"").0, 404);
 
-    // Revoked by an officer, whose word the desk does not undo.
+    // The issuing service does not renew a revoked certificate.
     consortium.on_chain(&format!("crl {AUTHORITY} --revoke AT"), 0);
     assert_eq!(desk.certificates(&request).0, 403);
     assert_eq!(desk.ask("GET", "/v1/crl", b"").0, 200);
-    // Removed after the desk was opened.
+    // The hub is removed while the service is running.
     assert_eq!(desk.certificates(&renewal(&hubs[2], now())).0, 200);
     consortium.next("--remove LU --officer officer-1/config.toml");
     assert_eq!(desk.certificates(&renewal(&hubs[2], now())).0, 403);
 }
 
-/// The issuing CA gets a new certificate for its key, and later a new key: hubs' certificates old and new lead to the one root.
+/// After renewing the issuing CA's certificate and replacing its key, old and new hub certificates still chain to the root.
 #[test]
 fn the_issuing_ca_is_renewed_and_replaced() {
     let (consortium, _) = enrolled();
@@ -206,14 +206,14 @@ fn the_issuing_ca_is_renewed_and_replaced() {
     consortium.write_config("issuing-2");
     assert!(certify("issuing-2", 0).contains("The root certifies"));
     fs::rename(consortium.path("next.pem"), consortium.path("public/issuing.pem")).unwrap();
-    // The old token serves nobody any more.
+    // The old token can no longer issue certificates.
     consortium.on_chain(&format!("issue {AUTHORITY} --request LU.request --certificate LU.pem"), 9);
     let second = AUTHORITY.replace("issuing/", "issuing-2/");
     consortium.on_chain(&format!("issue {second} --request LU.request --certificate LU.pem"), 0);
     verify("public/issuing.pem", "LU");
     verify("first.pem", "AT");
 
-    // Neither another key than the root's nor a request that somebody changed makes an issuing CA.
+    // Certification fails with a key other than the root's, or with a tampered request.
     let other = "issuing certify issuing.csr --root issuing-2/config.toml --ceremony public --yes -o x";
     consortium.on_chain(other, 7);
     let mut request = fs::read(consortium.path("issuing.csr")).unwrap();

@@ -111,7 +111,7 @@ fn three_hubs_join_share_a_group_and_one_is_removed() {
         let text = consortium.run(&format!("inspect {file}"), 0);
         assert!(text.contains(words) && text.contains("Verdict: "), "{file}: {text}");
     }
-    // The members' list judges what a file alone does not show.
+    // With a roster, `inspect` also verifies signers and membership.
     for (file, code, words) in [
         ("AT.approval-1", 0, "approval signed by the officer `officer-1`"),
         ("at.pem", 0, "lists this key for at.hub.example (AT), active"),
@@ -125,7 +125,7 @@ fn three_hubs_join_share_a_group_and_one_is_removed() {
     }
 }
 
-/// Whoever makes a body may put anything into it. The officer who signs reads all of it, digests and group members too.
+/// A proposal's author is untrusted, so the signing officer sees every change, including key digests and group members.
 #[test]
 fn an_officer_sees_every_change_before_signing() {
     let consortium = Consortium::found();
@@ -136,7 +136,7 @@ fn an_officer_sees_every_change_before_signing() {
     consortium.next(&format!("{} --group energy=AT,LU", requests.join(" ")));
     consortium.on_chain("roster next --group energy=AT,EE --officer officer-1/config.toml -o next.body", 0);
 
-    // A dishonest maker swaps keys, and hides that behind a change of status.
+    // A dishonest author swaps keys and hides that behind a status change.
     let mut body: RosterBody =
         codec::decode(&fs::read(consortium.path("next.body")).unwrap(), ROSTER_BYTES_MAX).unwrap();
     let other = EncryptionKeyPair::generate().unwrap().public().clone();
@@ -170,7 +170,7 @@ fn an_officer_sees_every_change_before_signing() {
     assert!(before.contains("LU lu.hub.example") && !before.contains("EE"), "{before}");
     let json = consortium.on_chain("--json roster sign next.body --officer officer-2/config.toml --yes -o sig-2", 0);
     assert!(json.contains("\"before\"") && json.contains(&format!("-> {}", is[0])), "{json}");
-    // The third officer's key is another in this body: it cannot open the group, and is told so.
+    // This body replaces the third officer's key, so that officer is told that the group is unreadable.
     assert!(consortium.sign(3, 0).contains("CLOSED to you"));
 }
 
@@ -179,7 +179,7 @@ fn short_digest(key: &[u8]) -> String {
     digest[..8].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The officer compares the designation act, notes what else was seen, and says when to look again: the roster reminds of it.
+/// The officer compares the designation act, records further evidence, and sets a vetting date that the roster tracks.
 #[test]
 fn a_review_compares_documents_and_the_roster_says_when_to_vet_again() {
     let consortium = Consortium::found();
@@ -242,7 +242,7 @@ fn every_wrong_step_is_refused() {
     let mut swapped = consortium.hub("FI", now());
     swapped.body.csr.clone_from(&hub.body.csr);
     consortium.write_request(&swapped, "swapped.request");
-    refuse("review swapped.request", 9, "over another key");
+    refuse("review swapped.request", 9, "have different keys");
     let mut request = fs::read(consortium.path("AT.request")).unwrap();
     let last = request.len() - 1;
     request[last] ^= 1;
@@ -292,7 +292,7 @@ fn every_wrong_step_is_refused() {
     consortium.sign(3, 0);
     refuse(&format!("{assemble} sig-1 --signature sig-3"), 0, "Version 1 is valid");
 
-    // After admission: the request is spent, the body no successor any more.
+    // After admission, neither the request nor the body can be used again.
     refuse("review AT.request", 9, "hub id is in the roster already");
     refuse("roster sign next.body --officer officer-3/config.toml --yes -o x", 9, "roster version 1: expected 2");
     refuse("roster next --days 400 -o x", 2, "nothing would change");

@@ -1,4 +1,4 @@
-//! Hostile files at every step on the way to a certificate. Each is refused for the reason that it deserves, and changes nothing.
+//! Hostile files at every step up to certificate issuance. Each must be rejected for the right reason and change nothing.
 
 use std::cell::{Cell, RefCell};
 use std::fs;
@@ -21,7 +21,7 @@ use x509_cert::der::oid::ObjectIdentifier;
 use crate::support::forger::renamed;
 use crate::support::{Consortium, DAY, Hub, now, with_manifest};
 
-/// Counts refusals of files that were made for the purpose.
+/// Asserts and counts rejections of crafted files.
 struct Court {
     consortium: Consortium,
     refused: Cell<usize>,
@@ -47,7 +47,7 @@ impl Court {
         fs::write(self.consortium.path(name), bytes).unwrap();
     }
 
-    /// No officer approves the request that a hub makes after this change, with every proof it can give.
+    /// Asserts that the request cannot be approved after `change`, even with fresh proofs of possession.
     fn refuse_request(&self, hub: &Hub, what: &str, change: impl FnOnce(&mut EnrolmentBody), reason: &str) {
         let mut body = hub.body.clone();
         change(&mut body);
@@ -60,7 +60,7 @@ impl Court {
         self.refuse(what, "approve hostile.request --officer officer-1/config.toml -o x", reason);
     }
 
-    /// No officer signs the next version after this change.
+    /// Asserts that the next version cannot be signed after `change`.
     fn refuse_body(&self, what: &str, change: impl FnOnce(&mut RosterBody), reason: &str) {
         let mut body: RosterBody =
             codec::decode(&fs::read(self.consortium.path("next.body")).unwrap(), ROSTER_BYTES_MAX).unwrap();
@@ -115,7 +115,7 @@ fn requests_by_form(court: &Court, hub: &Hub) {
     file("trailing byte", &[good.as_slice(), &[0]].concat(), "trailing bytes");
     file("cut", &good[..good.len() - 9], "truncated");
     file("oversized", &vec![0; ENROLMENT_BYTES_MAX + 1], "and at most 65536 are allowed");
-    // The outer map has two keys; a third one is made of what was to be ignored.
+    // Add an unknown third key to the outer map.
     let unknown = [&[0xa3], &good[1..], &[0x02, 0x00]].concat();
     file("unknown key", &unknown, "unknown map key");
 }
@@ -188,7 +188,7 @@ fn certificate_requests(court: &Court, hub: &Hub) {
     refuse("oversized", vec![0x30; 4_097], "is empty or over its limit");
     refuse("noise", vec![0x30; 99], "not a certificate or request");
     let other = court.consortium.hub("SE", now());
-    refuse("over another hub's key", other.body.csr.clone(), "over another key than the enrolment request's");
+    refuse("over another hub's key", other.body.csr.clone(), "have different keys");
     let curve = |info: &mut x509_cert::request::CertReqInfo| {
         let point = [&[4], [7; 64].as_slice()].concat();
         info.public_key.subject_public_key = x509_cert::der::asn1::BitString::from_bytes(&point).unwrap();
@@ -214,12 +214,12 @@ fn certificate_requests(court: &Court, hub: &Hub) {
             let values = SetOfVec::from_iter([list]).unwrap();
             info.attributes.insert(Attribute { oid, values }).unwrap();
         });
-        refuse(what, asks, "nothing is granted that a request asks for");
+        refuse(what, asks, "has attributes, which are not supported");
     }
 }
 
 fn replace(bytes: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
-    // The last place is the signature's algorithm.
+    // The last occurrence is the signature algorithm.
     let at = bytes.windows(old.len()).rposition(|window| window == old).unwrap();
     [&bytes[..at], new, &bytes[at + old.len()..]].concat()
 }
@@ -329,7 +329,7 @@ fn signatures_and_chains(court: &Court) {
     consortium.on_chain(&format!("{} --request AT.request", issue.replace(" x", " at.pem")), 0);
     court.refuse_alone("an old chain to certify by", &format!("{issue} --request LU.request {old}"), known);
 
-    // Two false versions 2, and one that resolves them as if the right one had never been.
+    // Two forged rosters of version 2, and a resolving version that ignores the genuine one.
     let twins = ["One", "Two"].map(|name| {
         consortium.signed(&RosterBody { name: name.to_owned(), ..held.clone() }, &["officer-1", "officer-2"])
     });
@@ -351,7 +351,7 @@ fn signatures_and_chains(court: &Court) {
         "the histories differ",
     );
 
-    // Two versions that the quorum signed: neither gives anybody anything.
+    // Neither of two conflicting quorum-signed rosters takes effect.
     let twins = [&body, &renamed].map(|body| consortium.signed(body, &["officer-2", "officer-3"]));
     court.write("twins.cbor", &RosterFile { rosters: [file.rosters.as_slice(), &twins].concat() }.to_bytes());
     let twins = "--roster twins.cbor --consortium public/consortium.id";

@@ -1,8 +1,8 @@
-//! The way to a certificate as a state machine: hubs apply, officers decide, versions are drafted, signed and assembled, and the
-//! authority issues, in any order and with forged files among them. A simple model, which knows nothing of files or signatures,
-//! says after each step whether the program should have agreed.
+//! Model-based test of certificate issuance: requests, approvals, drafts, signatures and issuing in random order, mixed with forged
+//! files. A simple model without files or signatures predicts whether each command must succeed.
 //!
-//! `CRESSET_FUZZ_SECONDS=600 cargo test --release -p cresset-pki --test integration issuing_path -- --nocapture` goes on for longer, from `CRESSET_FUZZ_SEED` on.
+//! For a longer run: `CRESSET_FUZZ_SECONDS=600 cargo test --release -p cresset-pki --test integration issuing_path -- --nocapture`.
+//! `CRESSET_FUZZ_SEED` sets the first seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -61,7 +61,7 @@ enum Standing {
 type Members = BTreeMap<usize, Standing>;
 
 struct Draft {
-    /// The version that it continues, as a draft; none for version 0.
+    /// Index of the preceding draft; `None` if the predecessor is version 0.
     follows: Option<usize>,
     version: usize,
     members: Members,
@@ -127,7 +127,7 @@ impl World {
         tally.versions += self.chain.len();
     }
 
-    /// Runs the program, which has to agree exactly if the model does.
+    /// Runs the command and asserts that it succeeds exactly if the model predicts so.
     fn check(&mut self, command: &str, model_agrees: bool) -> bool {
         let (agreed, text) = self.consortium.attempt(command);
         assert_eq!(agreed, model_agrees, "seed {}: {command}\n{text}", self.seed);
@@ -169,7 +169,7 @@ impl World {
         format!("{command} --roster public/roster.cbor --consortium public/consortium.id")
     }
 
-    /// Whether these hubs can stand in one roster: no key twice, one active hub a country.
+    /// Whether these hubs can share a roster: no duplicate keys, and one active hub per country.
     fn are_compatible(&self, members: &Members) -> bool {
         let keys: BTreeSet<usize> = members.keys().map(|hub| self.applicants[*hub].keys_of).collect();
         let active: Vec<&str> = members
@@ -181,7 +181,7 @@ impl World {
         keys.len() == members.len() && countries.len() == active.len()
     }
 
-    /// A request, in one of three cases with a flaw, now and then with the keys of an earlier one.
+    /// Creates a request. One in three is flawed, and some reuse earlier keys.
     fn apply(&mut self) {
         let number = self.applicants.len();
         let name = format!("h{number}");
@@ -221,7 +221,7 @@ impl World {
         self.applicants.push(applicant);
     }
 
-    /// An officer decides with the program, or without it: then about anything, and perhaps in another one's name.
+    /// Creates an officer's decision, either with the program or forged, possibly in another officer's name.
     fn decide(&mut self) {
         let about = self.recent();
         let officer = self.below(OFFICERS.len());
@@ -252,7 +252,7 @@ impl World {
         }
     }
 
-    /// Somebody drafts the next version: with some requests, most of the approvals that belong to them, and another hub's standing.
+    /// Drafts the next version from some requests, most of their approvals, and a hub's status change.
     fn draft(&mut self) {
         let mut members = self.members();
         let mut arguments = String::new();
@@ -273,7 +273,7 @@ impl World {
             let officer = decision.officer;
             let good = decision.approves && decision.is_genuine;
             let belongs = admitted.contains(&about);
-            // Mostly what belongs to the requests, sometimes a stray one. People sort out what was rejected or forged.
+            // Mostly pass matching, valid approvals; occasionally an unrelated, rejecting or forged one.
             let hands_in = belongs && if good { !self.one_in(12) } else { self.one_in(8) };
             if hands_in || number == stray {
                 arguments += &format!(" --approval decision-{number}");
@@ -310,7 +310,7 @@ impl World {
         if self.drafts.is_empty() {
             return;
         }
-        // Officers mostly agree on the draft that the first of them signed: else none of a version would ever have a quorum.
+        // Mostly sign the draft that another officer has signed; otherwise no draft would reach a quorum.
         let begun = self.journals.iter().find_map(|journal| journal.get(&(self.chain.len() + 1))).copied();
         let other = self.drafts.len() - 1 - self.below(self.drafts.len().min(2));
         let number = begun.filter(|_| !self.one_in(6)).unwrap_or(other);

@@ -1,4 +1,4 @@
-//! An auditor opens what a hub's backups hold, out of the bundle of another hub.
+//! An auditor decrypts a hub's backups from another hub's bundle.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -145,8 +145,8 @@ fn an_auditor_opens_a_hub_out_of_anothers_bundle() {
         assert!(file.matches(&read(&file.path).unwrap()), "{}", file.path);
     }
 
-    open("court", "bundle", "opened", 1, "exists already");
-    open("other", "bundle", "x", 5, "and 1 that it does not");
+    open("court", "bundle", "opened", 1, "already exists");
+    open("other", "bundle", "x", 5, "decrypts none of the 1 backups");
     let altered = |path: &str| {
         let mut files = files.clone();
         *files.get_mut(path).unwrap().last_mut().unwrap() ^= 1;

@@ -38,7 +38,7 @@ fn contains(text: &str, expected: &[&str]) {
     }
 }
 
-/// Has the proposal signed, puts it on the chain, and gives what the first officer read.
+/// Signs the proposal, appends it to the chain, and returns the output that the first officer saw.
 fn adopt(consortium: &Consortium) -> String {
     let seen = consortium.sign(1, 0);
     consortium.sign(2, 0);
@@ -101,7 +101,7 @@ mod slow {
             consortium.run("roster diff public/roster.cbor --body moved.body", 0)
         };
         contains(&moved("--renew"), &["! only bridge.hub.example can withdraw what it imported from `north`"]);
-        contains(&moved("--roles bridge.hub.example="), &["! recall ends for what bridge.hub.example imported"]);
+        contains(&moved("--roles bridge.hub.example="), &["! withdrawals stop for what bridge.hub.example imported"]);
 
         // Without its role the hub serves no link at all: it does not become the end of an air gap.
         consortium.on_chain("roster next --roles bridge.hub.example= --ceiling north=amber -o next.body", 0);
@@ -112,10 +112,13 @@ mod slow {
         consortium
             .next("--partner-hub north=lu.hub.example --roles lu.hub.example=bridge --roles bridge.hub.example=bridge");
         let later = consortium.on_chain("roster next --roles bridge.hub.example= -o x", 0);
-        contains(&later, &["! recall ends for what bridge.hub.example imported"]);
+        contains(&later, &["! withdrawals stop for what bridge.hub.example imported"]);
 
         consortium.next("--remove-partner north");
-        contains(&consortium.run("roster diff public/roster.cbor", 0), &["- partner north", "! recall ends: `north`"]);
+        contains(
+            &consortium.run("roster diff public/roster.cbor", 0),
+            &["- partner north", "! withdrawals stop: `north`"],
+        );
         assert_eq!(shown(&consortium)["partners"], Value::Array(Vec::new()));
     }
 }

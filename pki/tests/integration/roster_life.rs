@@ -1,4 +1,4 @@
-//! What happens to a roster after its founding: officers come and go, groups change, twins turn up, the quorum is lost.
+//! Roster changes after the founding: officers, sharing groups, conflicting rosters and a lost quorum.
 
 use std::fs;
 
@@ -25,7 +25,7 @@ fn chain(consortium: &Consortium) -> RosterChain {
     RosterChain::verify_file(&consortium.id(), &file, now(), &Verifier).unwrap()
 }
 
-/// A new officer on an own machine: the offer lies in `<role>.offer`.
+/// Creates a new officer and writes the offer to `<role>.offer`.
 fn offer(consortium: &Consortium, role: &str) {
     consortium.write_config(role);
     let offer = format!("officer offer --officer {role}/config.toml --consortium public/consortium.id -o {role}.offer");
@@ -52,12 +52,12 @@ fn a_group_refuses_hubs_with_keys_in_software() {
         let next = format!("roster next --officer officer-1/config.toml {changes} -o next.body");
         contains(&consortium.on_chain(&next, code), expected);
     };
-    let refused = ["`ee.hub.example` keeps its post-quantum keys in software", "hint: leave it out"];
+    let refused = ["`ee.hub.example` keeps its post-quantum keys in software", "hint: omit the hub"];
     next("--refuse-software-keys energy", 9, &refused);
     next("--refuse-software-keys energy --group energy=AT", 0, &["Version 2"]);
     contains(&consortium.sign(1, 0), &["post-quantum keys: on tokens only", "before: on tokens or in software"]);
 
-    // Whoever made the body moves AT's keys after the group was encrypted.
+    // The proposal's author changes AT's key custody after the group was encrypted.
     let mut body: RosterBody =
         codec::decode(&fs::read(consortium.path("next.body")).unwrap(), ROSTER_BYTES_MAX).unwrap();
     body.hubs.iter_mut().for_each(|hub| hub.pq = PqCustody::Software);
@@ -106,15 +106,15 @@ fn officers_resolve_twins_with_the_next_version() {
         [consortium.signed(&body, &["officer-1", "officer-2"]), consortium.signed(&other, &["officer-2", "officer-3"])];
     let rosters = [chain(&consortium).to_file().rosters, twins.to_vec()].concat();
     fs::write(consortium.path("public/roster.cbor"), RosterFile { rosters }.to_bytes()).unwrap();
-    contains(&consortium.run("roster history public/roster.cbor", 0), &["! one of two twins"]);
+    contains(&consortium.run("roster history public/roster.cbor", 0), &["! one of two conflicting rosters"]);
 
     let next = consortium.on_chain("roster next --officer officer-1/config.toml -o next.body", 0);
-    contains(&next, &["Version 3", "resolves the twins", "status: active -> suspended"]);
+    contains(&next, &["Version 3", "resolves the conflicting rosters", "status: active -> suspended"]);
     consortium.sign(1, 0);
     consortium.sign(3, 0);
     consortium.on_chain("roster assemble next.body --signature sig-1 --signature sig-3 -o public/roster.cbor", 0);
     let roster = chain(&consortium).settled().unwrap();
-    // The version before the twins is in force again, but for the hub that one of them took out.
+    // The state before the conflict is restored, except for the hub that one of the conflicting rosters excluded.
     assert_eq!((roster.body().groups.len(), &roster.body().policy, roster.active_hubs().count()), (1, &None, 2));
     assert!(!roster.is_active(&lost));
     contains(&consortium.on_chain("roster groups --officer officer-3/config.toml", 0), &["`energy`"]);
@@ -136,7 +136,7 @@ fn the_wire_version_changes_only_when_officers_raise_it() {
 mod slow {
     use super::*;
 
-    /// Of three officers one is left. Two hubs of three and the root key seat new ones.
+    /// One of three officers is left. Two of three hubs and the root key appoint new ones.
     #[test]
     fn hubs_and_root_key_rescue_a_lost_quorum() {
         let (consortium, hubs) = with_hubs();
@@ -190,7 +190,7 @@ mod slow {
             &assemble(&one.replace("--signature sig-5", "--consent ee.consent"), 9),
             &["2 officers have signed, 3 are needed"],
         );
-        // One that agreed to another file spoils nothing where enough others hold.
+        // A consent to a different body is ignored if enough others are valid.
         let lost = fs::read(consortium.path("lost.body")).unwrap();
         fs::write(consortium.path("lu.consent"), codec::encode(&hubs[2].consent(&before, &lost))).unwrap();
         contains(
@@ -238,7 +238,7 @@ mod slow {
         let refuse = |changes: &str, code: i32, reason: &str| {
             contains(&consortium.on_chain(&format!("roster next {officer} {changes} -o x"), code), &[reason]);
         };
-        refuse("--rename-group rail=power", 2, "there is a sharing group `power` already");
+        refuse("--rename-group rail=power", 2, "sharing group `power` already exists");
         refuse("--rename-group energy=coal", 5, "no sharing group `energy`");
         refuse("--history-from rail=soon", 2, "`soon` is not a valid date");
         contains(&change("--dissolve rail"), &["sharing group `rail`", "dissolved", "LU lu.hub.example"]);
@@ -249,7 +249,11 @@ mod slow {
         let is_version_4 = |uuid: &&str| uuid.as_bytes()[14] == b'4' && b"89ab".contains(&uuid.as_bytes()[19]);
         assert!(uuids.len() == 2 && uuids.contains(&uuid) && uuids.iter().all(is_version_4), "{shown}");
         refuse(&format!("--dissolve water --group gas=AT,EE --group-uuid gas={uuid}"), 2, "has or had the UUID");
-        refuse(&format!("--group-uuid power={}", uuid.replace("7d", "8d")), 2, "keeps its UUID");
+        refuse(
+            &format!("--group-uuid power={}", uuid.replace("7d", "8d")),
+            2,
+            "UUID of an existing sharing group cannot change",
+        );
         refuse("--group gas=AT,EE --group-uuid gas=7", 2, "`7` is not a valid UUID");
         contains(&consortium.on_chain("roster next --dissolve-unread -o x", 0), &["- sharing group"]);
     }

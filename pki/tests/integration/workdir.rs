@@ -1,4 +1,4 @@
-//! Working directories: `init`, `continue` and `status`, and the safeguards that the short way must keep.
+//! Working directories: `init`, `continue` and `status` must keep the safeguards of the individual commands.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -167,7 +167,7 @@ fn the_folder_cannot_replace_consortium_or_roster() {
 
     fs::write(&shared, founding).unwrap();
     assert_eq!(status(&consortium, "officer-1")["roster"]["version"], 1);
-    // Who has seen version 0 only can be led to another version 1; the others then refuse the file.
+    // Officers who have seen only version 0 can be led to sign a different version 1; the others then reject that file.
     for name in ["officer-1.body", "officer-1.packet", "officer-2.packet"] {
         fs::remove_file(consortium.path(&format!("public/{name}"))).unwrap();
     }

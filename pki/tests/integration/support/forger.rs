@@ -1,4 +1,4 @@
-//! Somebody with officers' keys and without the officers' program: signs what no honest tool would.
+//! Signs directly with officers' keys, bypassing the checks of `cresset-pki`.
 
 use cresset_crypto::random_bytes;
 use cresset_protocol::codec;
@@ -27,7 +27,7 @@ use x509_cert::request::{CertReq, CertReqInfo};
 use super::{Consortium, DAY, Hub, now, with_manifest};
 
 impl Consortium {
-    /// Both halves of an officer's signature over anything.
+    /// An officer's hybrid signature over an arbitrary message.
     pub(crate) fn officer_signatures(&self, role: &str, message: &[u8]) -> OfficerSignatures {
         let store = FileKeyStore::open(self.path(&format!("{role}/keys"))).unwrap();
         OfficerSignatures {
@@ -110,7 +110,7 @@ impl Hub {
     }
 }
 
-/// The same hub under an identity that nobody has: all its keys are known, nothing else is.
+/// A copy of the request with a new hub id and domain but the same keys.
 pub(crate) fn renamed(request: &EnrolmentBody, domain: &str) -> EnrolmentBody {
     let mut body = EnrolmentBody { hub: HubId(random_bytes().unwrap()), domain: domain.to_owned(), ..request.clone() };
     with_manifest(&mut body, |log| log.origin = Origin::new(domain, 1).unwrap());

@@ -82,7 +82,7 @@ impl Consortium {
         (stdout, stderr)
     }
 
-    /// Runs the program, whatever comes of it: whether it agreed, and what it said. It never panics.
+    /// Runs the program and returns whether it succeeded, with its output. The program must not panic.
     pub(crate) fn attempt(&self, arguments: &str) -> (bool, String) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-pki"));
         let output = command.current_dir(self.directory.path()).args(arguments.split_whitespace()).output().unwrap();
@@ -113,7 +113,7 @@ impl Consortium {
         self.hub_named(&country.to_lowercase(), country, created)
     }
 
-    /// The same under another name than the country's, for a country with several.
+    /// Like `hub`, with an explicit name, for a country with several hubs.
     pub(crate) fn hub_named(&self, name: &str, country: &str, created: UnixSeconds) -> Hub {
         let store = FileKeyStore::open(self.path(&format!("hub-{name}"))).unwrap();
         let names = HubKeyNames::standard().unwrap();
@@ -199,7 +199,7 @@ impl Consortium {
     }
 }
 
-/// Changes the log manifest of a request. It goes on naming the request's hub.
+/// Changes a request's log manifest, keeping its hub id in sync with the request.
 pub(crate) fn with_manifest(body: &mut EnrolmentBody, change: impl FnOnce(&mut LogManifest)) {
     let mut manifest = LogManifest::decode(&body.log_manifest).unwrap().into_value();
     manifest.hub = body.hub;
