@@ -60,10 +60,7 @@ async fn a_failing_connector_shows_with_cause_and_remedy_until_it_works() {
     let pages = [page_with(&person, "Failing").await, person.get("/health").await.text()];
     assert!(pages[0].contains("vendor<small>CSAF, pull</small>"), "{}", pages[0]);
     for page in pages {
-        assert!(
-            page.contains("answers with status 503") && page.contains("the hub retries and loses nothing"),
-            "{page}"
-        );
+        assert!(page.contains("returned status 503") && page.contains("the hub retries and loses nothing"), "{page}");
     }
 
     is_up.store(true, Ordering::SeqCst);

@@ -14,7 +14,7 @@ use url::Url;
 pub struct ProviderConfig {
     /// Serve TLP:CLEAR advisories to anybody, without an account.
     pub public: bool,
-    /// The URL under which clients reach the listener; by default the one that each request names.
+    /// The URL under which clients reach the listener; by default derived from each request's host.
     #[serde(deserialize_with = "some_https_url")]
     pub url: Option<Url>,
     /// The provider's name; by default the hub's country and domain.
@@ -29,15 +29,15 @@ outbound_section! {
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub struct SourceConfig {
-        /// Its name in the log, under which its state is stored.
+        /// The provider's name in log messages. Its state is stored under this name.
         pub name: String,
         /// The URL of its `provider-metadata.json`, or of a server that has it under `/.well-known/csaf/`.
         #[serde(deserialize_with = "https_url")]
         pub url: Url,
-        /// The only OpenPGP keys that may sign; by default all that its metadata lists.
+        /// The only OpenPGP keys that may sign; by default all keys in the provider's metadata.
         #[serde(default)]
         pub fingerprints: Vec<String>,
-        /// Also take advisories without a signature or hash. One that is there must still be right.
+        /// Also accept advisories without a signature or hash. A signature or hash that is present must still verify.
         #[serde(default)]
         pub allow_unsigned: bool,
         /// Skip advisories that were last changed before this day.

@@ -31,13 +31,13 @@ pub struct CsafGateway {
 }
 
 impl CsafGateway {
-    /// Nothing is sent or written yet.
+    /// Creates the gateway without any network or storage access.
     pub fn new(context: &GatewayContext, provider: ProviderConfig, sources: Vec<SourceConfig>) -> Self {
         let fetchers = sources.into_iter().map(|source| Fetcher::new(context, source)).collect();
         Self { provider: Arc::new(Provider::new(context, provider)), fetchers }
     }
 
-    /// The description of its routes in the default configuration, without a running hub.
+    /// The OpenAPI description for the default configuration. Needs no running hub.
     pub fn describe() -> OpenApi {
         routes::for_accounts(false).into_openapi()
     }

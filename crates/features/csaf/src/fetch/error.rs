@@ -1,4 +1,4 @@
-//! Why a file was not fetched, or a run stopped.
+//! Errors of the CSAF fetcher.
 
 use std::time::Duration;
 
@@ -7,12 +7,11 @@ use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-/// A fault of a file, of a list or of a whole run.
 #[derive(Debug, Error)]
 pub(crate) enum FetchError {
     #[error(transparent)]
     Outbound(#[from] OutboundError),
-    #[error("{url} answers with status {status}")]
+    #[error("{url} returned status {status}")]
     Status { url: String, status: u16, retry_after: Option<Duration> },
     #[error("{0}")]
     Invalid(String),

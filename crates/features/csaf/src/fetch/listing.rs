@@ -14,7 +14,7 @@ use super::locations::{Distribution, Link, List, Listed, resolve};
 use super::report::Report;
 use super::source::Source;
 
-/// Largest feed or `changes.csv`; files and lists of one provider.
+/// Maximum size of a feed or `changes.csv`, and maximum numbers of files and lists per provider.
 const LIST_BYTES_MAX: usize = 64 << 20;
 const FILES_MAX: usize = 500_000;
 const LISTS_MAX: usize = 64;
@@ -26,7 +26,7 @@ struct FeedFile {
 
 #[derive(Deserialize)]
 struct Feed {
-    /// Unparsed, so that an invalid one fails alone.
+    /// Kept unparsed, so that one invalid entry does not fail the whole feed.
     entry: Option<Vec<Box<RawValue>>>,
 }
 
@@ -42,7 +42,7 @@ struct Content {
     src: String,
 }
 
-/// The files that were changed on or after a day, the latest first. A list that cannot be read is reported, unless none can.
+/// Lists the files changed on or after `since`, latest first. Reports unreadable lists, and fails if no list is readable.
 pub(super) async fn read(
     source: &Source<'_>,
     since: Option<Date>,
@@ -66,7 +66,7 @@ pub(super) async fn read(
     for list in lists {
         let faults = report.faults;
         let listed = if has_feeds { feed(source, &list, report).await } else { directory(source, &list, report).await };
-        // A list that does not exist, or is closed to this hub, says nothing about any advisory.
+        // A list that is missing, or that this hub may not access, does not affect the label of any advisory.
         let is_incomplete = match &listed {
             Ok(_) => report.faults > faults,
             Err(error) => !matches!(error, FetchError::Status { status: 401 | 403 | 404 | 410, .. }),
@@ -75,9 +75,9 @@ pub(super) async fn read(
             strictest_unread = strictest_unread.max(list.label().unwrap_or(Tlp::AmberStrict));
         }
         let listed = match listed {
-            // Providers also list what is for their customers alone.
+            // Providers also advertise lists that only their customers may access.
             Err(error @ FetchError::Status { status: 401 | 403, .. }) => {
-                tracing::debug!(%error, "a list of advisories is closed to this hub");
+                tracing::debug!(%error, "access to a list of advisories was denied");
                 fault = fault.or(Some(error));
                 continue;
             }
@@ -94,14 +94,16 @@ pub(super) async fn read(
         };
         is_any_open = true;
         for file in listed.into_iter().filter(|file| file.time().is_none_or(|time| Some(time) >= since)) {
-            // In several lists it has the strictest of their labels, and no label is stricter than most.
+            // A file in several lists gets the strictest of their labels. An unlabelled list counts as AMBER+STRICT.
             let strictness = |file: &Listed| file.label.unwrap_or(Tlp::AmberStrict);
             if files.get(&file.url).is_none_or(|known| strictness(known) < strictness(&file)) {
                 files.insert(file.url.clone(), file);
             }
         }
         if files.len() > FILES_MAX {
-            return Err(Invalid(format!("it lists more than {FILES_MAX} advisories; `since` takes the newer ones")));
+            return Err(Invalid(format!(
+                "it lists more than {FILES_MAX} advisories; set `since` to fetch only newer ones"
+            )));
         }
     }
     if let Some(error) = fault.filter(|_| !is_any_open) {
@@ -121,7 +123,7 @@ impl List {
     }
 }
 
-/// A label as CSAF writes it.
+/// Parses a CSAF TLP label.
 pub(super) fn tlp(label: &str) -> Option<Tlp> {
     let label = format!("TLP:{}", label.replace("WHITE", "CLEAR"));
     Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)
@@ -142,7 +144,7 @@ async fn directory(source: &Source<'_>, list: &List, report: &mut Report) -> Res
     let url = resolve(&source.url, &format!("{}/changes.csv", list.url.trim_end_matches('/')))?;
     let changes = source.get(&url, LIST_BYTES_MAX).await?;
     let changes = String::from_utf8_lossy(&changes);
-    // Some servers answer for a missing file with a page, whose lines would be fetched as advisories.
+    // Some servers return an HTML page for a missing file. Its lines must not be fetched as advisories.
     if changes.trim_start().starts_with('<') {
         return Err(Invalid(format!("{url} is not CSV")));
     }
@@ -156,7 +158,6 @@ async fn directory(source: &Source<'_>, list: &List, report: &mut Report) -> Res
     Ok(valid(listed, report))
 }
 
-/// The valid entries of a list. The others are reported.
 fn valid(entries: impl Iterator<Item = Result<Listed, FetchError>>, report: &mut Report) -> Vec<Listed> {
     let entries = entries.take(FILES_MAX + 1);
     entries.filter_map(|entry| entry.inspect_err(|error| report.skip_list(&error.to_string())).ok()).collect()

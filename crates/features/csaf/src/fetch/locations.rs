@@ -8,7 +8,6 @@ use url::Url;
 use super::error::FetchError;
 use super::error::FetchError::Invalid;
 
-/// An item of `distributions` in the metadata.
 #[derive(Deserialize)]
 pub(super) struct Distribution {
     /// CSAF 2.0.
@@ -23,7 +22,6 @@ pub(super) struct Rolie {
     pub(super) feeds: Vec<List>,
 }
 
-/// A feed or a directory.
 #[derive(Clone, Deserialize)]
 pub(super) struct List {
     pub(super) tlp_label: Option<String>,
@@ -36,16 +34,15 @@ pub(super) struct Link {
     href: String,
 }
 
-/// An advisory at a provider.
 pub(super) struct Listed {
     pub(super) url: Url,
-    /// The time of its last change, as the provider writes it.
+    /// The time of the last change, in the provider's own format.
     pub(super) updated: String,
-    /// The label of its list, for an advisory that states none.
+    /// The TLP of the containing list, used if the advisory states none.
     pub(super) label: Option<Tlp>,
-    /// Whether a stricter list, which may have it too, could not be read.
+    /// Whether a stricter list, which might also contain this advisory, was unreadable.
     pub(super) is_label_in_doubt: bool,
-    /// Where its hash may be, in the order of trying.
+    /// Candidate URLs of the hash file, in the order to try them.
     pub(super) hashes: Vec<Url>,
     pub(super) signature: Url,
 }

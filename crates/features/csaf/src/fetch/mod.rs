@@ -1,7 +1,7 @@
 //! Fetches another provider's advisories, verifies them, and publishes them as this hub's contribution.
 //!
-//! What was dealt with is recorded file by file, after it is published. So a run resumes wherever the last one ended, and a file that
-//! fails verification is tried again. The records hold digests and UUIDs only.
+//! Each file is recorded as processed after it is published, so a run resumes where the last one ended and retries files that
+//! failed verification. The records contain only digests and UUIDs.
 
 mod error;
 mod listing;
@@ -30,21 +30,19 @@ use publish::Batch;
 pub(crate) use report::Report;
 use source::{METADATA_BYTES_MAX, Source};
 
-/// Files that are downloaded at a time.
 const DOWNLOADS_MAX: usize = 2;
-/// While files are unavailable, the metadata tells whether the provider is down. It is fetched at the first, then once for so many.
+/// To check whether the provider is down, its metadata is fetched after the first unavailable file, then once per this many.
 const OUTAGES_PER_CHECK: usize = 8;
 /// Pause while the hub cannot publish, as just after its start.
 const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The fetcher for one provider.
 #[derive(Clone)]
 pub(crate) struct Fetcher {
     config: SourceConfig,
     hub: HubInfo,
     publisher: Arc<Publisher>,
     state: KeyValues,
-    /// Its backlog is the files that the last complete run could not take.
+    /// The backlog counts the files that failed in the last complete run.
     pub(crate) handle: Handle,
 }
 
@@ -69,7 +67,7 @@ impl Fetcher {
         Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
     }
 
-    /// One run. It fails only if the provider itself is down or asks for a pause, and then keeps what it has taken.
+    /// Runs one fetch. Fails only if the provider is down or throttles requests; advisories fetched until then are kept.
     pub(crate) async fn fetch(&self) -> Result<Report, FetchError> {
         let source = Source::open(&self.config).await?;
         let mut report = Report::new(&self.config.name);
@@ -103,14 +101,14 @@ impl Fetcher {
         outcome.map(|()| report)
     }
 
-    /// Records that a file needs no further look until the provider changes it.
+    /// Marks a file as processed, so that it is skipped until the provider changes it.
     fn finish(&self, file: &Listed) -> Result<(), StoreError> {
         let (row, mark) = record_of(file);
         self.state.set(&row, &mark)
     }
 }
 
-/// The row of a file, and its value once the file is dealt with. Another release may accept what this one refuses.
+/// The key and value that mark a file as processed. Includes our version, since another release may accept a rejected file.
 fn record_of(file: &Listed) -> (String, Vec<u8>) {
     let mark =
         format!("{} {} {}", file.updated, file.label.map_or("", |label| label.label()), env!("CARGO_PKG_VERSION"));

@@ -1,4 +1,4 @@
-//! Publishes verified advisories, many under one signature of the log.
+//! Publishes verified advisories in batches that share one log signature.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ use super::listing::tlp;
 use super::locations::Listed;
 use super::report::Report;
 
-/// A batch is published when it has so many advisories or bytes.
+/// A batch is published when it reaches this many advisories or bytes.
 const BATCH_FILES_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
@@ -34,7 +34,7 @@ pub(super) struct Batch {
     bytes: usize,
 }
 
-/// What is recorded of a published revision, to notice when its file changes.
+/// The stored fingerprint of a published revision, used to detect changes to its file.
 struct Revision {
     row: String,
     /// The rank of its TLP, and then its SHA-256.
@@ -43,20 +43,20 @@ struct Revision {
 
 impl Revision {
     fn new(advisory: &Advisory, document: &[u8], label: Option<Tlp>) -> Self {
-        // Without a label it stays at this hub.
+        // An unlabelled advisory stays at this hub, so it ranks strictest.
         let mut value = vec![label.map_or(u8::MAX, |label| label as u8)];
         value.extend_from_slice(digest(&SHA256, document).as_ref());
         Self { row: format!("revision/{}/{}", advisory.uuid().hyphenated(), advisory.version), value }
     }
 }
 
-/// An advisory beside what the hub has.
+/// How a fetched advisory relates to the versions that the hub has.
 enum Novelty {
     /// A new advisory or revision, which is now claimed for this provider.
     New,
-    /// The revision that this provider gave last.
+    /// The revision last fetched from this provider.
     Current,
-    /// An older revision, a withdrawn advisory, or somebody else's.
+    /// An older revision, a withdrawn advisory, or an advisory with another owner.
     Other,
 }
 
@@ -69,7 +69,7 @@ impl Fetcher {
         batch: &mut Batch,
         report: &mut Report,
     ) -> Result<(), FetchError> {
-        // Exactly one document: a second one would escape the question of who owns it.
+        // Require exactly one document, because a second would bypass the ownership check.
         let (advisory, label) = match tokio::task::block_in_place(|| read_head(&document)) {
             Ok(head) => head,
             Err(reason) => return Ok(self.refuse(&file, &reason, report)?),
@@ -95,7 +95,7 @@ impl Fetcher {
         Ok(())
     }
 
-    /// A version has one content at every hub, so a file that has changed without a new revision cannot be published.
+    /// Detects a file that changed without a new revision. It cannot be published: a version must be identical at every hub.
     fn compare(
         &self,
         file: &Listed,
@@ -109,7 +109,7 @@ impl Fetcher {
             return self.skip(file, report);
         };
         if revision.value.first() > published.first() {
-            // Not finished: it is reported in every run, until the operator withdraws it or the provider revises it.
+            // Not marked as processed, so every run reports it until the operator withdraws it or the provider revises it.
             let remedy = format!("run `cresset withdraw {}`", uuid.hyphenated());
             report.fail(&file.url, &format!("its TLP became stricter without a new revision: {remedy}"));
             Ok(())
@@ -121,16 +121,16 @@ impl Fetcher {
         }
     }
 
-    /// Claims a revision for this provider, unless it is known or somebody else's: anybody can write any publisher into a document.
+    /// Claims a revision for this provider, unless it is known or has another owner. The document's publisher field is untrusted.
     fn claim(&self, advisory: &Advisory) -> Result<Novelty, ServiceError> {
         let object = advisory.uuid();
         let organisation = source_organisation(&format!("csaf/{}", self.config.name));
-        // Release 0.2.0 noted a provider's advisories in its own state.
+        // Release 0.2.0 recorded ownership in the fetcher's state.
         if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
             self.publisher.adopt(&object, &organisation)?;
         }
         let claim = Claim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
-        // What the operator has withdrawn stays so.
+        // Never republish an advisory that the operator has withdrawn.
         let newest = self.publisher.known_versions(&object)?.pop();
         let is_known = newest.as_ref().is_some_and(|known| known.version() == advisory.version);
         let is_superseded = newest.is_some_and(|known| !known.is_live_local() || known.version() > advisory.version);
@@ -153,7 +153,7 @@ impl Fetcher {
                     for (uuid, (file, _, revision)) in &part {
                         let object = answer.objects.iter().find(|object| object.uuid == uuid.hyphenated());
                         match object.and_then(|object| object.refused.as_ref()) {
-                            // It may be for a passing reason, so it is tried again.
+                            // The rejection may be temporary, so the file is retried in the next run.
                             Some(reason) => report.refuse(&file.url, reason),
                             None => {
                                 report.published += 1;
@@ -165,7 +165,7 @@ impl Fetcher {
                 }
                 (Err(error), _) if error.kind != ErrorKind::Invalid => return Err(FetchError::Paused(error.message)),
                 (Err(error), [(_, (file, ..))]) => self.refuse(file, &error.message, report)?,
-                // An invalid advisory fails alone.
+                // Bisect the batch to isolate the invalid advisory.
                 (Err(_), _) => {
                     let second = part.split_off(part.len() / 2);
                     parts.extend([second, part]);
@@ -175,7 +175,7 @@ impl Fetcher {
         Ok(())
     }
 
-    /// What no other hub may get is stored at this one. There is no Unix user, so nothing can be approved.
+    /// Publishes documents; units that no peer may receive are stored locally. Without a Unix user, approvals are not possible.
     async fn release(&self, documents: Vec<u8>, label: Option<Tlp>) -> Result<PublishAnswer, ServiceError> {
         let order = PublishOrder { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
         let (native, order) =
@@ -196,7 +196,7 @@ impl Fetcher {
     }
 }
 
-/// The head of an advisory, and the label that it states.
+/// Parses an advisory's metadata and TLP label.
 fn read_head(document: &[u8]) -> Result<(Advisory, Option<Tlp>), String> {
     let parsed = json::parse_large(document).map_err(|error| error.to_string())?;
     let advisory = Advisory::read(&parsed).map_err(|error| error.to_string())?;

@@ -1,24 +1,24 @@
-//! What a run did, and what it left out.
+//! Counts and errors of a fetch run.
 
 use cresset_protocol::diagnostic::Problem;
 use url::Url;
 
-/// Faults of a run that are logged one by one.
+/// Maximum errors logged per run.
 const LOGGED_MAX: usize = 100;
-/// Faults that the status names, and the length of each.
+/// Maximum errors listed in the status, and the maximum length of each.
 const NAMED_MAX: usize = 3;
 const FAULT_CHARS_MAX: usize = 400;
 
-/// What a run did, in files.
+/// File counts of a fetch run.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     provider: String,
     pub(crate) published: usize,
-    /// Dealt with before, or published by somebody else.
+    /// Already processed, or published by another owner.
     pub(crate) skipped: usize,
     /// Not verified, or not accepted by the hub.
     pub(crate) failed: usize,
-    /// Those files, and the lists and entries that could not be read.
+    /// Failed files, plus unreadable lists and list entries.
     pub(super) faults: usize,
     named: Vec<String>,
 }
@@ -28,30 +28,29 @@ impl Report {
         Self { provider: provider.to_owned(), ..Self::default() }
     }
 
-    /// Counts an advisory that was not taken.
+    /// Records an advisory that could not be imported.
     pub(super) fn fail(&mut self, url: &Url, reason: &str) {
         self.failed += 1;
         if self.note(&format!("{url}: {reason}")) {
-            tracing::warn!(provider = self.provider, %url, reason, "an advisory was not taken");
+            tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
         }
     }
 
-    /// The same for a reason that may quote the advisory, which the status must not.
+    /// Like `fail`, but keeps the reason out of the status because it may quote the advisory.
     pub(super) fn refuse(&mut self, url: &Url, reason: &str) {
         self.failed += 1;
         if self.note(&format!("{url}: the hub does not accept it")) {
-            tracing::warn!(provider = self.provider, %url, reason, "an advisory was not taken");
+            tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
         }
     }
 
-    /// Notes a list, or an entry of one, that was left out.
+    /// Records a skipped list or list entry.
     pub(super) fn skip_list(&mut self, reason: &str) {
         if self.note(reason) {
             tracing::warn!(provider = self.provider, reason, "a list of advisories was not read in full");
         }
     }
 
-    /// The faults for the status.
     pub(crate) fn problem(&self) -> Option<Problem> {
         let rest = match self.faults - self.named.len() {
             0 => String::new(),
@@ -59,11 +58,14 @@ impl Report {
         };
         let named = self.named.join("; ");
         (self.faults > 0).then(|| {
-            Problem::hinted(format!("not taken: {named}{rest}"), "the rest was fetched; the hub's log has the details")
+            Problem::hinted(
+                format!("not imported: {named}{rest}"),
+                "the rest was fetched; the hub's log has the details",
+            )
         })
     }
 
-    /// Returns whether to log it.
+    /// Records an error, and returns whether it should be logged.
     fn note(&mut self, fault: &str) -> bool {
         self.faults += 1;
         if self.named.len() < NAMED_MAX {

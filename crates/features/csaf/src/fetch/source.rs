@@ -22,12 +22,11 @@ use crate::openpgp::{self, Certificate};
 /// Largest metadata or key file, and largest hash or signature file.
 pub(super) const METADATA_BYTES_MAX: usize = 1 << 20;
 const SIGNATURE_BYTES_MAX: usize = 64 << 10;
-/// Servers that one provider may refer to, and keys that it may have.
+/// Maximum servers and OpenPGP keys per provider.
 const SERVERS_MAX: usize = 16;
 const KEYS_MAX: usize = 16;
-/// Redirects for one file.
 const REDIRECTS_MAX: usize = 5;
-/// Requests in a row that another server may leave unanswered. Its other files then fail at once, without a timeout each.
+/// After this many consecutive unanswered requests to a third-party server, its other files fail without waiting for a timeout.
 const MISSES_MAX: usize = 8;
 
 #[derive(Deserialize)]
@@ -51,13 +50,11 @@ pub(super) struct Source<'a> {
     servers: Mutex<HashMap<(Origin, bool), Remote>>,
     misses: Mutex<HashMap<Origin, usize>>,
     certificates: Vec<Certificate>,
-    /// The URL of its metadata.
     pub(super) url: Url,
     pub(super) distributions: Vec<Distribution>,
 }
 
 impl<'a> Source<'a> {
-    /// Reads the metadata and the keys.
     pub(super) async fn open(config: &'a SourceConfig) -> Result<Self, FetchError> {
         let is_server = config.url.path() == "/";
         let url = resolve(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;
@@ -81,7 +78,7 @@ impl<'a> Source<'a> {
                 Ok(certificates) => source.certificates.extend(certificates.into_iter().take(KEYS_MAX)),
                 Err(error) if error.is_throttled() => return Err(error),
                 Err(error) => {
-                    tracing::warn!(provider = config.name, %error, "an OpenPGP key of a provider is not used");
+                    tracing::warn!(provider = config.name, %error, "ignoring an unusable OpenPGP key of a provider");
                     cause = error.to_string();
                 }
             }
@@ -107,12 +104,12 @@ impl<'a> Source<'a> {
         Ok(certificates)
     }
 
-    /// An advisory whose hash and signature are right.
+    /// Downloads an advisory and verifies its hash and signature.
     pub(super) async fn verified(&self, file: &Listed, now: u64) -> Result<Vec<u8>, FetchError> {
         let document = self.get(&file.url, DOCUMENT_BYTES_MAX).await?;
         let missing = |what: &str| match self.config.allow_unsigned {
             true => Ok(()),
-            false => Err(Invalid(format!("it has no {what}; `allow_unsigned = true` takes such advisories"))),
+            false => Err(Invalid(format!("it has no {what}; set `allow_unsigned = true` to accept such advisories"))),
         };
         match self.first_of(&file.hashes).await? {
             Some(checksum) => check_hash(&document, &checksum)?,
@@ -131,7 +128,7 @@ impl<'a> Source<'a> {
     async fn first_of(&self, urls: &[Url]) -> Result<Option<Vec<u8>>, FetchError> {
         for url in urls {
             match self.get(url, SIGNATURE_BYTES_MAX).await {
-                // Object stores say 403 of a file that is not there.
+                // Object stores return 403 for a missing file.
                 Err(FetchError::Status { status: 403 | 404, .. }) => {}
                 file => return file.map(Some),
             }
@@ -143,11 +140,11 @@ impl<'a> Source<'a> {
         serde_json::from_slice(&self.get(url, bytes_max).await?).map_err(|error| {
             let line = error.line();
             let column = error.column();
-            Invalid(format!("{url} is not the JSON that CSAF describes (line {line}, column {column})"))
+            Invalid(format!("{url} is not valid CSAF JSON (line {line}, column {column})"))
         })
     }
 
-    /// Follows redirects. The key and the client certificate go to the configured server only.
+    /// Downloads a file, following redirects. The API key and client certificate are sent only to the configured server.
     pub(super) async fn get(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>, FetchError> {
         let home = self.url.origin();
         let mut target = url.clone();
@@ -174,7 +171,7 @@ impl<'a> Source<'a> {
                 (200, _) => return Ok(response.body),
                 (_, Some(location)) if !location.is_empty() => {
                     let next = resolve(&target, location)?;
-                    // A third server cannot pass on what the configured one was granted.
+                    // Only redirects by the configured server extend its `networks` and `ca` settings to another origin.
                     is_from_home = target.origin() == home || (is_from_home && next.origin() == target.origin());
                     target = next;
                 }
@@ -187,8 +184,8 @@ impl<'a> Source<'a> {
         Err(Invalid(format!("{url} redirects more than {REDIRECTS_MAX} times")))
     }
 
-    /// Providers keep keys and files on other servers. Those must be public, unless the configured server has redirected to them
-    /// (`is_from_home`): then the operator's `networks` and `ca` apply too.
+    /// Returns a client for `origin`. Third-party servers must be public, unless the configured server redirected to them
+    /// (`is_from_home`), in which case the operator's `networks` and `ca` also apply.
     fn server(&self, origin: Origin, is_from_home: bool) -> Result<Remote, FetchError> {
         let mut servers = self.servers.lock();
         if let Some(server) = servers.get(&(origin.clone(), is_from_home)) {
@@ -210,7 +207,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// A checksum file starts with the hash, whose length tells the algorithm.
+/// A checksum file starts with the hash, whose length identifies the algorithm.
 fn check_hash(document: &[u8], checksum: &[u8]) -> Result<(), FetchError> {
     let first = checksum.trim_ascii().split(u8::is_ascii_whitespace).next().unwrap_or_default();
     let stated = HEXLOWER_PERMISSIVE.decode(first).unwrap_or_default();

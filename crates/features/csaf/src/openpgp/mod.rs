@@ -1,7 +1,7 @@
 //! The part of OpenPGP (RFC 9580) that CSAF needs: version 4 keys and detached signatures.
 //!
-//! Only the packet framing is done here; aws-lc-rs does the cryptography. The OpenPGP libraries each bring a second implementation
-//! of every primitive, and the hub links one.
+//! This module implements only the packet framing and uses aws-lc-rs for cryptography. An OpenPGP library would link a second
+//! implementation of every primitive into the hub.
 
 mod packet;
 mod sign;
@@ -21,6 +21,6 @@ pub(crate) enum PgpError {
     Malformed,
     #[error("unsupported OpenPGP version or algorithm; supported are version 4 RSA, Ed25519 and ECDSA with SHA-2")]
     Unsupported,
-    #[error("the signature does not fit the document under any valid key of the provider")]
+    #[error("the signature does not match the document for any valid key of the provider")]
     Mismatch,
 }

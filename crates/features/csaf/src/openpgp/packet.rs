@@ -5,7 +5,6 @@ use data_encoding::{BASE64, HEXUPPER};
 
 use super::PgpError::{self, Malformed};
 
-// Packet types.
 pub(super) const SIGNATURE: u8 = 2;
 pub(super) const PUBLIC_KEY: u8 = 6;
 pub(super) const USER_ID: u8 = 13;
@@ -18,7 +17,6 @@ pub(super) const MAY_SIGN: u8 = 2;
 pub(super) const EDDSA: u8 = 22;
 pub(super) const ED25519_OID: &[u8] = b"\x2b\x06\x01\x04\x01\xda\x47\x0f\x01";
 
-/// Reads fields from the front of a slice.
 pub(super) struct Fields<'a>(pub(super) &'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -35,7 +33,7 @@ impl<'a> Fields<'a> {
         Ok(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
 
-    /// Bytes that follow their length.
+    /// Reads length-prefixed bytes.
     pub(super) fn counted(&mut self, length_bytes: usize) -> Result<&'a [u8], PgpError> {
         let length = self.number(length_bytes)?;
         self.take(length)
@@ -79,14 +77,13 @@ pub(super) fn packet(kind: u8, body: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Writes a multiprecision integer.
 pub(super) fn integer(bytes: &[u8]) -> Vec<u8> {
     let bytes: Vec<u8> = bytes.iter().copied().skip_while(|byte| *byte == 0).collect();
     let bits = bytes.first().map_or(0, |first| bytes.len() * 8 - first.leading_zeros() as usize);
     [&(bits as u16).to_be_bytes()[..], &bytes].concat()
 }
 
-/// A key as signatures and fingerprints hash it.
+/// Encodes a key for hashing in signatures and fingerprints.
 pub(super) fn hashed_key(body: &[u8]) -> Vec<u8> {
     [&[0x99][..], &(body.len() as u16).to_be_bytes(), body].concat()
 }
@@ -95,7 +92,7 @@ pub(super) fn hashed_user(user: &[u8]) -> Vec<u8> {
     [&[0xb4][..], &(user.len() as u32).to_be_bytes(), user].concat()
 }
 
-/// What a signature signs: the data, the signature's own hashed fields, and their length.
+/// Builds the signed message: the data, the signature's hashed fields, and their length.
 pub(super) fn message(data: &[u8], hashed: &[u8]) -> Vec<u8> {
     [data, hashed, &[4, 0xff], &(hashed.len() as u32).to_be_bytes()].concat()
 }
@@ -110,7 +107,7 @@ pub(super) fn fingerprint_text(key: &[u8]) -> String {
 
 pub(super) fn armor(kind: &str, bytes: &[u8]) -> String {
     let lines: Vec<String> = bytes.chunks(48).map(|line| BASE64.encode(line)).collect();
-    // Optional, but older GnuPG misreads some texts without it.
+    // The checksum is optional, but older GnuPG misreads some texts without it.
     let [_, checksum @ ..] = crc24(bytes).to_be_bytes();
     let lines = lines.join("\n");
     let checksum = BASE64.encode(&checksum);
@@ -122,7 +119,7 @@ fn crc24(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0xb7_04ce, |crc, byte| (0..8).fold(crc ^ (u32::from(*byte) << 16), shift))
 }
 
-/// The bytes of all armored blocks of a text. Binary data stays as it is.
+/// Decodes all armored blocks of a text. Binary data is returned unchanged.
 pub(super) fn dearmor(data: &[u8]) -> Result<Vec<u8>, PgpError> {
     let Ok(text) = str::from_utf8(data) else { return Ok(data.to_vec()) };
     let mut bytes = Vec::new();

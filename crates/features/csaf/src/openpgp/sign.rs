@@ -17,7 +17,6 @@ const MAY_CERTIFY: u8 = 1;
 pub(crate) struct SigningKey {
     pair: Ed25519KeyPair,
     created: u32,
-    /// The body of its public key packet.
     public: Vec<u8>,
 }
 

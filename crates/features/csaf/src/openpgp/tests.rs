@@ -1,4 +1,4 @@
-//! GnuPG is the other party.
+//! Interoperability tests against GnuPG.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use super::*;
 const DOCUMENT: &[u8] = b"{\n  \"document\": {}\n}\n";
 const NOW: u64 = 1_790_000_000;
 
-/// A home directory of its own, with `document` in it.
+/// A temporary GnuPG home directory that contains the file `document`.
 struct Gpg(TempDir);
 
 impl Gpg {

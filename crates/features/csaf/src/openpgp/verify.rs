@@ -8,10 +8,10 @@ use super::packet::{
     self, CREATED, ED25519_OID, EDDSA, Fields, KEY_FLAGS, MAY_SIGN, PUBLIC_KEY, PUBLIC_SUBKEY, SIGNATURE, USER_ID,
 };
 
-/// Signatures that are checked in one key file, and in one signature file.
+/// Maximum signatures checked per key file, and per signature file.
 const KEY_SIGNATURES_MAX: usize = 4_096;
 const DOCUMENT_SIGNATURES_MAX: usize = 4;
-/// Keys of one certificate that are tried, newest first: each try hashes the document.
+/// Maximum keys tried per certificate, newest first. Each attempt hashes the document.
 const SIGNING_KEYS_MAX: usize = 16;
 
 const SHA_1: u8 = 2;
@@ -20,15 +20,15 @@ const KEY_LIFETIME: u8 = 9;
 const P256_OID: &[u8] = b"\x2a\x86\x48\xce\x3d\x03\x01\x07";
 const P384_OID: &[u8] = b"\x2b\x81\x04\x00\x22";
 
-/// A primary key, reduced to those of its keys that may sign and are not revoked.
+/// An OpenPGP certificate, reduced to its unrevoked signing keys.
 pub(crate) struct Certificate {
-    /// Of the primary key, in capital hexadecimal digits.
+    /// The primary key's fingerprint in upper-case hex.
     pub(crate) fingerprint: String,
     /// The body of each key, with the time at which it expires.
     signing: Vec<(Vec<u8>, usize)>,
 }
 
-/// A primary key or subkey, with what the primary key has said about it.
+/// A primary key or subkey, with its binding signature and revocation status.
 struct Component<'a> {
     body: &'a [u8],
     /// The newest self-signature.
@@ -39,7 +39,6 @@ struct Component<'a> {
 struct Signature<'a> {
     kind: u8,
     hash: u8,
-    /// The fields that it signs itself.
     hashed: &'a [u8],
     subpackets: Vec<(u8, &'a [u8])>,
     values: &'a [u8],
@@ -60,7 +59,7 @@ impl Certificate {
         let Some((&(PUBLIC_KEY, body), rest)) = packets.split_first() else { return Err(Malformed) };
         let mut primary = Component { body, binding: None, is_revoked: false };
         let mut subkeys = Vec::new();
-        // What the following signatures are about, beside the primary key.
+        // The user ID or subkey that the following signatures bind to the primary key.
         let mut subject = Vec::new();
         for &(kind, packet) in rest {
             match kind {
@@ -100,7 +99,7 @@ impl<'a> Component<'a> {
         }
     }
 
-    /// When it expires; `None` if it is revoked or was never bound.
+    /// The key's expiry time; `None` if it is revoked or has no binding signature.
     fn end(&self) -> Option<usize> {
         let binding = self.binding.as_ref().filter(|_| !self.is_revoked)?;
         let created = Fields(self.body.get(1..)?).number(4).ok()?;
@@ -128,7 +127,7 @@ impl<'a> Signature<'a> {
             let (kind, content) = area.body()?.split_first().ok_or(Malformed)?;
             subpackets.push((kind & 0x7f, content));
         }
-        // The unhashed subpackets and the start of the hash, which anybody can change.
+        // Skip the unhashed subpackets and the hash prefix, which are not authenticated.
         fields.counted(2)?;
         fields.take(2)?;
         Ok(Self { kind, hash, hashed, subpackets, values: fields.0 })
@@ -142,7 +141,7 @@ impl<'a> Signature<'a> {
         Fields(self.subpacket(kind)?).number(4).ok()
     }
 
-    /// Checks it under the body of a key packet.
+    /// Verifies the signature over `data`. `key` is the body of a key packet.
     fn check(&self, key: &[u8], data: &[u8]) -> Result<(), PgpError> {
         let mut key = Fields(key);
         let mut values = Fields(self.values);
@@ -203,7 +202,7 @@ pub(crate) fn verify(document: &[u8], file: &[u8], certificates: &[Certificate],
         let signature = Signature::read(body)?;
         let created = signature.number(CREATED).ok_or(Malformed)?;
         let canonical = match signature.kind {
-            // Old keys certify themselves with SHA-1, where only their owner chooses the text. Documents are another matter.
+            // SHA-1 is accepted only in self-signatures of old keys, where the owner alone chooses the signed text.
             _ if signature.hash == SHA_1 => return Err(Unsupported),
             _ if end_of(created, signature.number(SIGNATURE_LIFETIME)) as u64 <= now => continue,
             0 => None,
@@ -221,7 +220,7 @@ pub(crate) fn verify(document: &[u8], file: &[u8], certificates: &[Certificate],
     Err(error)
 }
 
-/// A text as a signature in text mode hashes it.
+/// Converts line endings to CRLF, as text-mode signatures require.
 fn with_crlf(text: &[u8]) -> Vec<u8> {
     let lines: Vec<_> =
         text.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line)).collect();

@@ -25,7 +25,7 @@ pub(super) const DIRECTORIES: [(&str, Tlp, &str); 4] = [
 ];
 const UUID_CHARS: usize = 36;
 
-/// What is known of an advisory as one reader sees it. The reader's cache keeps it until the advisory changes.
+/// Metadata, hashes and signature of one reader's view of an advisory. Cached until the advisory changes.
 pub(super) struct Signed {
     pub(super) advisory: Advisory,
     /// The strictest label of anything that is shown.
@@ -72,7 +72,7 @@ impl Catalogue<'_> {
         Ok(entries)
     }
 
-    /// The advisories that have a term of each group, in the same order.
+    /// The advisories that match at least one term of each group, latest change first.
     pub(super) fn matching(&self, terms: Vec<Vec<Term>>) -> Result<Vec<Entry>, StoreError> {
         let mut entries = Vec::new();
         for listed in self.reader.list(&Query { terms, ..Query::default() }) {
@@ -99,20 +99,21 @@ impl Catalogue<'_> {
         Ok(None)
     }
 
-    /// The document of an entry, unless it has gone meanwhile.
+    /// The document of an entry; `None` if it has since been removed.
     pub(super) fn document(&self, entry: &Entry) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.reader.open(&entry.handle)?.and_then(|shown| CsafFormat.rebuild(shown.view()).ok()))
     }
 
-    /// All advisories whose ID gives this file name, and maybe others.
+    /// All advisories whose ID maps to this file name. May include false positives.
     fn namesakes(&self, name: &str) -> Result<Vec<Entry>, StoreError> {
-        // Where the ID is withheld, the object's UUID stands for it.
+        // If the ID is withheld, the object's UUID is used instead.
         let terms =
             [file_uuid(name)].into_iter().chain(ObjectUuid::parse_hyphenated(name)).map(Term::Element).collect();
         self.named(self.reader.scan(&Query { terms: vec![terms], ..Query::default() }))
     }
 
-    /// IDs are unique for one publisher only. This hub's own advisory keeps a contested name; the others get their UUID appended.
+    /// Assigns file names. IDs are only unique per publisher, so on a collision this hub's advisory wins and others get a UUID
+    /// suffix.
     fn named(&self, handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>) -> Result<Vec<Entry>, StoreError> {
         let mut handles = handles.collect::<Result<Vec<_>, _>>()?;
         handles.sort_by_key(|handle| (handle.origin != self.hub, handle.object.uuid));
@@ -137,14 +138,14 @@ impl Catalogue<'_> {
         Ok(signed.filter(|signed| signed.tlp <= self.ceiling))
     }
 
-    /// `None` for the notice that an advisory is superseded, and for what another hub sent that is not valid CSAF.
+    /// Returns `None` for a notice that an advisory is superseded, and for invalid CSAF from another hub.
     fn sign(&self, shown: &AuthorisedView) -> Option<Signed> {
         let document = CsafFormat.rebuild(shown.view()).ok()?;
         let parsed = json::parse(&document).ok()?;
         let advisory = Advisory::read(&parsed).ok()?;
         if let Some(violation) = validate(&parsed).first() {
             let object = shown.handle().object.uuid.hyphenated();
-            tracing::warn!(object, test = violation.test, "an invalid advisory is not provided");
+            tracing::warn!(object, test = violation.test, "not serving an invalid advisory");
             return None;
         }
         Some(Signed {

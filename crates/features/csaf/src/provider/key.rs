@@ -11,16 +11,16 @@ use crate::openpgp::SigningKey;
 /// The row holds the time of creation, then the seed.
 const ROW: &str = "key";
 const ROW_BYTES: usize = 4 + 32;
-/// Times are set back so far, because clients refuse what is in the future by their own clock.
+/// Timestamps are backdated by this much, because clients reject times that are in the future by their own clock.
 const CLOCK_SKEW_SECONDS: u64 = 600;
 
-/// A time as OpenPGP writes it.
+/// Converts to an OpenPGP timestamp, backdated to allow for clock skew.
 pub(super) fn backdated(seconds: u64) -> u32 {
     seconds.saturating_sub(CLOCK_SKEW_SECONDS).try_into().unwrap_or(u32::MAX)
 }
 
 impl Provider {
-    /// Blocks.
+    /// Loads or generates the signing key. Blocks.
     pub(super) fn key(&self) -> Result<Arc<SigningKey>, HttpError> {
         let mut cached = self.key.lock();
         if let Some(key) = &*cached {
@@ -41,7 +41,7 @@ impl Provider {
         created.copy_from_slice(&backdated(self.hub.now().0).to_be_bytes());
         aws_lc_rs::rand::fill(seed).map_err(|error| HttpError::internal(&error))?;
         self.secrets.set(ROW, &row)?;
-        tracing::info!("made a new OpenPGP key for the CSAF provider");
+        tracing::info!("generated a new OpenPGP key for the CSAF provider");
         Ok(row)
     }
 }

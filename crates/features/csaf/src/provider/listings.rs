@@ -10,7 +10,6 @@ use super::entry::{DIRECTORIES, Entry};
 pub(super) const METADATA: &str = "provider-metadata.json";
 pub(super) const KEY: &str = "openpgp.asc";
 
-/// How long `security.txt` says that it is valid.
 const SECURITY_TXT_DAYS: u64 = 30;
 const DAY_SECONDS: u64 = 86_400;
 
@@ -23,7 +22,7 @@ pub(super) fn feed_name(directory: &str) -> String {
 }
 
 impl Provider {
-    /// It lists no feed above `ceiling`: downloaders stop at the first one that is closed to them.
+    /// Builds the provider metadata. Omits feeds above `ceiling`, because downloaders stop at the first feed they may not access.
     pub(super) fn metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
         let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
         let feed = |(name, tlp, label): &(&str, Tlp, &str)| json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": format!("{base}/{name}/{}", feed_name(name)) });
@@ -55,7 +54,7 @@ impl Provider {
     }
 }
 
-/// A ROLIE feed (RFC 8322) at `path`, of entries that have the latest change first.
+/// Builds a ROLIE feed (RFC 8322) at `path`. `entries` must be sorted with the latest change first.
 pub(super) fn feed(base: &str, path: &str, title: &str, entries: &[Entry]) -> Value {
     let entry = |entry: &Entry| {
         let advisory = &entry.signed.advisory;

@@ -1,4 +1,4 @@
-//! The hub as a trusted provider (CSAF 2.0, section 7). Every file is made for its reader from what policy shows; none is kept.
+//! The hub as a trusted provider (CSAF 2.0, section 7). Files are generated per reader, filtered by policy, and never stored.
 
 mod entry;
 mod key;
@@ -17,11 +17,10 @@ use parking_lot::Mutex;
 use crate::config::ProviderConfig;
 use crate::openpgp::SigningKey;
 
-/// The state of the provider's routes.
 pub(crate) struct Provider {
     pub(crate) config: ProviderConfig,
     hub: HubInfo,
-    /// The metadata follows from the configuration, so it has not changed since.
+    /// Used as the metadata's `last_updated`, since the configuration cannot change after start-up.
     started: UnixSeconds,
     access: Arc<Access>,
     secrets: KeyValues,

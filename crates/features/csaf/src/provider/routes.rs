@@ -1,7 +1,7 @@
 //! The provider's routes.
 //!
-//! `/csaf/` always needs an account and has every label. So has `/.well-known/`, until the operator opens it to the public: then it has
-//! TLP:CLEAR alone, for everybody alike.
+//! `/csaf/` always needs an account and serves all TLP directories. `/.well-known/` does the same by default; if the operator makes
+//! it public, it serves only TLP:CLEAR, even to accounts.
 
 use std::sync::Arc;
 
@@ -151,7 +151,7 @@ async fn serve(State(provider): Shared, caller: Option<Caller>, base: String, pa
     response
 }
 
-/// Works on a blocking thread for an account, or for the public.
+/// Runs `work` on a blocking thread, with the permissions of `caller` or of the public.
 async fn read(
     provider: Arc<Provider>,
     caller: Option<Caller>,
@@ -164,7 +164,7 @@ async fn read(
         work(&provider, &Catalogue { reader, key: provider.key()?, hub: provider.hub.id(), ceiling })
     };
     let mut response = read_as(&access, caller, Output::machine(Surface::Csaf, Marks::Exercise), work).await?;
-    // A withdrawn advisory must not live on in a proxy.
+    // Proxies must not keep serving a withdrawn advisory.
     response.headers_mut().insert(header::CACHE_CONTROL, header::HeaderValue::from_static("no-store"));
     Ok(response)
 }

@@ -128,7 +128,7 @@ async fn a_missing_feed_and_an_invalid_entry_fail_alone_and_are_reported() {
     vendor.offer("a", &advisory("a", "WHITE"));
     vendor.put("white.json", feed(json!([{ "title": "no content" }, entry("a.json")])));
     let reported = problem(&hub, source(&vendor.server)).await;
-    assert!(reported.contains("missing.json answers with status 404") && reported.contains("entry 1 of"), "{reported}");
+    assert!(reported.contains("missing.json returned status 404") && reported.contains("entry 1 of"), "{reported}");
     assert_eq!(index(&hub, "white").await, "a ");
 
     vendor.offer("b", &advisory("b", "WHITE"));

@@ -18,7 +18,7 @@ fn advisory(id: &str, label: &str) -> Value {
     advisory
 }
 
-/// Its next revision.
+/// Returns the next revision of an advisory.
 fn revised(mut advisory: Value) -> Value {
     let tracking = &mut advisory["document"]["tracking"];
     let revision = json!({ "date": "2026-09-15T08:00:00Z", "number": "2", "summary": "Second release." });

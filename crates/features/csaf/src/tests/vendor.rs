@@ -16,12 +16,12 @@ use serde_json::{Value, json};
 use crate::SourceConfig;
 use crate::openpgp::SigningKey;
 
-/// A provider with a directory of files. A file that says `busy` is answered with 503, `slow down` with 429, and `see URL` with a
-/// redirect. One that says `shut down` is answered with 503, and from then on so is the metadata.
+/// A mock provider. Special file contents trigger responses: `busy` 503, `slow down` 429, `see URL` a redirect, and `shut down` 503
+/// for that file and then also for the metadata.
 pub(super) struct Vendor {
     pub(super) server: TestServer,
     pub(super) files: Arc<Mutex<BTreeMap<String, String>>>,
-    /// The paths that were asked for; ` with key` follows if the request had one.
+    /// The requested paths, followed by ` with key` if the request was authenticated.
     pub(super) requests: Arc<Mutex<Vec<String>>>,
     key: SigningKey,
 }
