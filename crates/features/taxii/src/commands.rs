@@ -16,11 +16,11 @@ pub const EXAMPLES: &[&str] = &["cresset taxii status", "cresset taxii poll part
 pub enum TaxiiCommand {
     /// Show each collection's progress, rejected objects and last error.
     Status,
-    /// Fetch what a collection has gained, now, and publish it.
+    /// Fetch a collection's new objects now, and publish them.
     Poll {
         /// The collection's name in the configuration.
         name: String,
-        /// Read the whole collection again. What this hub has already is not published again.
+        /// Read the whole collection again. Known objects are not published twice.
         #[arg(long)]
         from_start: bool,
     },
@@ -32,7 +32,7 @@ pub fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Outcome {
         TaxiiCommand::Status => {
             let list: SourceList = client.get("/v1/taxii")?;
             output.finish(&list, |list| match list.sources.is_empty() {
-                true => "This hub polls no TAXII server. [[taxii]] in its configuration names one.\n".to_owned(),
+                true => "No TAXII server is configured. Add a [[taxii]] section to the configuration.\n".to_owned(),
                 false => list.sources.iter().map(text).collect::<Vec<_>>().join("\n"),
             })
         }

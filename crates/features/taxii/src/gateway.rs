@@ -12,7 +12,7 @@ use crate::client::{Poller, SourceConfig};
 use crate::read::Library;
 use crate::write::Writer;
 
-/// Pause between two looks at the change feed. Requests look themselves, so this only keeps their share of the work small.
+/// Interval for polling the change feed. Requests also catch up on it, so this only reduces their latency.
 const UPKEEP_PAUSE: Duration = Duration::from_secs(1);
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
@@ -31,12 +31,12 @@ impl TaxiiGateway {
         Self { pollers: pollers.collect(), server: Arc::new(Server::new(context, library, writer)) }
     }
 
-    /// The description of its routes, without a running hub.
+    /// The OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         api::routes().into_openapi()
     }
 
-    /// One for each configured collection.
+    /// The pollers, one per configured collection.
     pub fn pollers(&self) -> &[Arc<Poller>] {
         &self.pollers
     }

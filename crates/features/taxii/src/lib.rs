@@ -22,7 +22,6 @@ mod write;
 
 pub use gateway::TaxiiGateway;
 
-/// The media type of requests and responses.
 const TAXII_MEDIA_TYPE: &str = "application/taxii+json;version=2.1";
 /// Headers with the `date_added` of a page's first and last object.
 const ADDED_FIRST: &str = "x-taxii-date-added-first";

@@ -19,7 +19,7 @@ impl Micros {
         Self(self.0.saturating_add(micros))
     }
 
-    /// A text that sorts like the time.
+    /// A string key that sorts chronologically.
     pub(crate) fn key(self) -> String {
         format!("{:016x}", self.0)
     }

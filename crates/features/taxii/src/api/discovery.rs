@@ -1,4 +1,4 @@
-//! What the server offers.
+//! Discovery, API root and collection resources.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ pub(super) async fn api_root(_: Call) -> Response {
     respond(StatusCode::OK, &root)
 }
 
-/// The collections: everything that the account sees, the same up to a TLP, and one for each sharing group.
+/// Lists the collections: one with all visible objects, one per TLP ceiling, and one per sharing group.
 #[utoipa::path(get, path = "/taxii2/cti/collections/", tag = "TAXII", responses(
     (status = 200, description = "The collections resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors,
 ))]
@@ -58,7 +58,7 @@ pub(super) async fn collections(State(server): State<Arc<Server>>, Call { caller
     get,
     path = "/taxii2/cti/collections/{collection}/",
     tag = "TAXII",
-    params(("collection" = String, Path, description = "Its id or alias.", example = "all")),
+    params(("collection" = String, Path, description = "The collection's id or alias.", example = "all")),
     responses((status = 200, description = "The collection resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
 )]
 pub(super) async fn collection(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {

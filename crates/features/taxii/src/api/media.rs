@@ -16,7 +16,6 @@ const JSON: &str = "application/json";
 
 pub(crate) const ERROR_FORMAT: ErrorFormat = ErrorFormat { prefix: "/taxii2", render };
 
-/// Why a request failed.
 #[derive(Serialize)]
 struct ErrorMessage<'e> {
     title: &'static str,
@@ -24,34 +23,35 @@ struct ErrorMessage<'e> {
     http_status: String,
 }
 
-/// The errors of every route, for its description.
+/// The error responses of every route, for the OpenAPI description.
 #[derive(utoipa::IntoResponses)]
-#[expect(dead_code, reason = "it describes responses and is never made")]
+#[expect(dead_code, reason = "only describes OpenAPI responses and is never constructed")]
 pub(super) enum Errors {
     /// A parameter or the envelope is invalid.
     #[response(status = 400, content_type = "application/taxii+json;version=2.1")]
     Invalid(serde_json::Value),
-    /// Nobody knows this caller.
+    /// The credentials are missing or invalid.
     #[response(status = 401, content_type = "application/taxii+json;version=2.1")]
     Unknown(serde_json::Value),
     /// The account may not do this.
     #[response(status = 403, content_type = "application/taxii+json;version=2.1")]
     Forbidden(serde_json::Value),
-    /// There is nothing, or nothing for this account.
+    /// The resource does not exist, or is hidden from this account.
     #[response(status = 404, content_type = "application/taxii+json;version=2.1")]
     NotFound(serde_json::Value),
     /// `Accept` excludes TAXII 2.1, STIX and JSON.
     #[response(status = 406, content_type = "application/taxii+json;version=2.1")]
     NotAcceptable(serde_json::Value),
-    /// Too large a request (413), another `Content-Type` (415), too many requests (429), or the hub cannot answer (503).
+    /// The request is too large (413), has an unsupported `Content-Type` (415) or exceeds the rate limit (429), or the hub is
+    /// unavailable (503).
     #[response(status = "default", content_type = "application/taxii+json;version=2.1")]
     Other(serde_json::Value),
 }
 
-/// A request of an account that accepts TAXII 2.1.
+/// An authenticated request whose `Accept` header allows TAXII 2.1.
 pub(super) struct Call {
     pub(super) caller: Caller,
-    /// The parameters of the path; empty where it has none.
+    /// Path parameters; empty if the route has none.
     pub(super) collection: String,
     pub(super) id: String,
     pub(super) query: Option<String>,
@@ -63,7 +63,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Call {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let caller = Caller::from_request_parts(parts, state).await?;
         if !accepts_taxii(&parts.headers) {
-            let message = format!("This server answers with `{TAXII_MEDIA_TYPE}` only.");
+            let message = format!("This server only responds with `{TAXII_MEDIA_TYPE}`.");
             return Err(HttpError::new(StatusCode::NOT_ACCEPTABLE, message));
         }
         let path = RawPathParams::from_request_parts(parts, state).await;
@@ -73,7 +73,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Call {
     }
 }
 
-/// Clients also ask for STIX or for JSON, which an envelope is, or send no header.
+/// Checks the `Accept` header leniently: clients also request STIX or plain JSON, or omit the header.
 fn accepts_taxii(headers: &HeaderMap) -> bool {
     let ranges = headers.get_all(ACCEPT).iter().flat_map(|value| value.to_str().unwrap_or("-").split(','));
     let mut ranges = ranges.filter(|range| !range.trim().is_empty()).peekable();
@@ -101,7 +101,6 @@ fn is_one_of(range: &str, types: &[&str]) -> bool {
         })
 }
 
-/// A resource as a response.
 pub(super) fn respond(status: StatusCode, resource: &impl Serialize) -> Response {
     match serde_json::to_string(resource) {
         Ok(json) => respond_with(status, json),

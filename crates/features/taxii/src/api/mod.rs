@@ -22,10 +22,9 @@ use crate::write::{Statuses, Writer};
 
 pub(crate) use media::ERROR_FORMAT;
 
-/// Envelopes that are taken in at a time: each is wholly in memory.
+/// Maximum envelopes processed concurrently. Each is held entirely in memory.
 const UPLOADS_MAX: usize = 2;
 
-/// State of the routes.
 pub(crate) struct Server {
     hub: HubInfo,
     pub(crate) library: Arc<Library>,
@@ -53,8 +52,7 @@ impl Server {
         found.ok_or_else(|| not_found("collection"))
     }
 
-    /// Reads a page, and makes something of it while still on the blocking thread. The documents of the next pages are opened while the
-    /// client takes this one.
+    /// Reads a page and renders it with `make` on a blocking thread. Prefetches the next pages' documents in the background.
     async fn read<T: Send + 'static>(
         &self,
         caller: Caller,
@@ -69,7 +67,7 @@ impl Server {
             for &slot in &page.ahead {
                 let (library, access, account) = (library.clone(), library.access.clone(), account.clone());
                 let open = move |reader: &Reader<'_>| Ok(Session::new(&library, reader)?.read_ahead(slot)?);
-                // A failure shows when a page reaches that document.
+                // Errors are ignored here, and surface when a page reaches that document.
                 tokio::spawn(async move {
                     read_as(&access, account, Output::machine(Surface::Taxii, Marks::Exercise), open).await
                 });
@@ -80,7 +78,7 @@ impl Server {
     }
 }
 
-/// The specification ends every path with a slash. Clients leave it out, so each route is also served, though not described, without it.
+/// The specification ends every path with a slash. Some clients omit it, so each route has an undocumented alias without it.
 pub(crate) fn routes() -> OpenApiRouter<Arc<Server>> {
     let all: [UtoipaMethodRouter<Arc<Server>>; 9] = [
         routes!(discovery::server),
@@ -104,5 +102,5 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<Server>> {
 }
 
 fn not_found(what: &str) -> HttpError {
-    HttpError::new(StatusCode::NOT_FOUND, format!("There is no such {what}, or none for this account."))
+    HttpError::new(StatusCode::NOT_FOUND, format!("The {what} does not exist, or is not visible to this account."))
 }

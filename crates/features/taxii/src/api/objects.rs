@@ -20,7 +20,7 @@ use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-#[expect(dead_code, reason = "it describes parameters and is never made")]
+#[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
 pub(super) struct InCollection {
     /// Id or alias of the collection.
     #[param(example = "all")]
@@ -29,7 +29,7 @@ pub(super) struct InCollection {
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-#[expect(dead_code, reason = "it describes parameters and is never made")]
+#[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
 pub(super) struct OfObject {
     /// Id or alias of the collection.
     #[param(example = "all")]
@@ -40,7 +40,7 @@ pub(super) struct OfObject {
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
-#[expect(dead_code, reason = "it describes parameters and is never made")]
+#[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
 struct Paging {
     /// Only what was added after this time.
     added_after: Option<String>,
@@ -55,7 +55,7 @@ struct Paging {
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
-#[expect(dead_code, reason = "it describes parameters and is never made")]
+#[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
 pub(super) struct OfVersion {
     /// `last`, `first`, `all` or timestamps, comma-separated. The default is `last`, and `all` for deleting.
     #[param(rename = "match[version]")]
@@ -64,7 +64,7 @@ pub(super) struct OfVersion {
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
-#[expect(dead_code, reason = "it describes parameters and is never made")]
+#[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
 struct Matching {
     /// STIX ids, comma-separated.
     #[param(rename = "match[id]")]
@@ -73,7 +73,7 @@ struct Matching {
     #[param(rename = "match[type]")]
     type_name: Option<String>,
     /// `white` or `clear`, `green`, `amber`, `amber+strict` or `red`, comma-separated. The other match fields of the TAXII 2.1
-    /// Interoperability Test Document work too; an unknown one gives 400.
+    /// Interoperability Test Document are also supported; unknown fields are ignored.
     #[param(rename = "match[tlp]")]
     tlp: Option<String>,
 }
@@ -90,7 +90,7 @@ pub(super) async fn list(State(server): State<Arc<Server>>, call: Call) -> Resul
     search(&server, call, envelope).await
 }
 
-/// The id, version and time of addition of the same objects.
+/// Lists the id, version and `date_added` of the collection's objects.
 #[utoipa::path(
     get,
     path = "/taxii2/cti/collections/{collection}/manifest/",
@@ -152,7 +152,7 @@ async fn search(
     response
 }
 
-/// An object that is there but does not meet the filter gives an empty page, not an error.
+/// Looks up one object. If it exists but does not match the filter, the result is an empty page rather than 404.
 async fn look_up(
     server: &Server,
     call: Call,
@@ -185,7 +185,7 @@ fn envelope(page: Page) -> Response {
     respond(&page, "objects", page.objects().map(|found| &found.object.json))
 }
 
-/// A page with its items, which are JSON, under a key. TAXII has no empty lists.
+/// Renders a page with its JSON `items` under `key`. Omits the key if there are none, since TAXII forbids empty lists.
 fn respond(page: &Page, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> Response {
     let mut json = match page.next {
         Some(next) => format!(r#"{{"more":true,"next":"{}""#, next.key()),

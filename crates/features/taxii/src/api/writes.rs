@@ -19,8 +19,9 @@ use crate::TAXII_MEDIA_TYPE;
 use crate::read::{Filter, Versions};
 use crate::write::{ENVELOPE_BYTES_MAX, Envelope, Status};
 
-/// Adds up to 50,000 objects, which are published under policy, after an operator's review unless the account may publish. An invalid
-/// object fails alone, and so does a version of somebody else's object. A new version with a stricter TLP withdraws the organisation's earlier ones.
+/// Adds up to 50,000 objects and publishes them under policy, after an operator's review unless the account may publish. Invalid
+/// objects and versions of other owners' objects are rejected individually. A new version with a stricter TLP withdraws the
+/// organisation's earlier ones.
 #[utoipa::path(
     post,
     path = "/taxii2/cti/collections/{collection}/objects/",
@@ -54,7 +55,7 @@ pub(super) async fn add(
     .await
 }
 
-/// What has become of the objects that this account added with one request in the last seven days.
+/// Returns the status of a request with which this account added objects in the last seven days.
 #[utoipa::path(
     get,
     path = "/taxii2/cti/status/{id}/",
@@ -77,7 +78,7 @@ pub(super) async fn status(State(server): State<Arc<Server>>, call: Call) -> Res
     path = "/taxii2/cti/collections/{collection}/objects/{id}/",
     tag = "TAXII",
     params(OfObject, OfVersion),
-    responses((status = 200, description = "It is withdrawn.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+    responses((status = 200, description = "The object was withdrawn.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
 )]
 pub(super) async fn delete(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
     check_writable(&server, &call)?;
@@ -113,6 +114,6 @@ fn check_writable(server: &Server, call: &Call) -> Result<(), HttpError> {
     }
     Err(HttpError::forbidden(match call.caller.may_write() {
         true => "This collection is read-only. Write to `all`: markings decide where else an object appears.",
-        false => "This account reads. The hub's operator can let it contribute or publish.",
+        false => "This account is read-only. The hub's operator can allow it to contribute or publish.",
     }))
 }

@@ -11,18 +11,18 @@ outbound_section! {
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub struct SourceConfig {
-        /// Its name in commands.
+        /// The source's name in commands.
         pub name: String,
         /// The URL of the collection.
         pub url: String,
         /// User name for HTTP Basic authentication.
         pub user: Option<String>,
-        /// File with that user's password; without a user, with a bearer token or the whole `Authorization` value.
+        /// File with the password for `user` or, without `user`, a bearer token or the whole `Authorization` value.
         pub key_file: Option<PathBuf>,
         /// The TLP of objects that state none.
         #[serde(default, deserialize_with = "label")]
         pub label: Option<Tlp>,
-        /// Seconds between polls; 0 for by command only.
+        /// Seconds between polls; 0 to poll only on command.
         #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
         pub every: u64,
     }
@@ -34,7 +34,6 @@ fn label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tlp>, D::E
     options.map(|options| options.label).map_err(serde::de::Error::custom)
 }
 
-/// Default seconds between polls.
 const fn every() -> u64 {
     900
 }

@@ -30,13 +30,13 @@ use remote::{Cause, PollError, RemoteCollection, quote};
 pub use config::SourceConfig;
 pub use pass::Resume;
 
-/// Pages of one poll, against a server that never ends; the next poll continues.
+/// Maximum pages per poll, in case a server never stops paging. The next poll continues from there.
 const PAGES_MAX: usize = 10_000;
-/// Rejected objects that are named, the latest ones.
+/// How many of the latest rejected objects the status lists.
 const REJECTIONS_MAX: usize = 20;
-/// How long polls fail before the pages that do arrive are published without the rest.
+/// After polls have failed for this long, the pages received so far are published without waiting for the rest.
 const INCOMPLETE_WAIT_S: u64 = 3_600;
-/// The age at which a `next` is dropped, because it may be an offset into a collection that has changed. It outlasts a daily quota.
+/// Maximum age of a `next` token, which may be an offset into a changing collection. Long enough to outlast a daily quota.
 const NEXT_AGE_MAX_S: u64 = 25 * 3_600;
 /// Pause while the hub cannot publish, as just after its start.
 const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
@@ -51,11 +51,11 @@ pub struct SourceList {
 /// A collection that this hub polls.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SourceStatus {
-    /// Its name in commands.
+    /// The source's name in commands.
     pub name: String,
     /// Seconds between polls.
     pub every_s: u64,
-    /// How far it has got.
+    /// The polling progress.
     #[serde(flatten)]
     pub state: PollState,
 }
@@ -66,17 +66,17 @@ pub struct SourceStatus {
 pub struct PollState {
     /// The URL of the collection.
     pub url: String,
-    /// Everything that the server added up to this time is taken.
+    /// Everything that the server added up to this time has been imported.
     pub added_after: Option<String>,
-    /// Where the reading of what it added later continues.
+    /// Where to resume reading the objects added after `added_after`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resume: Option<Resume>,
     /// When the last poll ended, in POSIX seconds.
     pub polled: Option<u64>,
-    /// Why it ended early.
+    /// The error that ended the last poll early.
     #[serde(with = "cresset_gateway::problem_text")]
     pub error: Option<Problem>,
-    /// Since when every poll has ended early, in POSIX seconds.
+    /// When the current series of failed polls began, in POSIX seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing_since: Option<u64>,
     /// Objects that were published, or wait for review or for the end of a hold window.
@@ -85,7 +85,7 @@ pub struct PollState {
     pub known: usize,
     /// Invalid objects.
     pub rejected: usize,
-    /// The latest of them, each with the cause, and the times of which objects may be missing.
+    /// The latest rejections with their causes, and warnings about times at which objects may be missing.
     pub rejections: Vec<String>,
 }
 
@@ -117,11 +117,11 @@ pub struct Poller {
     states: KeyValues,
     publisher: Arc<Publisher>,
     pub(crate) handle: Handle,
-    /// What the last poll had read when it failed. Without it, a server that allows fewer requests than a batch needs is never read.
+    /// Pages read before the last poll failed. Needed to make progress if a server's rate limit is lower than one batch requires.
     interrupted: Mutex<Option<Pass>>,
 }
 
-/// A poller under the runner.
+/// Adapts a poller to the connector scheduler.
 pub(crate) struct Scheduled(pub(crate) Arc<Poller>);
 
 impl Connector for Scheduled {
@@ -144,14 +144,14 @@ impl Poller {
             publisher: context.publisher.clone(),
             interrupted: Mutex::default(),
         };
-        // A state that cannot be read fails the first poll.
+        // Ignore a read error here; the first poll will report it.
         if let Ok(SourceStatus { state, .. }) = poller.status() {
             poller.handle.set_last_success(state.polled.filter(|_| state.error.is_none()));
         }
         poller
     }
 
-    /// Its name in commands.
+    /// The source's name in commands.
     pub fn name(&self) -> &str {
         &self.config.name
     }
@@ -160,13 +160,13 @@ impl Poller {
     pub fn status(&self) -> Result<SourceStatus, StoreError> {
         let SourceConfig { name, url, every, .. } = &self.config;
         let stored = self.states.get(name)?.and_then(|row| serde_json::from_slice::<PollState>(&row).ok());
-        // Another collection has times of its own.
+        // Discard the stored position if the URL has changed.
         let state = stored.filter(|state| state.url == *url);
         let state = state.unwrap_or_else(|| PollState { url: url.clone(), ..PollState::default() });
         Ok(SourceStatus { name: name.clone(), every_s: *every, state })
     }
 
-    /// Takes what the server has added since the last poll, or everything if `from_start`. A failure of the poll is in the status.
+    /// Imports the objects added since the last poll, or all if `from_start`. A failed poll is reported in the returned status.
     pub async fn poll(&self, from_start: bool) -> Result<SourceStatus, StoreError> {
         let mut stored = Ok(());
         let work = async {
@@ -181,10 +181,9 @@ impl Poller {
         stored.and_then(|()| self.status())
     }
 
-    /// Polls, and stores the outcome.
     async fn poll_once(&self, from_start: bool) -> Result<Result<(), Failure>, StoreError> {
         let mut state = self.status()?.state;
-        // Taken out, so that a poll that is dropped halfway starts again at the stored position.
+        // Take the saved pass, so that a cancelled poll restarts from the stored position.
         let mut interrupted = self.interrupted.lock().take();
         if from_start {
             (state.added_after, state.resume, interrupted) = (None, None, None);
@@ -205,7 +204,7 @@ impl Poller {
         let is_resumed = pass.next.is_some();
         let mut received = 0;
         let mut fetched = self.fetch_pages(state, &mut pass, &mut received).await;
-        // Servers let their tokens expire.
+        // The `next` token may have expired, so retry without it.
         if is_resumed && received == 0 && fetched.as_ref().is_err_and(|error| error.cause == Cause::Rejected) {
             state.resume = None;
             pass = state.pass();
@@ -218,7 +217,7 @@ impl Poller {
         let now = self.hub.now().0;
         let since = *state.failing_since.get_or_insert(now);
         let is_overdue = error.cause != Cause::Throttled && now >= since.saturating_add(INCOMPLETE_WAIT_S);
-        // The missing pages may restrict these. A server that never gets to its end must not stop everything, though.
+        // Missing pages may restrict the received objects, so wait for them, but not for ever.
         if is_overdue && received > 0 {
             self.store(state, &mut pass).await?;
         }

@@ -1,4 +1,4 @@
-//! The position in one reading of a collection, from the stored time to the last page.
+//! Tracks the position during one pass over a collection, from the stored time to the last page.
 //!
 //! Some servers order pages by insertion but report and filter by `created`. So while a server pages by `next`, the times of its pages
 //! say nothing about the pages to come, and `added_after` moves only at the end.
@@ -10,23 +10,23 @@ use serde::{Deserialize, Serialize};
 
 use super::remote::RemotePage;
 
-/// Objects and bytes of a batch, unless one page has more.
+/// Maximum objects and bytes per batch, unless a single page exceeds them.
 const BATCH_OBJECTS_MAX: usize = 10_000;
 const BATCH_BYTES_MAX: usize = 16 << 20;
 
-/// Where a reading continues after a restart.
+/// Where a poll resumes after a restart.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Resume {
     /// The server's token for the first page that is not stored.
     next: String,
-    /// The latest time of the pages before it.
+    /// The latest `date_added` of the preceding pages.
     latest: Option<String>,
     /// When the server gave the token, in POSIX seconds.
     #[serde(default)]
     received: u64,
 }
 
-/// Pages that become one document, so that a report on one restricts its contents on another.
+/// Pages that are published as one document, so that a report's marking also restricts its objects on other pages.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) pages: Vec<Vec<u8>>,
@@ -50,7 +50,7 @@ pub(super) struct Pass {
     latest: Option<Timestamp>,
     /// When the last page arrived, in POSIX seconds.
     pub(super) received: u64,
-    /// A time that had to be passed although the server may have more objects of it.
+    /// A `date_added` that was skipped although the server may have more objects with that time.
     pub(super) gap: Option<Timestamp>,
     /// The hash of the previous page.
     previous: Option<u64>,
@@ -77,7 +77,7 @@ impl Pass {
         (self.after.map(text), next.map(|next| Resume { next, latest: self.latest.map(text), received: self.received }))
     }
 
-    /// Whether the request gives the same page even if the server has answered it before.
+    /// Whether repeating the request returns the same page.
     pub(super) fn is_repeatable(&self) -> bool {
         self.next.is_none() || self.next_is_position
     }
@@ -101,7 +101,7 @@ impl Pass {
             self.next_is_position = self.next.is_some() && self.next != next;
             self.next = next;
         } else if last > self.after {
-            // The following page may have more objects of the last time. Asking for that time again must not give this page again.
+            // The next page may have more objects with the last timestamp, so overlap by 1 µs unless that would repeat this page.
             let overlap = last.and_then(|last| last.checked_sub(SignedDuration::from_micros(1)).ok());
             let progresses = first.is_some() && first < last && overlap > self.after;
             self.gap = last.filter(|_| first == last && objects > 1);

@@ -17,28 +17,26 @@ use super::config::SourceConfig;
 use crate::write::{ENVELOPE_BYTES_MAX, Envelope};
 use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
 
-/// Objects that are asked for in a page. Some servers count `next` in pages of this size, so a stored `next` depends on it.
+/// The requested page size. Some servers count `next` in pages, so changing this invalidates stored tokens.
 const LIMIT: usize = 1_000;
-/// Longest quote of a server's text.
 const QUOTE_CHARS_MAX: usize = 200;
-/// Longest `next`.
 const NEXT_BYTES_MAX: usize = 16 << 10;
-/// A poll waits out a `Retry-After` of up to this length, so many times for one page. Longer pauses are the runner's.
+/// The longest `Retry-After` that a poll waits for, and how often per page. Longer delays are left to the scheduler.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const WAITS_MAX: usize = 3;
-/// A date further ahead is ignored: as a position, it would skip everything until then.
+/// Dates further in the future are ignored, because using one as the position would skip everything until then.
 const CLOCK_SKEW_MAX_S: i64 = 86_400;
 
-/// What a failure means for the position of a poll.
+/// The kind of a poll failure, which determines whether the poll can resume.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
     /// The server asks for a pause, and has not processed the request.
     Throttled,
-    /// It cannot be reached, or does not admit this hub.
+    /// The server is unreachable or denies access.
     Unavailable,
-    /// It answers with another error, or not with an envelope.
+    /// The server returned another error, or an invalid envelope.
     Rejected,
-    /// Its paging is broken, or a batch could not be stored.
+    /// The server's paging is broken, or a batch could not be stored.
     PositionLost,
 }
 
@@ -53,13 +51,11 @@ impl Cause {
     }
 }
 
-/// Why a poll ended early.
 pub(super) struct PollError {
     pub(super) cause: Cause,
     pub(super) failure: Failure,
 }
 
-/// A page as it was received.
 pub(super) struct RemotePage {
     pub(super) body: Vec<u8>,
     pub(super) objects: usize,
@@ -89,7 +85,6 @@ impl RemotePage {
     }
 }
 
-/// A collection of another server.
 pub(super) struct RemoteCollection {
     remote: Remote,
     authorization: Option<HeaderValue>,
@@ -165,7 +160,7 @@ fn error_of(response: &Response) -> PollError {
             Some("check `user` and `key_file`, or `certificate` and `key`")
         }
         StatusCode::NOT_FOUND => {
-            Some("`url` is that of a collection, such as https://taxii.example/root/collections/ID/")
+            Some("`url` must point to a collection, such as https://taxii.example/root/collections/ID/")
         }
         StatusCode::NOT_ACCEPTABLE => Some("the server must speak TAXII 2.1"),
         StatusCode::TOO_MANY_REQUESTS => Some("the next poll continues at this page"),
@@ -178,7 +173,7 @@ fn error_of(response: &Response) -> PollError {
         401 | 403 | 408 | 502..=504 => Cause::Unavailable,
         _ => Cause::Rejected,
     };
-    let message = format!("the server answers {}{text}", response.status);
+    let message = format!("the server returned {}{text}", response.status);
     let problem = Problem { message, hint: hint.map(str::to_owned) };
     PollError { cause, failure: Failure { problem, retry_after: pause } }
 }

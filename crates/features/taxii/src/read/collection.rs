@@ -17,18 +17,17 @@ enum Scope {
     Group(GroupId),
 }
 
-/// A collection that an account knows.
 #[derive(Clone)]
 pub(crate) struct Collection {
     pub(crate) id: Uuid,
-    /// Stands for the id in a URL.
+    /// Can be used instead of the id in a URL.
     pub(crate) alias: String,
     pub(crate) title: String,
     scope: Scope,
 }
 
 impl Collection {
-    /// Those of an account. A constituent learns only of its own groups.
+    /// The collections visible to an account. A constituent sees only those of its own sharing groups.
     pub(crate) fn of(account: &Account, hub: &HubInfo) -> Vec<Self> {
         let new = |alias: String, title: String, scope| Self {
             id: Uuid::new_v5(&NAMESPACE, alias.as_bytes()),
@@ -53,7 +52,7 @@ impl Collection {
         self.alias == name || name.parse() == Ok(self.id)
     }
 
-    /// Markings decide where an object appears, so only the collection of everything takes writes.
+    /// Only the `all` collection is writable, because markings decide in which other collections an object appears.
     pub(crate) fn is_writable_by(&self, account: &Account) -> bool {
         self.scope == Scope::All && account.may_write()
     }

@@ -1,4 +1,4 @@
-//! One STIX id can be in many documents: as several versions, or as the same one again.
+//! Selects which copy of a STIX object to serve when its id occurs in several documents, as versions or duplicates.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -17,14 +17,14 @@ use super::document::{Document, Object, term_of, uuid_of};
 use super::filter::Versions;
 use super::timeline::Slot;
 
-/// An id that more documents have, such as a producer's identity, is not compared across them in a list, where that would cost more
-/// with every document. It is served once in each page.
+/// An id that occurs in more documents than this, such as a producer's identity, is not deduplicated across documents in a list, to
+/// bound the cost. It is served once per page instead.
 pub(super) const HOLDERS_MAX: usize = 256;
-/// Documents that are opened to see whether an object has another version, newest first.
+/// Maximum documents opened, newest first, to look for other versions of an object.
 pub(super) const COMPARED_MAX: usize = 16;
-/// Documents that one request keeps, whatever the hub's cache does.
+/// Size limit of a request's own document cache, which is independent of the hub's cache.
 const OPEN_BYTES_MAX: usize = 32 << 20;
-/// Documents that are worth a thread, and of which two fit in memory.
+/// Sizes of documents to prefetch: large enough to justify a thread, small enough that two fit in memory.
 const READ_AHEAD_UNITS: RangeInclusive<u64> = 200..=25_000;
 
 /// A document that the reader sees.
@@ -36,12 +36,12 @@ pub(crate) struct Holder {
 /// Newest first.
 pub(super) type Holders = Vec<Rc<Holder>>;
 
-/// The reads of one request.
+/// Read state and caches for one request.
 pub(crate) struct Session<'a> {
     pub(super) library: &'a Library,
     pub(super) reader: &'a Reader<'a>,
     pub(super) seniority: Seniority<'a>,
-    /// By STIX id.
+    /// Cached owners by STIX id.
     pub(super) owners: HashMap<String, Option<Owner>>,
     known: HashMap<ObjectUuid, Option<Rc<Holder>>>,
     open: HashMap<ObjectUuid, Arc<Document>>,
@@ -49,7 +49,7 @@ pub(crate) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    /// It sees everything that was stored before.
+    /// Updates the timeline first, so that the session sees everything stored so far.
     pub(crate) fn new(library: &'a Library, reader: &'a Reader<'a>) -> Result<Self, StoreError> {
         library.timeline.catch_up()?;
         let seniority = library.publisher.seniority();
@@ -90,7 +90,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Never for TLP:RED: the access log must show only what was served.
+    /// Whether to prefetch a document. Never for TLP:RED, because the access log must show only what was served.
     pub(super) fn is_worth_a_thread(&self, holder: &Holder) -> Result<bool, StoreError> {
         if !READ_AHEAD_UNITS.contains(&holder.handle.units) || self.library.opening.is_locked(&holder.slot.document) {
             return Ok(false);
@@ -133,8 +133,8 @@ impl<'a> Session<'a> {
         Ok(holders)
     }
 
-    /// Whether the object at a position is a version that was asked for, and the widest and newest copy of it. Only its owner's versions count:
-    /// nobody can hide or supersede another's object by publishing its id.
+    /// Whether the object at `position` is a requested version, and its least restricted, newest copy. Only the owner's versions
+    /// are compared, so nobody can hide or supersede another's object by publishing its id.
     pub(super) fn is_selected(
         &mut self,
         (holder, document, position): (&Holder, &Arc<Document>, usize),
@@ -154,7 +154,7 @@ impl<'a> Session<'a> {
         for other in compared {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open(other)? };
             if let Some(opened) = &opened {
-                // A copy in a stricter report has that report's marking, which says nothing about this one.
+                // A copy inside a stricter report inherits that report's marking, so it does not supersede this copy.
                 let is_stricter = |copy: &Object| !std::ptr::eq(other, holder) && copy.marking.tlp > object.marking.tlp;
                 let counts =
                     |(_, copy): &(usize, &Object)| std::ptr::eq(other, holder) || collection.includes(&copy.marking);

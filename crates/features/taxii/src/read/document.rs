@@ -17,11 +17,11 @@ pub(crate) struct Object {
     pub(crate) spec_version: &'static str,
     /// `modified` or else `created`, as it is written; observables have neither.
     pub(crate) version: Option<Box<str>>,
-    /// The same, for comparing.
+    /// `version`, parsed for comparison.
     pub(crate) time: Option<Timestamp>,
-    /// The strictest of its visible parts.
+    /// The strictest marking of the object's visible parts.
     pub(crate) marking: Marking,
-    /// Whether the conversion made its id up or added it, like the definitions of TLP. The catalog does not know such an id.
+    /// Whether conversion generated the id or added the object (such as a TLP definition). Such ids are not in the catalog.
     pub(crate) is_derived: bool,
     pub(crate) json: Box<str>,
 }
@@ -37,7 +37,7 @@ pub(crate) fn uuid_of(id: &str) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()
 }
 
-/// What the index finds the documents with a STIX id by.
+/// The index term for finding documents that contain a STIX id.
 pub(crate) fn term_of(id: &str) -> Term {
     Term::Element(uuid_of(id).unwrap_or(ObjectUuid([0; 16])))
 }
@@ -45,7 +45,7 @@ pub(crate) fn term_of(id: &str) -> Term {
 /// The objects of a view. The hub caches them until the document is withdrawn.
 pub(crate) struct Document {
     pub(crate) objects: Vec<Object>,
-    /// Their positions, sorted by id, version and position.
+    /// Indexes into `objects`, sorted by id, version and position.
     by_id: Vec<usize>,
     bytes: usize,
 }
@@ -54,7 +54,7 @@ impl Document {
     /// `None` if the view cannot be rebuilt.
     pub(crate) fn of(formats: &Formats, view: &VerifiedView) -> Option<Self> {
         let uuid = view.share().uuid;
-        let warn = |error: &_| tracing::warn!(object = %uuid.hyphenated(), %error, "an object is not served as STIX");
+        let warn = |error: &_| tracing::warn!(object = %uuid.hyphenated(), %error, "cannot convert an object to STIX");
         let converted = to_stix(formats, view).inspect_err(warn).ok()?.objects;
         let indexed: HashSet<ObjectUuid> = view.units().iter().filter_map(|unit| unit.uuid).chain([uuid]).collect();
         let object = |StixObject { id, spec_version, version, marking, json, .. }| Object {

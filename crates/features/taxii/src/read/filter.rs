@@ -12,7 +12,7 @@ use crate::time::Micros;
 /// Objects in a page, unless the client asks for another number.
 const LIMIT_DEFAULT: usize = 1_000;
 const LIMIT_MAX: usize = 10_000;
-/// Values of all `match` parameters together.
+/// Maximum total number of values in `match` parameters.
 const VALUES_MAX: usize = 1_000;
 
 /// `match[version]`
@@ -52,7 +52,7 @@ impl Versions {
     }
 }
 
-/// What a request asks for. An empty set is no condition.
+/// The filters of a request. An empty set matches everything.
 #[derive(Clone, Debug)]
 pub(crate) struct Filter {
     /// From `added_after` and `next`.
@@ -104,7 +104,7 @@ impl Filter {
         Ok(Self { after, limit: limit.min(LIMIT_MAX), ids, types, spec_versions, versions, properties })
     }
 
-    /// The conditions that an object meets or fails by itself.
+    /// Checks the conditions that do not depend on other versions of the object.
     pub(crate) fn accepts(&self, object: &Object) -> bool {
         let has = |values: &BTreeSet<String>, value: &str| values.is_empty() || values.contains(value);
         has(&self.ids, &object.id)

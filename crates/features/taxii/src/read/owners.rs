@@ -1,4 +1,4 @@
-//! Whose versions of an id are served: its owner's. Only documents that the reader sees compete for an id.
+//! Ensures that only the owner's versions of a STIX id are served. Ownership is decided among documents visible to the reader.
 
 use std::rc::Rc;
 
@@ -9,8 +9,8 @@ use super::copies::{COMPARED_MAX, Holder, Holders, Session};
 use super::document::{Object, uuid_of};
 
 impl Session<'_> {
-    /// The other documents whose versions of an object count beside this one, newest first. `None` if this version is not served,
-    /// because somebody else owns the id and has not published it.
+    /// The other documents whose versions of `object` compete with this one, newest first. Returns `None` if this version must not
+    /// be served, because somebody else owns the id and has published no identical copy.
     pub(super) fn rivals(
         &mut self,
         holder: &Holder,
@@ -27,7 +27,7 @@ impl Session<'_> {
         Ok(is_served.then_some(entitled))
     }
 
-    /// The documents of an id with those of its owner first, so that others cannot crowd them out.
+    /// Moves the id owner's documents to the front, so that others cannot crowd them out of a truncated list.
     pub(super) fn owners_first(&mut self, id: &str, holders: Holders) -> Result<Holders, StoreError> {
         let Some(owner) = self.owner_of(id, &holders)? else { return Ok(holders) };
         let (entitled, others) = self.partition(holders, |by| by.may_change(owner))?;
@@ -55,7 +55,7 @@ impl Session<'_> {
         let is_contested = ranked.iter().any(|(_, by)| ranked.first().is_some_and(|(_, first)| first != by));
         let mut owner = None;
         for (document, by) in ranked.into_iter().take(COMPARED_MAX) {
-            // The index also finds documents that show the reader nothing of the id.
+            // The index also finds documents in which the id is hidden from the reader.
             if let Some(holder) = holders.iter().find(|holder| holder.slot.document == document)
                 && (!is_contested || self.has_id(holder, id)?)
             {
@@ -67,7 +67,7 @@ impl Session<'_> {
         Ok(owner)
     }
 
-    /// Those whose owner is accepted, and the others.
+    /// Splits documents by whether their owner satisfies `accepts`.
     fn partition(
         &mut self,
         holders: Holders,

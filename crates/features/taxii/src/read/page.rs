@@ -17,25 +17,24 @@ use super::filter::Filter;
 use super::timeline::Slot;
 use crate::time::Micros;
 
-/// A page ends after the object that exceeds this.
+/// A page ends with the object that takes it over this size.
 const PAGE_BYTES_MAX: usize = 16 << 20;
-/// A filter that few objects meet ends a page after this time, however short the page is.
+/// A page ends after this time even if it is not full, which bounds searches with rarely matching filters.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(20);
 /// The least number of ids that are looked up together.
 const LOOKUPS_MIN: usize = 16;
-/// A client that asks for shorter pages may not want the next one.
+/// Minimum page size for prefetching. Clients that request smaller pages may not continue.
 const READ_AHEAD_LIMIT_MIN: usize = 100;
-/// Opening a document takes about twice as long as serving it.
+/// Documents to prefetch. Opening one takes about twice as long as serving it.
 const READ_AHEAD_DOCUMENTS: usize = 2;
 
-/// An object in a page.
 pub(crate) struct Found<'p> {
     pub(crate) object: &'p Object,
     pub(crate) added: Micros,
 }
 
 impl Found<'_> {
-    /// An object without a time of its own has the one at which it was added.
+    /// The object's version, or its `date_added` if it has none.
     pub(crate) fn version(&self) -> String {
         self.object.version.as_deref().map_or_else(|| self.added.to_string(), str::to_owned)
     }
@@ -45,11 +44,11 @@ impl Found<'_> {
 #[derive(Default)]
 pub(crate) struct Page {
     objects: Vec<(Arc<Document>, usize, Micros)>,
-    /// If there are more: the time after which they were added. It is that of something that the reader sees.
+    /// The cursor for the next page, if any. It is always the `date_added` of an object visible to the reader.
     pub(crate) next: Option<Micros>,
     /// Documents that the next pages will need, for [`Session::read_ahead`].
     pub(crate) ahead: Vec<Slot>,
-    /// Hashes of the objects' texts: documents repeat marking definitions and identities.
+    /// Hashes of the objects' JSON, for deduplication: documents repeat marking definitions and identities.
     texts: HashSet<u64>,
     bytes: usize,
 }
@@ -70,7 +69,7 @@ impl Page {
         if !self.texts.insert(self.texts.hasher().hash_one(json)) {
             return false;
         }
-        // A client that continues after a time would miss the rest of the objects that share it.
+        // Never split objects with the same `date_added` across pages, or a client paging by time would miss some.
         let end = self.objects.last().map(|(.., last)| *last).filter(|last| *last != added);
         self.next = end.filter(|_| self.objects.len() >= limit || self.bytes > PAGE_BYTES_MAX);
         if self.next.is_none() {
@@ -92,7 +91,7 @@ struct Search<'s> {
 }
 
 impl Session<'_> {
-    /// The cost depends on the page and on what the filter skips, not on what was added earlier.
+    /// Builds a page. Its cost depends on the page size and the objects filtered out, not on the objects before the cursor.
     pub(crate) fn page(&mut self, collection: &Collection, filter: &Filter) -> Result<Page, StoreError> {
         let mut search =
             Search { collection, filter, by_id: HashMap::new(), page: Page::default(), began: Instant::now() };
@@ -151,7 +150,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// The first few documents, without those whose copies of an id are outside the collection.
+    /// The first `COMPARED_MAX` documents that have a copy of `id` in the collection.
     fn newest_in(&mut self, collection: &Collection, id: &str, holders: Holders) -> Result<Holders, StoreError> {
         let mut kept = Holders::new();
         for holder in holders {
@@ -165,9 +164,9 @@ impl Session<'_> {
         Ok(kept)
     }
 
-    /// Asks the index, so that a STIX document without any of the types is not opened.
+    /// Checks the index, to avoid opening a STIX document that has none of the requested types.
     fn may_have_types(&self, holder: &Holder, filter: &Filter) -> Result<bool, StoreError> {
-        // A document may leave the definitions of its markings out, and gets them when it is served.
+        // Marking definitions may be added when a document is served, so the index cannot rule them out.
         if filter.types.is_empty() || !holder.slot.is_stix || filter.types.contains("marking-definition") {
             return Ok(true);
         }
@@ -176,7 +175,7 @@ impl Session<'_> {
         Ok(self.reader.scan(&Query { terms, uuids: uuid..=uuid, ..Query::default() }).next().transpose()?.is_some())
     }
 
-    /// Lets the account look up the derived ids that it learns from an object: its own, and those that it refers to.
+    /// Remembers the generated ids in a served object (its own and its references), so that the account can look them up.
     fn remember_ids(&self, object: &Object, document: &Document, uuid: ObjectUuid) {
         let named = object.json.split('"').filter(|text| text.contains("--")).flat_map(|id| document.with_id(id));
         for (_, derived) in named.filter(|(_, object)| object.is_derived) {

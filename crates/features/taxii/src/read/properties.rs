@@ -1,6 +1,6 @@
 //! The additional match fields of the TAXII 2.1 Interoperability Test Document (appendix B).
 //!
-//! They see only what the reader is served of an object, so a hidden part never decides a match.
+//! Filters see only the visible parts of an object, so hidden content never affects a match.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,10 +71,9 @@ const NESTED: [&str; 19] = [
 /// Properties that are compared for equality, and with `-gte` and `-lte`.
 const INTEGERS: [&str; 4] = ["confidence", "number", "src_port", "dst_port"];
 const TIMES: [&str; 3] = ["modified", "valid_from", "valid_until"];
-/// Longest quote of a client's text.
 const QUOTE_CHARS_MAX: usize = 64;
 
-/// Where an object has what a field asks for.
+/// The property that a match field tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Property {
     TopLevel(&'static str),
@@ -94,7 +93,7 @@ enum Comparison {
     AtMost,
 }
 
-/// A value in a query or in an object. Those of one property are of one kind.
+/// A value from a query or an object. All operands of one property have the same variant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Operand {
     /// In lower case.
@@ -105,7 +104,7 @@ enum Operand {
     Tlp(Tlp),
 }
 
-/// An object must meet every condition, each with any of its values.
+/// Property filters. An object must satisfy every condition, by matching any of the condition's values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Properties {
     conditions: BTreeMap<(Property, Comparison), BTreeSet<Operand>>,
@@ -123,7 +122,7 @@ impl Properties {
             wanted.insert(property.parse(&name, text)?);
             self.values += 1;
         }
-        // A name or a pattern may contain a comma, and clients encode it like one that separates values.
+        // Also match the unsplit text: a name or pattern may contain a comma, which clients encode like a separator.
         if matches!(property, Property::TopLevel(_) | Property::Nested(_)) {
             wanted.insert(Operand::Text(list.to_lowercase()));
         }
@@ -167,7 +166,6 @@ fn condition(field: &str) -> Option<(Property, Comparison)> {
 }
 
 impl Property {
-    /// A value of the query parameter `name`.
     fn parse(self, name: &str, text: &str) -> Result<Operand, HttpError> {
         let invalid = |expected: &str| HttpError::bad_request(format!("Invalid `{name}`: expected {expected}."));
         let lower = text.to_lowercase();
@@ -186,7 +184,6 @@ impl Property {
         }
     }
 
-    /// Its values in an object.
     fn operands(self, object: &Value) -> Vec<Operand> {
         match self {
             Self::TopLevel(name) => object.get(name).into_iter().flat_map(texts).collect(),

@@ -20,24 +20,22 @@ use parking_lot::Mutex;
 
 use crate::time::Micros;
 
-/// Rows: slots by their end, slots by document, documents by the end of their embargo, and the position in the change feed.
+/// Key prefixes: slots by end time, slots by document, documents by embargo end, and the change feed position.
 const BY_DATE: &str = "date/";
 const BY_DOCUMENT: &str = "document/";
 const EMBARGOES: &str = "embargo/";
 const POSITION: &str = "position";
 const ROW_BYTES_MAX: usize = 1_024;
-/// Changes in one write.
 const CHANGES_PAGE: usize = 1_024;
-/// Slots in one read.
 const SLOTS_PAGE: usize = 128;
-/// STIX objects that one unit of another format becomes, at most.
+/// The most STIX objects that one unit of another format converts to.
 const CONVERTED_PER_UNIT: u64 = 4;
 /// Room for objects without a unit, such as marking definitions.
 const SPARE_MICROS: u64 = 32;
-/// The least range of the random gap before a slot.
+/// Upper bound of the random gap before a slot.
 const GAP_MICROS: u64 = 256;
 
-/// The place of a document.
+/// The range of `date_added` values assigned to a document.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Slot {
@@ -45,7 +43,7 @@ pub(crate) struct Slot {
     pub(super) document: ObjectUuid,
     #[n(1)]
     pub(super) version: ObjectVersion,
-    /// Another leaf of the same version shows more of it.
+    /// The document's log entry. A later entry for the same version reveals more units.
     #[n(2)]
     leaf: LeafIndex,
     #[n(3)]
@@ -102,19 +100,19 @@ impl Timeline {
         }
     }
 
-    /// Takes in everything that has changed.
+    /// Processes all pending changes.
     pub(super) fn catch_up(&self) -> Result<(), StoreError> {
         loop {
             match self.advance() {
                 Ok(true) => {}
-                // A gateway process then asks the writer. Without one, it lists what the writer has placed so far.
+                // A read-only gateway process forwards to the writer or, without one, serves the slots assigned so far.
                 Err(_) if self.rows.is_read_only() => return Ok(()),
                 done => return done.map(drop),
             }
         }
     }
 
-    /// Takes in one page of changes; `true` if there are more.
+    /// Processes one page of changes. Returns `true` if there are more.
     pub(crate) fn advance(&self) -> Result<bool, StoreError> {
         let _writing = self.writing.lock();
         let mut position: Position = self.row(POSITION)?.unwrap_or_default();
@@ -138,7 +136,7 @@ impl Timeline {
         Ok(page.more || !released.is_empty())
     }
 
-    /// Documents of which more can be read now. They are added again, or clients that poll would never get the rest.
+    /// Documents whose embargo has ended. They get a new slot, or polling clients would never see the released objects.
     fn ended_embargoes(&self, changes: &mut Changes) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let mut documents = BTreeSet::new();
         let end = format!("{:016x}", self.hub.now().0.saturating_add(1));
@@ -166,7 +164,7 @@ impl Timeline {
         if !is_released && placed == live.as_ref().map(|live| (live.handle.object.version, live.handle.object.index)) {
             return Ok(());
         }
-        // A revocation takes the values out of an earlier document. Its objects are the same, and keep their dates.
+        // A revocation only removes values from an earlier document, so its objects keep their dates.
         if let Some((slot, live)) = before.zip(live.as_ref()).filter(|_| !is_released)
             && slot.version < live.handle.object.version
             && self.access.added_with(&live.handle)? <= slot.version
@@ -195,7 +193,7 @@ impl Timeline {
         let object = live.handle.object;
         let is_stix = live.media_type == STIX_MEDIA_TYPE;
         let objects = live.handle.units.saturating_mul(if is_stix { 1 } else { CONVERTED_PER_UNIT });
-        // Random gaps, so that the distance between two dates does not count the hidden objects between them.
+        // Random gaps keep the distance between two dates from revealing the number of hidden objects between them.
         let [before, after] = [0, 1].map(|side| self.random.hash_one((end.0, side)));
         let first = end.max(Micros::now()).plus(1 + before % GAP_MICROS);
         let last = first.plus(objects).plus(SPARE_MICROS + after % objects.max(1));

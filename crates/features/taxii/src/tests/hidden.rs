@@ -43,7 +43,7 @@ async fn hidden_objects_answer_like_absent_ones() {
         column(&before["objects"], "date_added").iter().map(|time| time.parse().unwrap()).collect();
     assert_eq!(times[1].as_microsecond() - times[0].as_microsecond(), 1, "a gap would show the hidden object");
 
-    // Neither a hidden document nor a newer version of a hidden object changes an answer.
+    // Neither a hidden document nor a newer version of a hidden object changes a response.
     bench.publish(2, &[version(2, 2, AMBER), indicator(4, AMBER)]).await;
     assert_eq!(bench.get(key, "manifest/?match[type]=indicator&limit=2").await, before);
     assert_eq!(before["more"], false);

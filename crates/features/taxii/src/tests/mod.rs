@@ -107,7 +107,7 @@ impl Bench {
         reply.json()
     }
 
-    /// The same where all must succeed.
+    /// Like `add_as`, as the writer, and asserts that all objects succeed.
     async fn add(&self, objects: &[Value]) -> Value {
         let status = self.add_as(&self.writer, objects).await;
         assert_eq!(status["success_count"], objects.len(), "{status}");
@@ -120,14 +120,13 @@ impl Bench {
         self.hub.publish(STIX_MEDIA_TYPE, json!({ "type": "bundle", "id": id, "objects": objects }).to_string()).await;
     }
 
-    /// A resource below the collection of everything.
+    /// Fetches a resource of the `all` collection.
     async fn get(&self, key: &str, target: &str) -> Value {
         let reply = self.hub.get(key, &format!("{ALL}/{target}")).await;
         assert_eq!(reply.status, 200, "{target}: {}", reply.text());
         reply.json()
     }
 
-    /// The ids of the indicators that a query finds.
     async fn indicators(&self, key: &str, query: &str) -> Vec<String> {
         column(&self.get(key, &format!("objects/?match[type]=indicator&{query}")).await["objects"], "id")
     }

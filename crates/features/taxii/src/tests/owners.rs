@@ -62,7 +62,7 @@ async fn another_organisation_cannot_revoke_an_object_and_its_owner_can_delete_i
     assert_eq!((bench.served(1).await, bench.served(2).await), (green([1]), green([2])));
     assert_eq!(bench.served(3).await, green([3]));
 
-    // The operator may change it, and it stays its organisation's.
+    // The operator may change the object, and the organisation remains its owner.
     bench.publish(2, &[version(3, 2, GREEN)]).await;
     assert_eq!(bench.get(&bench.reader, &format!("objects/{}/", id(3))).await["objects"][0]["modified"], day(2));
     assert_eq!(bench.add_as(&bench.sensor(), &[version(3, 3, GREEN)]).await["success_count"], 1);
@@ -146,7 +146,7 @@ async fn another_hub_does_not_supersede_the_owners_version() {
     arrive(bundle(2, &[revoked(1, 9), indicator(8, GREEN)])).await;
     assert_eq!((bench.served(1).await, bench.served(8).await), (green([1]), green([8])));
 
-    // Not as the next version of an older bundle either, nor after the owner has replaced its own document.
+    // Nor can another hub change it through a new version of an older bundle, or after the owner replaces its document.
     arrive(bundle(1, &[indicator(7, GREEN), revoked(1, 8)])).await;
     assert_eq!(bench.delete(&bench.writer, &format!("{}/", id(2))).await.status, 200);
     assert_eq!(bench.served(1).await, green([1]));
@@ -156,6 +156,6 @@ async fn another_hub_does_not_supersede_the_owners_version() {
         json!([version(1, 2, GREEN)])
     );
 
-    // The other way round, it is this hub's accounts that are refused.
+    // Conversely, this hub's accounts cannot change the other hub's objects.
     assert_eq!(bench.add_as(&bench.writer, &[revoked(7, 9)]).await["failure_count"], 1);
 }

@@ -1,4 +1,4 @@
-//! The client against servers of the tests' own.
+//! Tests the client against mock servers.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -31,13 +31,13 @@ pub(super) fn source(server: &TestServer, path: &str) -> SourceConfig {
     }
 }
 
-/// With a new gateway, as after a restart.
+/// Polls with a new gateway, as after a restart.
 pub(super) async fn poll(bench: &Bench, source: &SourceConfig, from_start: bool) -> PollState {
     let gateway = TaxiiGateway::new(&bench.hub.context, std::slice::from_ref(source));
     gateway.pollers()[0].poll(from_start).await.unwrap().state
 }
 
-/// Gives prepared responses in turn, and keeps the `added_after` and `next` that it was asked with.
+/// A server that returns the prepared responses in order, and records each request's `added_after` and `next`.
 pub(super) fn scripted(responses: Vec<Response>) -> (TestServer, Arc<Mutex<Vec<String>>>) {
     let responses = Arc::new(Mutex::new(VecDeque::from(responses)));
     let asked = Arc::<Mutex<Vec<String>>>::default();

@@ -65,10 +65,14 @@ async fn errors_have_the_status_and_body_of_the_specification() {
     }
     let valid = json!({ "objects": green([1]) }).to_string();
     check(hub.post(key, &objects, "text/plain", valid.clone()).await, 415, "Content-Type");
-    check(hub.post(&bench.reader, &objects, TAXII_MEDIA_TYPE, valid.clone()).await, 403, "reads");
+    check(hub.post(&bench.reader, &objects, TAXII_MEDIA_TYPE, valid.clone()).await, 403, "account is read-only");
     let read_only = hub.account(AccountKind::Person, &[Right::Publishes, Right::ReadOnly]);
     check(hub.post(&read_only, &objects, TAXII_MEDIA_TYPE, valid.clone()).await, 403, "may not");
-    check(hub.post(key, &objects.replace("/all/", "/tlp-green/"), TAXII_MEDIA_TYPE, valid).await, 403, "read-only");
+    check(
+        hub.post(key, &objects.replace("/all/", "/tlp-green/"), TAXII_MEDIA_TYPE, valid).await,
+        403,
+        "collection is read-only",
+    );
     let many = format!(r#"{{"objects":[{}0]}}"#, "0,".repeat(50_000));
     for (body, cause) in
         [("{\n\"objects\": [", "line 2"), ("[]", "JSON object"), ("{}", "no `objects`"), (&many, "50000")]

@@ -7,7 +7,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::*;
 
 impl Bench {
-    /// A status as it is now.
+    /// Fetches the current state of a status resource.
     async fn status(&self, key: &str, status: &Value) -> Reply {
         self.hub.get(key, &format!("/taxii2/cti/status/{}/", status["id"].as_str().unwrap())).await
     }
@@ -124,7 +124,7 @@ async fn deleting_withdraws_the_document_and_keeps_its_other_objects() {
         (&bench.reader, 1, 403),
         (&colleague, 1, 200),
         (&colleague, 1, 404),
-        // Only its author knows of TLP:RED.
+        // A TLP:RED object is visible only to its author.
         (&colleague, 3, 404),
         (&bench.writer, 3, 200),
         // The operator published it.

@@ -19,15 +19,15 @@ use super::{Draft, Intake, Owner, Release, Writer};
 use crate::read::{Session, term_of};
 use crate::time::Micros;
 
-/// Documents that are searched for an equal copy of an object, newest first.
+/// Maximum documents searched, newest first, for an identical copy of an object.
 const COMPARED_MAX: usize = 4;
-/// Copies of one version in one document that are compared with it.
+/// Maximum copies of one version compared per document.
 const COPIES_MAX: usize = 16;
 
-/// What became of an envelope.
+/// The result of adding an envelope.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Receipt {
-    /// When it arrived.
+    /// When the request arrived.
     pub(super) requested: String,
     /// The hyphenated UUID of the document with the new objects.
     pub(super) document: Option<String>,
@@ -35,11 +35,11 @@ pub(crate) struct Receipt {
     /// Objects that the account could read already.
     pub(crate) known: Vec<Detail>,
     pub(crate) failures: Vec<Detail>,
-    /// Why no other hub gets the new objects, or an earlier version stays.
+    /// A warning: why no other hub receives the new objects, or why an earlier version is still served.
     pub(super) note: Option<String>,
 }
 
-/// An object beside what the account can read.
+/// How a posted object compares with the objects that the account can already read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Novelty {
     New,
@@ -48,8 +48,8 @@ enum Novelty {
 }
 
 impl Writer {
-    /// Publishes the new objects of an envelope, or submits them if the account may not publish. `label` is for those without a TLP.
-    /// After an error none of them is stored.
+    /// Publishes an envelope's new objects, or submits them for review if the account may not publish. `label` applies to objects
+    /// without a TLP. On error, nothing is stored.
     pub(crate) fn add(
         &self,
         by: &Account,
@@ -84,7 +84,7 @@ impl Writer {
         Ok(Receipt { requested, failures: admission.failures, ..receipt })
     }
 
-    /// Most ids are new, and then need no further lookup for copies or owners.
+    /// Flags the ids that are not in the index. Most ids are new, and need no lookup of copies or owners.
     fn note_new_ids(&self, objects: &mut [Posted<'_>]) -> Result<(), StoreError> {
         let terms = Vec::from_iter(objects.iter().map(|object| term_of(&object.detail.id)));
         for (object, documents) in objects.iter_mut().zip(self.library.access.candidates_each(&terms)?) {
@@ -93,7 +93,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Tries each object alone: only the format's parser finds some faults, and it stops at the first.
+    /// Parses each object separately, because only the format's parser finds some errors and it stops at the first.
     pub(super) fn refuse_invalid(&self, admission: &mut Admission<'_>) {
         let label = admission.label;
         admission.refuse(|object| {
@@ -102,7 +102,7 @@ impl Writer {
         });
     }
 
-    /// Takes out the objects that were erased or withdrawn, unless the account can still read them elsewhere.
+    /// Rejects objects that were erased or withdrawn, unless the account can still read them elsewhere.
     fn refuse_withdrawn(&self, reader: &Reader<'_>, admission: &mut Admission<'_>) -> Result<(), ServiceError> {
         let mut causes = HashMap::new();
         let mut suspects = Vec::new();
@@ -137,7 +137,7 @@ impl Writer {
         let owner = Owner { organisation: by.organisation.uuid, account: by.id };
         let kept =
             self.store(by, owner, &draft, if by.publishes { Release::AfterHold } else { Release::AfterReview })?;
-        tracing::info!(account = %by.id, object = %draft.uuid.hyphenated(), objects = added.len(), "STIX objects are added");
+        tracing::info!(account = %by.id, object = %draft.uuid.hyphenated(), objects = added.len(), "added STIX objects");
         let changed = of_kind(|novelty| novelty == Novelty::Changed).map(|detail| detail.id.as_str()).collect();
         let note = self.finish(by, reader, &draft, &changed, &added);
         let note = note.or(kept.map(|reason| format!("Published at this hub only: {reason}.")));
@@ -158,7 +158,7 @@ impl Writer {
             None => Ok(()),
         };
         if let Err(error) = record(&draft.uuid) {
-            tracing::error!(%error, "the access log lacks an entry");
+            tracing::error!(%error, "cannot write to the access log");
         }
         let added = added.iter().map(|detail| detail.id.as_str()).collect();
         let error = self.restrict(by, reader, draft, changed, &added).err()?;
@@ -167,7 +167,7 @@ impl Writer {
         Some(format!("An earlier version may still be served: {cause}."))
     }
 
-    /// The texts of the objects that the account cannot read already.
+    /// The JSON of the objects that the account cannot already read.
     pub(super) fn unknown<'e>(
         &self,
         reader: &Reader<'_>,
@@ -219,7 +219,7 @@ pub(super) fn is_invalid<T>(result: &Result<T, ServiceError>) -> bool {
     result.as_ref().is_err_and(|error| error.kind == ErrorKind::Invalid)
 }
 
-/// Whether two texts are the same object, apart from the marking that a label or the default has added to the stored one.
+/// Whether two JSON texts are the same object, ignoring a marking that the hub added to the stored one.
 fn is_same(posted: &str, stored: &str, is_labelled: bool) -> bool {
     const MARKINGS: &str = "object_marking_refs";
     let parse = |text| serde_json::from_str::<serde_json::Map<String, Value>>(text).ok();

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::envelope::Posted;
 
-/// The new objects, with the known ones that restrict them and all that these refer to: a marking depends on definitions, on the ends
-/// of relationships, on containers, and on who is a target.
+/// The new objects, plus the known objects that restrict them and everything these refer to. A marking depends on definitions,
+/// relationship endpoints, containers and victims.
 pub(super) fn with_context<'e>(objects: &[Posted<'e>], is_new: &[bool]) -> Vec<&'e str> {
     let mut known = HashMap::<&str, Vec<usize>>::new();
     let mut kept = BTreeSet::new();
@@ -26,7 +26,7 @@ pub(super) fn with_context<'e>(objects: &[Posted<'e>], is_new: &[bool]) -> Vec<&
     }
     unread.extend(&kept);
     while let Some(object) = unread.pop().filter(|_| !known.is_empty()).and_then(|position| objects.get(position)) {
-        // An escape could hide an id from this search.
+        // Normalise the JSON, because an escape sequence could hide an id from this search.
         let json =
             serde_json::from_str::<Value>(object.json).map_or_else(|_| object.json.to_owned(), |json| json.to_string());
         unread.extend(json.split('"').filter_map(|text| known.remove(text)).flatten().filter(|at| kept.insert(*at)));

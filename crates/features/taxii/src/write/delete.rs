@@ -1,4 +1,4 @@
-//! Deleting an object withdraws each document that has it. The document's other objects are added again first, as a new one.
+//! Deletes an object by withdrawing each document that contains it. The remaining objects are first republished as a new document.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ struct Own {
     uuid: ObjectUuid,
     owner: Owner,
     shown: Arc<Document>,
-    /// Where it waits, with its content, if it is not published yet.
+    /// The document's queue and content, if it is not published yet.
     pending: Option<(Queue, Draft)>,
 }
 
@@ -50,8 +50,8 @@ impl Writer {
         self.remove(by, &own, |_, object| is_deleted(object), Class::Error, "an object was deleted over TAXII")
     }
 
-    /// Withdraws the organisation's earlier versions of objects to which a new document gives a stricter TLP, and of indicators that
-    /// it revokes or corrects. The hub does that among published documents, so this is needed only while one of the two waits.
+    /// Withdraws the organisation's earlier versions of objects that a new document marks with a stricter TLP, revokes or corrects.
+    /// The hub does this itself for published documents, so this only matters while either document is pending.
     pub(super) fn restrict(
         &self,
         by: &Account,
@@ -62,7 +62,7 @@ impl Writer {
     ) -> Result<(), ServiceError> {
         let none = BTreeSet::new();
         let changed = if self.publisher.known_versions(&new.uuid)?.is_empty() { changed } else { &none };
-        // Most additions change nothing, and need not wait for each other.
+        // Most additions affect no earlier version, so avoid taking the lock.
         if changed.is_empty() && self.pending(by, added)?.iter().all(|(_, draft)| draft.uuid == new.uuid) {
             return Ok(());
         }
@@ -86,7 +86,7 @@ impl Writer {
             .map(drop)
     }
 
-    /// By document and id, the earlier copies that keep their marking because the new copy only inherits its own.
+    /// The (document, id) pairs of earlier copies that keep their marking, because the new copy's marking is only inherited.
     fn unaffected_copies(
         &self,
         new: &Draft,
@@ -102,7 +102,7 @@ impl Writer {
         Ok(copies)
     }
 
-    /// All of a document, whatever the caller sees of it; never to be served.
+    /// The unfiltered document. Must never be served.
     fn whole(&self, own: &Own) -> Result<Option<VerifiedView>, ServiceError> {
         match &own.pending {
             Some((_, draft)) => self.view(draft, &[]).map(Some),
@@ -110,7 +110,7 @@ impl Writer {
         }
     }
 
-    /// The published documents with one of `published`, and the waiting ones with one of `pending`.
+    /// The caller's published documents that contain an id in `published`, and pending documents with an id in `pending`.
     fn own_documents(
         &self,
         by: &Account,
@@ -142,7 +142,7 @@ impl Writer {
         Ok(own)
     }
 
-    /// Nothing changes unless it is possible for all documents. `false` if no object is selected.
+    /// Removes the selected objects, after checking that this is possible for all documents. Returns `false` if none is selected.
     fn remove(
         &self,
         by: &Account,
@@ -164,7 +164,7 @@ impl Writer {
         }
         for (own, remainder) in &planned {
             if let Some(remainder) = remainder {
-                // An operator who chose the recipients chooses them again.
+                // If an operator chose the original recipients, the remainder needs review again.
                 let release = match own.pending {
                     None if by.publishes && !self.publisher.was_addressed(&own.uuid)? => Release::AtOnce,
                     Some((Queue::Hold(_), _)) if by.publishes => Release::AfterHold,
@@ -182,7 +182,7 @@ impl Writer {
         Ok(!planned.is_empty())
     }
 
-    /// A document without some ids and versions; `None` if nothing is left. `withdrawn` are all documents that lose something.
+    /// The document without the `removed` versions; `None` if nothing is left. `withdrawn` lists all affected documents.
     fn remainder(
         &self,
         own: &Own,
@@ -208,7 +208,7 @@ impl Writer {
             return Ok(None);
         }
         let draft = self.draft_of(&own.owner.organisation, &kept, Intake::Full(None))?;
-        // A relationship is as strict as its ends, and a marking needs its definition.
+        // Check that no marking gets weaker: relationships inherit from their endpoints, and markings need their definitions.
         let before = Document::of(&self.library.formats, &view).ok_or_else(unreadable)?;
         self.claim(own.owner.organisation, &draft)?;
         for object in self.preview(&draft, withdrawn)?.objects.iter().filter(|object| !object.is_derived) {

@@ -1,4 +1,4 @@
-//! Cuts an envelope into its objects, so that an invalid one fails alone.
+//! Splits an envelope into its objects, so that invalid objects can be rejected individually.
 
 use cresset_hub::error::ServiceError;
 use cresset_interop::{json, stix};
@@ -7,22 +7,21 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-/// Largest envelope after decompression: all of ATT&CK for enterprises fits.
+/// Maximum envelope size after decompression, enough for all of Enterprise ATT&CK.
 pub(crate) const ENVELOPE_BYTES_MAX: usize = 64 << 20;
-/// Objects in one envelope.
 const OBJECTS_MAX: usize = 50_000;
 /// Longest id, version and message in a status.
 const DETAIL_CHARS_MAX: usize = 300;
 
-/// An object in a status.
+/// The status of one object.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = TaxiiStatusDetail)]
 pub(crate) struct Detail {
-    /// Its id; empty if it has none.
+    /// The object's id; empty if it has none.
     pub(crate) id: String,
     /// Its `modified` or `created`, or else the time of the request.
     pub(super) version: String,
-    /// Why it failed, or what else its author should know.
+    /// The reason for a failure, or a warning for the author.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) message: Option<String>,
 }
@@ -33,7 +32,6 @@ impl Detail {
     }
 }
 
-/// An object as it was sent.
 #[derive(Clone)]
 pub(super) struct Posted<'e> {
     pub(super) detail: Detail,
@@ -44,15 +42,15 @@ pub(super) struct Posted<'e> {
 
 /// The objects of an envelope while they are checked.
 pub(super) struct Admission<'e> {
-    /// Those that have passed so far.
+    /// The objects that have passed all checks so far.
     pub(super) objects: Vec<Posted<'e>>,
     pub(super) failures: Vec<Detail>,
-    /// For those without a TLP.
+    /// The default label for objects without a TLP.
     pub(super) label: Option<Tlp>,
 }
 
 impl<'e> Admission<'e> {
-    /// Takes out the objects that have a cause of failure.
+    /// Moves the objects for which `cause` returns a reason to `failures`.
     pub(super) fn refuse<C: AsRef<str>>(&mut self, cause: impl Fn(&Posted<'e>) -> Option<C>) {
         self.objects.retain(|object| {
             let Some(cause) = cause(object) else { return true };
@@ -83,7 +81,7 @@ impl<'e> Envelope<'e> {
         serde_json::from_slice(body).map_err(|error| ServiceError::usage(format!("invalid envelope: {error}")))
     }
 
-    /// The valid objects, and why the others are not. `now` is the version of those that have none.
+    /// Returns the valid objects and the failures. `now` is the version of objects that have none.
     pub(super) fn validate(&self, now: &str) -> (Vec<Posted<'e>>, Vec<Detail>) {
         let mut valid = Vec::new();
         let mut failures = Vec::new();
@@ -120,7 +118,7 @@ fn token<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Str
     serde_json::from_str(text).map_err(|_| serde::de::Error::custom("`next` must be a string or a number"))
 }
 
-/// Stops at the limit: a list of digits would otherwise take eight times its size. `null` is an empty list.
+/// Reads at most `OBJECTS_MAX` items, since a list of digits would need eight times its size in memory. `null` is an empty list.
 fn limited<'de: 'e, 'e, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<&'e RawValue>, D::Error> {
     struct List;
 

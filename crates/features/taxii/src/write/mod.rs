@@ -53,7 +53,7 @@ const OWNER_BYTES_MAX: usize = 256;
 struct Owner {
     #[n(0)]
     organisation: ObjectUuid,
-    /// Sees all of it, whatever its markings, in order to delete from it.
+    /// The author, who sees the whole document regardless of markings when deleting from it.
     #[n(1)]
     account: AccountId,
 }
@@ -66,18 +66,17 @@ struct Draft {
     objects: usize,
 }
 
-/// What a bundle needs of the hub's intake.
+/// Which intake steps a bundle needs.
 #[derive(Clone, Copy)]
 enum Intake {
     /// Validation, a version, and this label for objects that state no TLP.
     Full(Option<Tlp>),
-    /// Its objects are validated, so only a version.
+    /// Only assign a version, because the objects are already validated.
     Numbering,
-    /// It is also never stored.
+    /// No steps: the objects are validated, and the bundle will not be stored.
     None,
 }
 
-/// How a document is released.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Release {
     /// By an operator.
@@ -95,10 +94,10 @@ pub(crate) struct Writer {
     submissions: Arc<SubmissionQueue>,
     withdrawals: Arc<Withdrawals>,
     owners: KeyValues,
-    /// The fingerprints that release 0.2.0 recorded of each document's objects, and those of destroyed documents once they are read.
+    /// Object fingerprints by document, as recorded by release 0.2.0. `destroyed` caches those of destroyed documents.
     contents: KeyValues,
     destroyed: OnceLock<HashSet<withdrawn::Fingerprint>>,
-    /// Two deletions from one document would each publish the object that the other deletes.
+    /// Serialises deletions. Two concurrent ones in a document would each republish the object that the other deletes.
     deleting: Mutex<()>,
 }
 
@@ -120,10 +119,10 @@ impl Writer {
         Ok(self.owners.get(&document.hyphenated())?.and_then(|row| codec::decode(&row, OWNER_BYTES_MAX).ok()))
     }
 
-    /// The owner of a document if that is the account's organisation. A restore loses the record, but the document's id still tells.
+    /// The document's owner, if it is the account's organisation. After a restore loses the record, the UUID proves ownership.
     fn own_record(&self, by: &Account, document: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
         let organisation = by.organisation.uuid;
-        // Which account added it is lost, so nobody sees it as its author.
+        // The adding account is unknown after a restore, so nobody gets author access.
         let restored = || Owner { organisation, account: AccountId::of_connector("") };
         let minted = || self.publisher.was_minted_for(document, &organisation).then(restored);
         Ok(self.owner(document)?.or_else(minted).filter(|owner| owner.organisation == organisation))
@@ -134,7 +133,7 @@ impl Writer {
         self.draft_of(&ObjectUuid([0; 16]), objects, label.map_or(Intake::None, |label| Intake::Full(Some(label))))
     }
 
-    /// A bundle of objects with a random id: one that is derived from its content would let recipients of a part guess the rest.
+    /// Builds a bundle with a random id. A content-derived id would let recipients of a part confirm guesses about the rest.
     fn draft_of(&self, organisation: &ObjectUuid, objects: &[&str], intake: Intake) -> Result<Draft, ServiceError> {
         let id = uuid::Uuid::from_bytes(self.publisher.mint_uuid(organisation).0);
         let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
@@ -174,7 +173,7 @@ impl Writer {
         self.publisher.claim(&Claim { organisation, object: draft.uuid, media_type: STIX_MEDIA_TYPE, version: None })
     }
 
-    /// Stores a draft durably. What policy releases only with a person's consent goes to review. Returns why no other hub gets it, if so.
+    /// Publishes a draft, or submits it for review if it needs approval. Returns the reason if no other hub receives it.
     fn store(
         &self,
         by: &Account,
@@ -182,7 +181,7 @@ impl Writer {
         draft: &Draft,
         release: Release,
     ) -> Result<Option<String>, ServiceError> {
-        // First, so that no document is without its owner after a crash.
+        // Record the owner first, so that a crash cannot leave a document without one.
         self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
         self.claim(owner.organisation, draft)?;
         if release != Release::AfterReview {
@@ -207,7 +206,7 @@ impl Writer {
     }
 }
 
-/// Why no other hub gets a document, unless that would tell of a stored object that its author may not see.
+/// Why no other hub receives a document, unless the reason would reveal a stored object that the author may not see.
 fn reason_for_author(published: PublishedObject) -> Option<String> {
     let is_own_fault = !published.warnings.contains(&Warning::RestrictedByStored.to_string());
     published.not_released.filter(|_| is_own_fault).map(|why| why.reason)

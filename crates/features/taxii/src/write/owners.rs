@@ -12,15 +12,14 @@ use super::add::{is_definition, is_invalid};
 use super::envelope::{Admission, Posted};
 use crate::read::{Document, Session};
 
-const FOREIGN: &str =
-    "this id belongs to somebody else, who alone changes it; send an object with a new id, or a note or an opinion";
+const FOREIGN: &str = "this id belongs to somebody else, and only its owner may change it; send an object with a new id, or a note or an opinion";
 const DEPENDENT: &str = "it takes its marking from an object that was refused; send it again with that marking";
-/// Rounds in which objects are refused because a refused one restricted them. After these all are.
+/// Maximum rounds of rejecting objects whose marking depended on a rejected object. After that, all objects are rejected.
 const ROUNDS_MAX: usize = 4;
 
 impl Writer {
-    /// Takes out the versions of others' objects. Returns whether the rest would replace an object that is hidden from the account:
-    /// a refusal would reveal that one, so an operator has to decide.
+    /// Rejects versions of other owners' objects. Returns whether a remaining object would replace one hidden from the account. A
+    /// rejection would reveal the hidden object, so an operator must decide.
     pub(super) fn refuse_foreign<'e>(
         &self,
         by: &Account,
@@ -39,7 +38,7 @@ impl Writer {
                 self.publisher.adopt(&one.object, &by.organisation.uuid)?;
                 continue;
             }
-            // Only operators read what became of a poll.
+            // Only operators see a poll's results, so a rejection reveals nothing.
             if by.is_connector() || session.sees_copy_of(&one.id, one.owner)? {
                 foreign.insert(one.id);
             } else {
@@ -51,7 +50,7 @@ impl Writer {
         Ok(replaces_hidden)
     }
 
-    /// Takes out the objects that have a `cause`, and those that would be shared more widely without them.
+    /// Rejects the objects that have a `cause`, and any objects that would be shared more widely without them.
     pub(super) fn refuse_with_dependents<'e, 'c>(
         &self,
         admission: &mut Admission<'e>,

@@ -11,7 +11,6 @@ use cresset_provenance::queues::QueueNumber;
 
 use super::{Draft, Writer};
 
-/// Where a document waits.
 #[derive(Clone, Copy)]
 pub(super) enum Queue {
     Hold(QueueNumber),
@@ -19,7 +18,7 @@ pub(super) enum Queue {
 }
 
 impl Writer {
-    /// The waiting documents of an account that mention one of some ids.
+    /// The account's pending documents that mention any of `ids`.
     pub(super) fn pending(&self, by: &Account, ids: &BTreeSet<&str>) -> Result<Vec<(Queue, Draft)>, ServiceError> {
         let held = hold::list(&self.publisher)?.into_iter();
         let held = held.filter_map(|(number, held)| Some((Queue::Hold(number), held.objects.first()?.0)));

@@ -1,4 +1,4 @@
-//! Status resources. They are stored encrypted, and say what has become of the document since.
+//! TAXII status resources. They are stored encrypted, and reflect the document's current state when read.
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::storage::KeyValues;
@@ -16,13 +16,12 @@ use super::envelope::Detail;
 
 /// How long a status is kept; the specification asks for a day.
 const KEPT_S: u64 = 7 * 86_400;
-/// Rows: receipts by account and id, and the names of those by the time at which they expire.
+/// Key prefixes: receipts by account and id, and an index of receipts by expiry time.
 const RECEIPTS: &str = "receipt/";
 const EXPIRY: &str = "expiry/";
-/// Statuses that expire in one write.
 const EXPIRY_PAGE: usize = 256;
 
-/// What became of the objects of a request.
+/// The status of a request to add objects.
 #[derive(Serialize, ToSchema)]
 #[schema(as = TaxiiStatus)]
 pub(crate) struct Status {
@@ -76,7 +75,7 @@ impl Statuses {
         row.and_then(|row| serde_json::from_slice(&row).ok()).map(|receipt| self.status(id, receipt)).transpose()
     }
 
-    /// Removes some of those that are due.
+    /// Removes one batch of expired statuses.
     pub(crate) fn expire(&self) -> Result<(), StoreError> {
         let now = format!("{:016x}", self.context.hub.now().0);
         let mut changes = Vec::new();
@@ -91,7 +90,7 @@ impl Statuses {
         let Receipt { requested, document, added, known: mut successes, mut failures, note } = receipt;
         let mut pendings = Vec::new();
         if let Some(uuid) = document.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok()) {
-            // Asks in the order in which a document moves, so that it cannot slip between two questions.
+            // Check the queues in the order in which a document moves through them, so that a concurrent move is not missed.
             let (list, message) = if self.context.submissions.waiting()?.iter().any(|(_, it)| it.object == uuid) {
                 (&mut pendings, Some("It waits for an operator of this hub."))
             } else {

@@ -1,4 +1,4 @@
-//! Finds the objects of an envelope that the hub's suppression list refuses, so that they fail alone.
+//! Finds the objects of an envelope that are on the hub's suppression list, so that they can be rejected individually.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ use super::Writer;
 use super::add::is_definition;
 use super::envelope::Posted;
 
-/// Of an object's `id` and `modified`.
+/// A hash of an object's `id` and `modified`.
 pub(super) type Fingerprint = [u8; 16];
 
 const DESTROYED: &str = "this version was withdrawn; send one with a later `modified` if it is to be shared again";
@@ -37,7 +37,7 @@ impl Writer {
         objects.iter().map(cause).collect()
     }
 
-    /// What release 0.2.0 recorded of documents that are destroyed, and that the suppression list therefore cannot read.
+    /// Fingerprints that release 0.2.0 recorded for documents since destroyed, which the suppression list cannot read.
     fn destroyed_before(&self) -> Result<&HashSet<Fingerprint>, StoreError> {
         if let Some(known) = self.destroyed.get() {
             return Ok(known);
