@@ -80,14 +80,14 @@ pub fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {
 
 fn servers(servers: &[ConnectorInfo]) -> String {
     if servers.is_empty() {
-        return "This hub exchanges events with no MISP server. [[misp]] in its configuration names one.\n".to_owned();
+        return "No MISP server is configured. Add a [[misp]] section to the configuration.\n".to_owned();
     }
     let mut table = Table::headed(0, &["name", "events", "every", "address"]);
     for server in servers {
         let events = match (server.pull, server.push) {
             (true, true) => "both ways",
-            (true, false) => "from there",
-            (false, true) => "to there",
+            (true, false) => "pull only",
+            (false, true) => "push only",
             (false, false) => "none",
         };
         let every = if server.every_s == 0 { "by command".to_owned() } else { span(server.every_s) };
@@ -123,7 +123,7 @@ fn tested(test: &ConnectionTest) -> String {
 }
 
 fn trouble(error: Option<&str>, hint: Option<&str>) -> String {
-    let error = error.map(|error| format!("It ended early: {}\n", clean(error)));
+    let error = error.map(|error| format!("Stopped early: {}\n", clean(error)));
     error.into_iter().chain(hint.map(|hint| format!("hint: {}\n", clean(hint)))).collect()
 }
 

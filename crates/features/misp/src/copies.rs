@@ -1,4 +1,4 @@
-//! What the MISP servers of this hub still have of a withdrawn object.
+//! Reports which connected MISP servers still have a copy of a withdrawn object.
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -21,7 +21,7 @@ pub struct ServerCopy {
     pub server: String,
     /// `pending`, `emptied` (the server fetched an emptied copy), `taken-back` (by a connector) or `still-there`.
     pub state: String,
-    /// What stays there, or what to do.
+    /// What remains on the server, or what the operator should do.
     pub detail: String,
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn of(events: &Events, connectors: &Connectors, object: &ObjectUuid) 
             Outcome::Pushed | Outcome::Incomplete if entry.version > withdrawn.0 => {
                 copy(name, "taken-back", AFTER_PUSH)
             }
-            _ => copy(name, "pending", &format!("`cresset misp push {name}` takes it back now")),
+            _ => copy(name, "pending", &format!("`cresset misp push {name}` retracts it now")),
         });
     }
     Ok(copies)

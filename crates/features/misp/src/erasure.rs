@@ -1,4 +1,4 @@
-//! Removes what this gateway keeps of an event once that is destroyed, and finds a data subject's value in the same places.
+//! Erases this gateway's data about destroyed events, and searches that data for data subject requests.
 
 use std::collections::BTreeSet;
 
@@ -14,12 +14,11 @@ use crate::contributions::Entry;
 use crate::local_tags::LocalTagsError;
 use crate::reader::Events;
 
-/// Handles a part of the change feed.
 pub(crate) fn clear(events: &Events, storage: &Storage, removals: &[Removal]) -> Result<(), ServiceError> {
     let mut gone = BTreeSet::new();
     for removal in removals {
         let class = events.withdrawals.class_of(&removal.uuid)?;
-        // The draft of a next version would go on serving the content until the erasure.
+        // Discard drafts immediately, or they would keep serving the withdrawn content until the erasure.
         let is_doomed = matches!(class, Some(Class::PersonalData | Class::SourceProtection))
             && removal.origin == events.hub.id()
             && events.withdrawals.legal_hold(&removal.uuid)?.is_none();
@@ -39,7 +38,7 @@ pub(crate) fn clear(events: &Events, storage: &Storage, removals: &[Removal]) ->
     Ok(())
 }
 
-/// Notes and proposals of this hub's accounts are objects of their own, and quote the event that they are about.
+/// Withdraws local accounts' notes and proposals on a destroyed event. They are separate objects that quote the event.
 fn withdraw_annotations(events: &Events, event: &ObjectUuid, class: Class) -> Result<(), ServiceError> {
     let contributions = &events.contributions;
     let hub = ObjectUuid(events.hub.id().0);
@@ -63,7 +62,7 @@ fn withdraw_annotations(events: &Events, event: &ObjectUuid, class: Class) -> Re
     Ok(())
 }
 
-/// Visits the drafts, local tags and pushed clusters that have a value.
+/// Visits the drafts, local tags and pushed clusters that contain the searched value.
 pub(crate) fn search(events: &Events, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
     let contributions = &events.contributions;
     for entry in contributions.queue.list(|_| true)? {
@@ -73,7 +72,7 @@ pub(crate) fn search(events: &Events, needle: &Needle, visit: Visit<'_>) -> Resu
         if document.is_none() && !needle.is_in(&contribution.title) {
             continue;
         }
-        // The draft of a next version goes together with the published one.
+        // A draft of a published event is discarded whole, together with the published version.
         let document = document.filter(|_| contribution.published.is_none());
         let rest = document.and_then(|document| rest_of(&contributions.publisher, None, &document, needle));
         if !visit(Item::new("contribution", number.0, Some(&contribution.event)).keeping_rest(rest.is_some()))? {

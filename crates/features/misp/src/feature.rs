@@ -25,9 +25,9 @@ impl HubFeature for MispGateway {
         let request = Arc::new(());
         let reader = self.events().reader(account, Output::INTERACTIVE, Arc::downgrade(&request)).for_event(object);
         let own = reader.own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
-        // Otherwise it came through another gateway.
+        // An object without a published contribution came through another gateway.
         let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };
-        // A colleague's hidden event is like an absent one. Nobody sees a withdrawn one, whose class may have to be raised.
+        // Treat a colleague's hidden event as absent. Authors are exempt, so they can raise the class of a withdrawn event.
         Ok(own.account == account.id || own.authors().contains(&account.id) || reader.sees(object)?)
     }
 

@@ -26,7 +26,7 @@ use crate::reader::Events;
 use crate::taxonomies::TaxonomyError;
 use crate::{api, copies, erasure, taxonomies};
 
-/// Events that are taken in at a time, by the API and the connectors together: each is wholly in memory.
+/// Maximum events imported concurrently by the API and all connectors. Each is held entirely in memory.
 pub const UPLOADS_MAX: usize = 2;
 
 /// MISP's REST API and the sync connectors.
@@ -37,7 +37,7 @@ pub struct MispGateway {
     pub(crate) storage: Storage,
 }
 
-/// Why the gateway does not open.
+/// An error while opening the gateway.
 #[derive(Debug, Error)]
 pub enum OpenError {
     /// The file of local tags cannot be read.
@@ -73,14 +73,14 @@ impl MispGateway {
         Ok(Self { api, connectors, follower, storage })
     }
 
-    /// Also gives these formats, as events, to servers that pull and to readers of the feed.
+    /// Also serves these formats, converted to events, to pulling servers and feed readers.
     #[must_use]
     pub fn with_formats(self, formats: &[EventFormat]) -> Self {
         *self.api.events.pull_formats.write() = formats.into();
         self
     }
 
-    /// The MISP servers that got an object before it was withdrawn, with what they still have. It blocks.
+    /// The MISP servers that received an object before it was withdrawn, and what they still have. Blocks.
     pub fn copies(&self, object: &ObjectUuid) -> Result<Vec<ServerCopy>, ServiceError> {
         Ok(copies::of(self.events(), &self.connectors, object)?)
     }
@@ -90,7 +90,7 @@ impl MispGateway {
         Ok(self.api.events.local_tags.reload()?)
     }
 
-    /// The description of its routes, without a running hub.
+    /// The OpenAPI description of the routes. Needs no running hub.
     pub fn describe() -> OpenApi {
         api::routes().into_openapi()
     }

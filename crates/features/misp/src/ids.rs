@@ -1,4 +1,4 @@
-//! MISP's numeric ids. The store records which UUID has which, so that no two share one.
+//! MISP's numeric ids. The store maps them to UUIDs, which keeps them unique.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,13 +9,11 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
-/// The numeric ids of this hub.
 pub(crate) struct NumericIds {
     registry: IdRegistry,
     numbering: Numbering,
 }
 
-/// Whether the ids of a cached event are registered.
 #[derive(Default)]
 struct Registered(AtomicBool);
 
@@ -30,7 +28,6 @@ impl NumericIds {
         Self { registry, numbering: Numbering::default() }
     }
 
-    /// The ids of all registered UUIDs.
     pub(crate) fn numbering(&self) -> &Numbering {
         &self.numbering
     }
@@ -49,7 +46,7 @@ impl NumericIds {
         }
     }
 
-    /// The same for several events in one write; returns whether that worked.
+    /// Registers several events in one write, and returns whether it succeeded.
     pub(crate) fn register_events<'v>(&self, events: impl IntoIterator<Item = &'v VerifiedView>) -> bool {
         let mut uuids = Vec::new();
         for event in events {
@@ -76,7 +73,7 @@ impl NumericIds {
     }
 }
 
-/// The lowest UUID that a name may stand for.
+/// The lowest UUID that a UUID or legacy numeric id can refer to.
 pub(crate) fn lowest_uuid(name: EventName) -> Option<ObjectUuid> {
     match name {
         EventName::Uuid(uuid) => Some(uuid),

@@ -12,24 +12,21 @@ use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
 
 const FILE: &str = "local-tags.cbor";
-/// Tags of one organisation on one event.
+/// Maximum tags per organisation and event.
 const TAGS_PER_EVENT_MAX: usize = 32;
-/// Events that one organisation has tags on.
+/// Maximum tagged events per organisation.
 const EVENTS_MAX: usize = 20_000;
-/// Longest tag.
 const TAG_BYTES_MAX: usize = 255;
-/// All tags of one organisation: each change rewrites the file.
+/// Maximum size of one organisation's tags. Kept small because each change rewrites the file.
 const OWN_BYTES_MAX: usize = 1 << 20;
-/// The whole file.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// The tags of one organisation, by event.
 pub(crate) type OwnTags = BTreeMap<ObjectUuid, BTreeSet<String>>;
 
 /// A line of the file: organisation, event and tags.
 type Row = (ObjectUuid, ObjectUuid, BTreeSet<String>);
 
-/// All of them, in memory and in one file.
+/// The local tags of all organisations, held in memory and stored in one file.
 #[derive(Debug)]
 pub(crate) struct LocalTags {
     folder: Folder,
@@ -62,7 +59,6 @@ impl LocalTags {
         Ok(())
     }
 
-    /// All tags of an organisation.
     pub(crate) fn of(&self, organisation: &ObjectUuid) -> Arc<OwnTags> {
         self.tags.read().get(organisation).cloned().unwrap_or_default()
     }
@@ -101,7 +97,6 @@ impl LocalTags {
         })
     }
 
-    /// Every tag, with its organisation and event.
     pub(crate) fn all(&self) -> Vec<(ObjectUuid, ObjectUuid, String)> {
         let all = self.tags.read();
         let rows = all.iter().flat_map(|(organisation, own)| rows(organisation, own));
@@ -153,15 +148,15 @@ fn rows<'t>(organisation: &'t ObjectUuid, own: &'t OwnTags) -> impl Iterator<Ite
 /// Why local tags cannot be read or changed.
 #[derive(Debug, Error)]
 pub enum LocalTagsError {
-    /// The file.
+    /// The file cannot be read or written.
     #[error(transparent)]
     File(#[from] DataDirError),
     /// The tag is invalid.
-    #[error("a tag has 1 to {TAG_BYTES_MAX} bytes and no control characters")]
+    #[error("a tag must have 1 to {TAG_BYTES_MAX} bytes and no control characters")]
     Tag,
     /// A quota is exhausted.
     #[error(
-        "an organisation has tags on {EVENTS_MAX} events of others at most, and {TAGS_PER_EVENT_MAX} on each: remove some"
+        "too many local tags (at most {EVENTS_MAX} events per organisation, and {TAGS_PER_EVENT_MAX} tags per event): remove some"
     )]
     TooMany,
 }

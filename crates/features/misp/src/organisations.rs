@@ -15,7 +15,6 @@ pub(crate) fn member(hub: &HubInfo, id: &HubId) -> Option<Organisation> {
     Some(Organisation { uuid: hub_uuid(id), name: hub.name_of(id)? })
 }
 
-/// The organisation of an account.
 pub(crate) fn organisation_of(account: &Account) -> Organisation {
     Organisation { uuid: account.organisation.uuid, name: account.organisation.name.clone() }
 }

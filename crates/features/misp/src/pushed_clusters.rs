@@ -1,6 +1,6 @@
 //! Custom clusters that MISP servers have pushed, kept until the events that use them arrive.
 //!
-//! A cache in memory is enough: a server asks which of an event's clusters are here before each push, and sends the others again.
+//! An in-memory cache suffices: before each push, a server asks which clusters the hub has and resends the others.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use cresset_interop::misp::server::CustomCluster;
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::Mutex;
 
-/// JSON text of one organisation's clusters: some thousands of them. Beyond it the oldest are dropped.
+/// Maximum JSON size of one organisation's clusters (a few thousand). The oldest are evicted first.
 const ORGANISATION_BYTES_MAX: usize = 4 << 20;
 
-/// By organisation: none can put a cluster into another's events.
+/// Keyed by organisation, so that no organisation can insert a cluster into another's events.
 #[derive(Default)]
 pub(crate) struct PushedClusters(Mutex<HashMap<ObjectUuid, Cache>>);
 
@@ -27,7 +27,7 @@ struct Cache {
 }
 
 impl PushedClusters {
-    /// Keeps a cluster; `false` if this version or a newer one is here.
+    /// Caches a cluster. Returns `false` if this version or a newer one is already cached.
     pub(crate) fn keep(&self, account: &Account, cluster: Arc<CustomCluster>) -> bool {
         let mut caches = self.0.lock();
         let cache = caches.entry(account.organisation.uuid).or_default();
@@ -58,14 +58,13 @@ impl PushedClusters {
         self.0.lock().remove(organisation);
     }
 
-    /// The organisations that have a cluster which `accepts`.
     pub(crate) fn holders(&self, accepts: impl Fn(&CustomCluster) -> bool) -> Vec<ObjectUuid> {
         let caches = self.0.lock();
         let holders = caches.iter().filter(|(_, cache)| cache.by_tag.values().any(|(_, cluster)| accepts(cluster)));
         holders.map(|(organisation, _)| *organisation).collect()
     }
 
-    /// The cluster that a tag, or the UUID in a relation, stands for in an organisation's events.
+    /// Looks up an organisation's cluster by tag, or by the UUID in a relation.
     pub(crate) fn get(&self, organisation: &ObjectUuid, name: &str) -> Option<Arc<CustomCluster>> {
         let caches = self.0.lock();
         let by_tag = &caches.get(organisation)?.by_tag;
@@ -76,7 +75,7 @@ impl PushedClusters {
         Some(found?.1.clone())
     }
 
-    /// Those that an account has pushed itself. Nobody else is shown them: outside an event they have no marking.
+    /// The clusters that this account pushed. Nobody else may see them, because outside an event they have no marking.
     pub(crate) fn of(&self, account: &Account) -> Vec<Arc<CustomCluster>> {
         let caches = self.0.lock();
         let all = caches.get(&account.organisation.uuid).into_iter().flat_map(|cache| cache.by_tag.values());

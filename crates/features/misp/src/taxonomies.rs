@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use cresset_interop::misp::server::Taxonomy;
 use thiserror::Error;
 
-/// One file; the largest of MISP's own has less than 1 MiB.
+/// Maximum size of a taxonomy file. MISP's largest is under 1 MiB.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const TAXONOMIES_MAX: usize = 1_000;
 const FILE_NAME: &str = "machinetag.json";
@@ -32,7 +32,7 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<Taxonomy>, TaxonomyError> {
         let text = read_file(&path).map_err(|source| TaxonomyError { path: path.clone(), source })?;
         match Taxonomy::read(&text) {
             Ok(taxonomy) => taxonomies.push(taxonomy),
-            Err(error) => tracing::warn!(file = %path.display(), %error, "a taxonomy is left out"),
+            Err(error) => tracing::warn!(file = %path.display(), %error, "skipping an invalid taxonomy"),
         }
         if taxonomies.len() > TAXONOMIES_MAX {
             return Err(unusable(io::Error::other(format!("more than {TAXONOMIES_MAX} taxonomies"))));
@@ -71,7 +71,7 @@ mod tests {
         assert!(read(folder.path()).is_err() && read(&folder.path().join("nowhere")).is_err());
     }
 
-    /// The ones that MISP ships, where the shared test data is there.
+    /// Reads the taxonomies that MISP ships, if the shared test data is available.
     #[test]
     fn the_taxonomies_of_misp_are_read() {
         if let Some(corpus) = cresset_test_support::data("corpus/taxonomies") {

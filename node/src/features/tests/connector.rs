@@ -427,10 +427,7 @@ async fn a_feed_is_published_as_its_labels_allow() {
     bench.content().list.push(("../../events/index".to_owned(), 1, ELSEWHERE));
     let expected = [(uuid(1), "published".to_owned()), (uuid(2), "refused".to_owned())].into();
     assert_eq!(bench.exchange(Direction::Pull).await, expected);
-    assert_eq!(
-        bench.connector.sync(Direction::Push).await.error.as_deref(),
-        Some("this is a feed: nothing can be given to it")
-    );
+    assert_eq!(bench.connector.sync(Direction::Push).await.error.as_deref(), Some("cannot push to a feed"));
     assert_eq!(bench.connector.test().await.version, "a feed of 2 events");
 }
 

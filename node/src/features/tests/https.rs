@@ -314,7 +314,7 @@ async fn an_event_is_published_for_those_who_may_and_refused_with_the_reason() {
     assert_eq!((parts.status, header(&parts, "location")), (StatusCode::NOT_FOUND, target.as_str()), "{answer}");
 
     for (key, refused, status, reason) in [
-        (&reader, event(2, "tlp:green"), StatusCode::FORBIDDEN, "reads"),
+        (&reader, event(2, "tlp:green"), StatusCode::FORBIDDEN, "account is read-only"),
         (&writer, json!({ "value": "x" }), StatusCode::BAD_REQUEST, "cannot be read"),
     ] {
         let (parts, answer) = add(key, refused).await;

@@ -19,7 +19,7 @@ use crate::contributions::{Entry, Status};
 use crate::organisations::organisation_of;
 use crate::reader::EventReader;
 
-/// An event up to this size releases its upload permit at once: it mostly waits for a signature, which many can share.
+/// Events up to this size release their upload permit early, so that many can wait for the same log signature.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
 const CONVERTED: &str = "A hub made this event from an object of another format, so it is shared already. Put additions into an event \
@@ -32,7 +32,7 @@ const WITHDRAWN: &str = "This version of the event was withdrawn. Correct it, an
     path = "/events/add",
     tag = "Events",
     request_body = Value,
-    responses((status = 200, description = "The event is kept, waits for an operator, or is out.", body = schemas::Saved))
+    responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::Saved))
 )]
 pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
     let work = async move {
@@ -45,7 +45,6 @@ pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
     run_to_completion(work).await
 }
 
-/// Parses and checks a new event.
 async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion> {
     let now = api.hub.now();
     let spare = random_uuid();
@@ -76,7 +75,7 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
         let withdrawn = known.as_ref().map_or(Ok(None), |entry| shared.contributions.withdrawn_version(entry))?;
         let before = match (&known, withdrawn) {
             (Some(Entry { contribution: own, .. }), Some(withdrawn)) if own.state == Status::Published => {
-                // A server would push the same version again by itself.
+                // Reject the withdrawn version, which a MISP server would otherwise push again automatically.
                 if version <= withdrawn {
                     let is_known = own.account == account.id;
                     return Err(forbidden(if is_known { WITHDRAWN } else { NOT_SAVED }));

@@ -22,10 +22,10 @@ use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, Listing};
 
-/// What analyst data can be about, beside other analyst data.
+/// The element kinds that analyst data can refer to, besides other analyst data.
 const SUBJECTS: [ElementKind; 5] =
     [ElementKind::Event, ElementKind::Attribute, ElementKind::Object, ElementKind::Report, ElementKind::Cluster];
-/// Nested replies in one request: each is saved separately.
+/// Maximum nested replies per request. Each is saved separately.
 const NESTED_MAX: usize = 100;
 /// Largest list of analyst data that a server offers: some 250,000 entries.
 const OFFERED_BYTES_MAX: usize = 16 << 20;
@@ -33,7 +33,7 @@ const OFFERED_BYTES_MAX: usize = 16 << 20;
 /// Times of last change by type and UUID.
 type Versions = BTreeMap<String, BTreeMap<String, String>>;
 
-/// When each published note, opinion and relationship last changed: what a server that pulls compares.
+/// Modification times of all published notes, opinions and relationships, for servers that pull.
 #[utoipa::path(
     method(get, post),
     path = "/analyst_data/indexMinimal",
@@ -63,13 +63,13 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: Params) ->
     api.read(&caller, work).await.map(Json)
 }
 
-/// Published analyst data of one type: all of it, or what `uuid` names.
+/// Lists published analyst data of one type, optionally filtered by `uuid`.
 #[utoipa::path(
     get,
     path = "/analyst_data/index/{type}",
     tag = "Analyst data",
     params(("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note")),
-    responses((status = 200, description = "Each wrapped in its type.", body = [Value]))
+    responses((status = 200, description = "The items, each wrapped in an object with its type as the key.", body = [Value]))
 )]
 pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
     let kind = kind_of(&params.subject)?;
@@ -96,15 +96,15 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
     get,
     path = "/analyst_data/view/{type}/{data}",
     tag = "Analyst data",
-    params(("type" = String, Path, description = "Its type, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "Wrapped in its type.", body = Value))
+    params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The item, with its type as the key.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let name = EventName::parse(&params.subject).ok_or_else(none)?;
     shown(api, caller, name).await
 }
 
-/// Which of these to push: those that are absent or hidden, and newer versions of the organisation's own.
+/// Selects the offered items that a server should push: absent or hidden items, and newer versions of the organisation's own.
 #[utoipa::path(
     post,
     path = "/analyst_data/filterAnalystDataForPush",
@@ -116,11 +116,11 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Jso
 pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versions>> {
     let invalid = || {
         ApiError::bad_request(format!(
-            "The body must have times by type and UUID, in {OFFERED_BYTES_MAX} bytes at most."
+            "The body must list modification times by type and UUID, in at most {OFFERED_BYTES_MAX} bytes."
         ))
     };
     let mut offered: Versions = match upload.body.trim_ascii() {
-        // How PHP writes an empty object.
+        // PHP encodes an empty object as `[]`.
         b"[]" => Versions::new(),
         body if body.len() > OFFERED_BYTES_MAX => return Err(invalid()),
         body => serde_json::from_slice(body).map_err(|_| invalid())?,
@@ -149,7 +149,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Versi
     path = "/analyst_data/pushAnalystData",
     tag = "Analyst data",
     request_body = Value,
-    responses((status = 200, description = "It is stored.", body = schemas::Done))
+    responses((status = 200, description = "The analyst data was stored.", body = schemas::Done))
 )]
 pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -173,11 +173,11 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
     tag = "Analyst data",
     params(
         ("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note"),
-        ("subject" = String, Path, description = "UUID of what it is about"),
+        ("subject" = String, Path, description = "UUID of the annotated element"),
         ("subject_type" = String, Path, description = "`Event`, `Attribute`, `Object`, `EventReport`, `GalaxyCluster` or a type of analyst data", example = "Event")
     ),
     request_body = Value,
-    responses((status = 200, description = "Wrapped in its type.", body = Value))
+    responses((status = 200, description = "The item, with its type as the key.", body = Value))
 )]
 pub(super) async fn add(
     State(api): Api,
@@ -199,9 +199,9 @@ pub(super) async fn add(
     post,
     path = "/analyst_data/edit/{type}/{data}",
     tag = "Analyst data",
-    params(("type" = String, Path, description = "Its type, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
+    params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     request_body = Value,
-    responses((status = 200, description = "Wrapped in its type.", body = Value))
+    responses((status = 200, description = "The item, with its type as the key.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
@@ -221,8 +221,8 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     post,
     path = "/analyst_data/delete/{type}/{data}",
     tag = "Analyst data",
-    params(("type" = String, Path, description = "Its type, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "It is gone.", body = schemas::Done))
+    params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The analyst data was deleted.", body = schemas::Done))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -239,7 +239,6 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     run_to_completion(work).await
 }
 
-/// Stores analyst data and then its nested replies; returns its UUID.
 async fn store_all(
     api: &Arc<ApiState>,
     upload: &Upload,
@@ -263,7 +262,7 @@ async fn store_all(
         }
         next += 1;
         if all.len() > NESTED_MAX {
-            return Err(ApiError::bad_request(format!("One request has {NESTED_MAX} replies at most.")));
+            return Err(ApiError::bad_request(format!("A request may contain at most {NESTED_MAX} replies.")));
         }
     }
     let first = all.first().and_then(|(_, given, _)| uuid_in(given.get("uuid"))).ok_or_else(none)?;
@@ -302,7 +301,7 @@ fn store(
     };
     let mut annotating = own(reader, &known)?;
     let about = target(reader, (subject.0, known.subject))?;
-    // Its subject cannot change. Stored outside the subject, it keeps the subject's restrictions.
+    // The subject cannot change. Analyst data that is stored outside its subject keeps the subject's restrictions.
     fields.retain(|key, _| !["object_uuid", "object_type"].contains(&key.as_str()));
     if about.holder != known.own.holder && fields.contains_key("distribution") {
         about.restrict(&mut fields, None);
@@ -311,14 +310,14 @@ fn store(
     annotating.finish(is_push)
 }
 
-/// What analyst data is about, if the caller sees it.
+/// Finds the element that analyst data refers to, if it is visible to the caller.
 fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<Target> {
     let locate = |listing| reader.locate(listing, kind, EventName::Uuid(uuid)).map(|found| found?.target());
     let target = match kind {
         _ if kind.is_analyst_data() => {
             reader.annotation(&|found| found == kind, EventName::Uuid(uuid))?.map(|found| found.own)
         }
-        // A cluster can be in many events. The organisation's own take the note furthest.
+        // A cluster can be in many events. Prefer the organisation's own, where the note is shared most widely.
         ElementKind::Cluster => locate(Listing::Own)?.map_or_else(|| locate(Listing::AsAuthor), |own| Ok(Some(own)))?,
         _ => locate(Listing::AsAuthor)?,
     };
@@ -329,7 +328,7 @@ fn own<'r, 'a>(reader: &'r EventReader<'a>, known: &Annotation) -> Result<Annota
     let annotating = Annotating::begin(reader, EventName::Uuid(known.own.event))?;
     match annotating.holds(known) {
         true => Ok(annotating),
-        false => Err(forbidden("Only the organisation that handed this analyst data in changes it.")),
+        false => Err(forbidden("Only the organisation that submitted this analyst data may change it.")),
     }
 }
 
@@ -344,14 +343,14 @@ async fn shown(api: Arc<ApiState>, caller: Caller, name: EventName) -> JsonResul
 
 fn kind_of(name: &str) -> Result<ElementKind> {
     let kind = ElementKind::ANALYST_DATA.into_iter().find(|kind| kind.key() == name);
-    kind.ok_or_else(|| ApiError::bad_request("The type is `Note`, `Opinion` or `Relationship`."))
+    kind.ok_or_else(|| ApiError::bad_request("Invalid type: expected `Note`, `Opinion` or `Relationship`."))
 }
 
 fn subject_kind(name: Option<&str>) -> Result<ElementKind> {
     let kind = SUBJECTS.into_iter().chain(ElementKind::ANALYST_DATA).find(|kind| Some(kind.key()) == name);
     kind.ok_or_else(|| {
         forbidden(
-            "This server takes analyst data on events, attributes, objects, reports, custom clusters and analyst data.",
+            "This server accepts analyst data only on events, attributes, objects, reports, custom clusters and analyst data.",
         )
     })
 }
@@ -365,5 +364,5 @@ fn none() -> ApiError {
 }
 
 fn no_subject() -> ApiError {
-    ApiError::not_found("What this is about is not here. Analyst data is shared with its event: send that first.")
+    ApiError::not_found("The annotated element was not found. Send its event first.")
 }

@@ -1,5 +1,5 @@
-//! Where notes and proposals are stored: in the event if it is the caller's organisation's, else in that organisation's annotation
-//! event about it.
+//! Stores notes and proposals: in the event itself if the caller's organisation owns it, otherwise in a separate annotation event
+//! that belongs to that organisation.
 
 use cresset_interop::misp::server::{
     Annotation, AnnotationError, ElementKind, EventName, NewAnnotation, Revision, Target, annotation_event_uuid,
@@ -13,12 +13,10 @@ use crate::contributions::{Contribution, Entry, Status};
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, Listing};
 
-/// Changes of the annotations that the caller's organisation has on one event.
+/// Pending changes to the annotations of the caller's organisation on one event.
 pub(super) struct Annotating<'r, 'a> {
     reader: &'r EventReader<'a>,
-    /// The annotated event.
     pub(super) event: Target,
-    /// The event whose document is changed.
     holder: ObjectUuid,
     pub(super) revision: Revision,
 }
@@ -36,7 +34,7 @@ impl<'r, 'a> Annotating<'r, 'a> {
         Ok(Self { reader, event, holder, revision: Revision::default() })
     }
 
-    /// Whether the annotated event is the caller's organisation's.
+    /// Whether the caller's organisation owns the annotated event.
     pub(super) fn owns_event(&self) -> bool {
         self.holder == self.event.uuid
     }
@@ -46,7 +44,7 @@ impl<'r, 'a> Annotating<'r, 'a> {
         annotation.own.holder == self.holder
     }
 
-    /// Adds an annotation. Under its subject it inherits that one's marking; anywhere else it gets a copy of the labels.
+    /// Adds an annotation. If nested under its subject it inherits the subject's marking; otherwise it gets a copy of the labels.
     pub(super) fn add(&mut self, about: &Target, mut new: NewAnnotation) {
         if about.holder == self.holder {
             self.revision.add((about.kind, about.uuid), new.kind, new.fields);
@@ -56,8 +54,8 @@ impl<'r, 'a> Annotating<'r, 'a> {
         }
     }
 
-    /// The next version; `None` if nothing changes. A client's change to its own event makes a draft. What a server pushes, and annotations
-    /// of others' events, are shared at once.
+    /// Builds the next version; `None` if nothing changes. A client's change to its own event creates a draft. Server pushes and
+    /// annotations on other organisations' events are shared immediately.
     pub(super) fn finish(self, is_push: bool) -> Result<Option<PendingVersion>> {
         if self.revision.is_empty() {
             return Ok(None);
@@ -71,7 +69,7 @@ impl<'r, 'a> Annotating<'r, 'a> {
                 false => subject.merge(reader.events, b"{}", self.revision).map(Some),
             };
         }
-        // Annotations that were withdrawn are no base: the organisation starts again.
+        // If the annotation event was withdrawn, start again from an empty one.
         let withdrawn = |entry: &Entry| match entry.contribution.state {
             Status::Published => reader.contributions().withdrawn_version(entry),
             _ => Ok(None),
@@ -87,7 +85,7 @@ impl<'r, 'a> Annotating<'r, 'a> {
         let now = reader.now();
         let now = UnixSeconds(now.0.max(replaces.map_or(0, |version| version.0.saturating_add(1))));
         if reader.own_contribution(name)? != known {
-            // A colleague has just created it.
+            // Another account of the organisation has just created the annotation event, so retry.
             drop(lock);
             return self.finish(is_push);
         }

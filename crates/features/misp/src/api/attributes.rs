@@ -17,10 +17,9 @@ use super::{Api, JsonResult, elements, schemas};
 use crate::reader::EventReader;
 
 const ATTRIBUTE: ElementKind = ElementKind::Attribute;
-/// Indicators in one text.
 const INDICATORS_MAX: usize = 50_000;
 
-/// One attribute. `HEAD` tells whether there is one.
+/// Returns one attribute. Use `HEAD` to check whether it exists.
 #[utoipa::path(
     get,
     path = "/attributes/view/{attribute}",
@@ -54,7 +53,7 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     tag = "Elements",
     params(("attribute" = String, Path, description = "UUID or number")),
     request_body = Value,
-    responses((status = 200, description = "The attribute as it is now.", body = Value))
+    responses((status = 200, description = "The updated attribute.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
     let name = upload.name()?;
@@ -70,7 +69,7 @@ pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
     path = "/attributes/delete/{attribute}",
     tag = "Elements",
     params(("attribute" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "It is deleted in the draft.", body = Value))
+    responses((status = 200, description = "The attribute was deleted in the draft.", body = Value))
 )]
 pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[ATTRIBUTE]).await }).await?;
@@ -83,7 +82,7 @@ pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
     path = "/attributes/restore/{attribute}",
     tag = "Elements",
     params(("attribute" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The attribute as it is now.", body = Value))
+    responses((status = 200, description = "The restored attribute.", body = Value))
 )]
 pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     let make = |attribute: &Element<'_>| Change::fields(attribute, &json!({ "deleted": false }));
@@ -91,7 +90,7 @@ pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     Ok(run_to_completion(work).await?.document())
 }
 
-/// Adds the indicators in a text to an event, unless it has them already. With `returnMetaAttributes` it only lists them.
+/// Extracts indicators from a text and adds the new ones to an event. With `returnMetaAttributes`, only lists them.
 #[utoipa::path(
     post,
     path = "/events/freeTextImport/{event}",

@@ -1,4 +1,4 @@
-//! Custom galaxy clusters: what MISP servers push before an event, and pull before theirs.
+//! Custom galaxy clusters, which MISP servers push and pull before the events that use them.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -37,7 +37,7 @@ const OTHER_PARAMETERS: [&str; 8] =
     path = "/galaxies/pushCluster",
     tag = "Tags",
     request_body = [Value],
-    responses((status = 200, description = "How many are new.", body = schemas::Done))
+    responses((status = 200, description = "The number of imported clusters.", body = schemas::Done))
 )]
 pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -84,13 +84,13 @@ async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Res
     Ok(())
 }
 
-/// Custom clusters of the events that the caller sees; with `minimal` what a server compares before it pushes or pulls.
+/// Searches the custom clusters of visible events. With `minimal`, returns only UUIDs and versions, for synchronisation.
 #[utoipa::path(
     method(get, post),
     path = "/galaxy_clusters/restSearch",
     tag = "Tags",
     request_body = schemas::ClusterFilters,
-    responses((status = 200, description = "The newest version of each.", body = Value))
+    responses((status = 200, description = "The newest version of each cluster.", body = Value))
 )]
 pub(super) async fn search(
     State(api): Api,
@@ -103,7 +103,7 @@ pub(super) async fn search(
         return Err(ApiError::bad_request(format!("This server cannot search clusters by `{key}`.")));
     }
     if params.get("returnFormat").is_some_and(|format| format != "json") {
-        return Err(ApiError::bad_request("Clusters come in the format json."));
+        return Err(ApiError::bad_request("Unsupported `returnFormat` for clusters: expected json."));
     }
     let page = super::read::page(&params)?;
     let is_minimal = is_true(params.get("minimal"));
@@ -127,7 +127,8 @@ pub(super) async fn search(
             if is_minimal {
                 fields.retain(|key, _| ["uuid", "version"].contains(&key.as_str()));
             }
-            // A cluster that is here only inside events has their marking. The server's next event needs the cluster itself, so ask for it.
+            // Copies inside events carry those events' markings and cannot be reused. Report version 0 so the server pushes the
+            // cluster.
             if is_before_push && reader.events.clusters.get(&reader.account.organisation.uuid, &cluster.tag).is_none() {
                 fields.insert("version".into(), "0".into());
             }
@@ -157,7 +158,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, pa
     };
     let mut fields = api.look_up(&caller, work).await?;
     if is_server {
-        // MISP stores this number unchanged when it updates a cluster, and the cluster loses its galaxy there.
+        // When MISP updates a cluster it stores this id unchanged, which would detach the cluster from its galaxy.
         fields.remove("galaxy_id");
     }
     Ok(Json(json!({ "GalaxyCluster": fields })))
@@ -173,7 +174,7 @@ fn find(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster> {
     gather(reader, None, &|uuid| name.is_of(uuid))?.into_values().next().ok_or_else(none)
 }
 
-/// The clusters of some published events, or of all and those that the caller has pushed.
+/// Collects the clusters of `events` or, if `None`, of all published events plus the clusters that the caller has pushed.
 fn gather(
     reader: &EventReader<'_>,
     events: Option<&[EventName]>,

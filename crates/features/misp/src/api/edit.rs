@@ -19,18 +19,20 @@ use super::{Api, ApiState, JsonResult, schemas};
 use crate::contributions::{Contribution, Status};
 use crate::reader::EventReader;
 
-const DRAFT_DELETED: &str = "Draft of the next version deleted. What is out stays out: delete it again to withdraw it.";
+const DRAFT_DELETED: &str =
+    "Draft of the next version deleted. The published version remains: delete the event again to withdraw it.";
 const WITHDRAWN: &str =
     "Every hub stops serving it, and keeps a hidden copy; `POST /withdrawals` can have those destroyed.";
 
-/// Changes an event, or makes the next version of a published one. Elements are matched by UUID and the newer wins; omitted ones stay.
+/// Edits an event, or creates the next version of a published one. Elements are matched by UUID; the newer wins, and omitted ones
+/// are kept.
 #[utoipa::path(
     post,
     path = "/events/edit/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = Value,
-    responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
+    responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::Saved))
 )]
 pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Response> {
     let work = async move {
@@ -47,14 +49,14 @@ pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Respons
     run_to_completion(work).await
 }
 
-/// The same at the event's URL.
+/// Alias of `/events/edit/{event}`.
 #[utoipa::path(
     method(post, put),
     path = "/events/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = Value,
-    responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
+    responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::Saved))
 )]
 pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response> {
     event(api, upload).await
@@ -66,7 +68,7 @@ pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response>
     path = "/events/publish/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "What became of it.", body = schemas::Done))
+    responses((status = 200, description = "Whether the event was published, put on hold or submitted.", body = schemas::Done))
 )]
 pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -84,8 +86,8 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
         let Saved { event, state, release, .. } = save(&api, &upload.writer, pending).await?;
         let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
         let text = match state {
-            Status::Submitted => "Event submitted: an operator of this hub publishes or refuses it",
-            Status::OnHold => "Event published: it goes out when its hold ends",
+            Status::Submitted => "Event submitted: an operator of this hub will publish or reject it",
+            Status::OnHold => "Event published: it will be sent when its hold ends",
             _ => warning.unwrap_or("Event published without alerts"),
         };
         let Json(mut response) = success(uri.path(), api.events.ids.number_of(&event), text);
@@ -97,23 +99,23 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
     run_to_completion(work).await
 }
 
-/// The same. This server sends no e-mail alerts.
+/// Alias of `/events/publish/{event}`. This server sends no e-mail alerts.
 #[utoipa::path(
     post,
     path = "/events/alert/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "What became of it.", body = schemas::Done))
+    responses((status = 200, description = "Whether the event was published, put on hold or submitted.", body = schemas::Done))
 )]
 pub(super) async fn alert(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
     publish(api, uri, upload).await
 }
 
-/// Makes an event a draft, and withdraws its published versions as an error. Publish the draft to share it again.
+/// Turns an event into a draft, and withdraws its published versions with class `error`. Publish the draft to share it again.
 #[utoipa::path(
     post, path = "/events/unpublish/{event}", tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "There is a draft, and no hub serves the event.", body = schemas::Done))
+    responses((status = 200, description = "The event is now a draft, and no hub serves it.", body = schemas::Done))
 )]
 pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -124,7 +126,7 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
             Ok((edit.merge(reader.events, b"{}".to_vec(), false, Revision::default())?, is_live))
         };
         let (pending, is_live) = api.read(&upload.writer, draft).await?;
-        // The draft first: a withdrawn version can no longer be its base.
+        // Save the draft first, because it cannot be based on a withdrawn version.
         let event = save(&api, &upload.writer, pending).await?.event;
         let mut text = "Event unpublished: it is a draft now.".to_owned();
         if is_live {
@@ -136,11 +138,11 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
     run_to_completion(work).await
 }
 
-/// Deletes an event's draft. An event without one is withdrawn as an error.
+/// Deletes an event's draft. If there is no draft, withdraws the event with class `error`.
 #[utoipa::path(
     post, path = "/events/delete/{event}", tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The draft is gone, or the event is withdrawn.", body = schemas::Done))
+    responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::Done))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
@@ -152,7 +154,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
             if subject.entry.contribution.state == Status::OnHold {
                 contributions.cancel_hold(&subject.entry.contribution)?;
             }
-            // It may just have been released.
+            // Reload the entry, because the held event may just have been released.
             let entry = reader.own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
             if entry.contribution.state == Status::Published {
                 return Ok((event, None));
@@ -184,13 +186,13 @@ async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason
     blocking(api, move |api| Ok(api.events.withdrawals.withdraw(&order).map(drop)?)).await
 }
 
-/// The same at the event's URL.
+/// Alias of `/events/delete/{event}`.
 #[utoipa::path(
     delete,
     path = "/events/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The draft is gone, or the event is withdrawn.", body = schemas::Done))
+    responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::Done))
 )]
 pub(super) async fn delete_in_place(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
     delete(api, uri, upload).await

@@ -1,4 +1,4 @@
-//! Editing an event: who may, and what the next version consists of.
+//! Checks who may edit an event, and builds its next version.
 //!
 //! An event belongs to the organisation that submitted it. Others get "not found", unless they can see it anyway.
 
@@ -15,34 +15,31 @@ use super::error::{ApiError, Result, forbidden};
 use crate::contributions::{Contribution, Entry, EventLock, Status};
 use crate::reader::{EventReader, EventView, Events, OVERTAKEN};
 
-/// The error for editing a visible event of another organisation.
 pub(super) const NOT_THEIRS: &str =
-    "Only the organisation that handed this event in changes it. Others propose changes, or add notes.";
+    "Only the organisation that submitted this event may change it. Others can propose changes or add notes.";
 
-/// An event that is locked for the caller to change.
 pub(super) struct EventEdit<S = ServedEvent> {
     pub(super) entry: Entry,
     /// Its whole document, unfiltered.
     document: PackedEvent,
-    /// What the caller sees of it: whole, or in portions.
+    /// The caller's view of the event, either loaded whole or read in portions.
     pub(super) shown: S,
     /// The timestamp of the change.
     pub(super) now: UnixSeconds,
     /// The newest version that is published or on hold.
     after: Option<ObjectVersion>,
-    /// Who changes it, and whether they see all of it.
+    /// The editing account, and whether it can see the whole event.
     editor: (AccountId, bool),
     /// Its authors before the change.
     authors: Vec<AccountId>,
     lock: EventLock,
 }
 
-/// A document that is ready to replace the previous one.
 pub(super) struct PendingVersion {
     pub(super) event: ObjectUuid,
     pub(super) version: ObjectVersion,
     pub(super) title: String,
-    /// Whether it is to be shared.
+    /// Whether the version should be shared rather than kept as a draft.
     pub(super) is_published: bool,
     pub(super) document: Vec<u8>,
     /// The organisation's entry before the change.
@@ -51,7 +48,7 @@ pub(super) struct PendingVersion {
     pub(super) authors: Vec<AccountId>,
     /// See [`Contribution::source_version`].
     pub(super) source_version: Option<ObjectVersion>,
-    /// Held until it is saved.
+    /// Held until the version is saved.
     pub(super) _lock: EventLock,
 }
 
@@ -61,7 +58,7 @@ pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<Ev
     Ok(edit.replace_shown(shown.whole().ok_or_else(ApiError::event_not_found)?).0)
 }
 
-/// The same for callers that do not look into the event, so that a large one is never whole in memory.
+/// Like `begin_edit`, for callers that do not inspect the event. Avoids loading a large event into memory at once.
 pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
     let subject = own_event(reader, name)?;
     match reader.is_overtaken(&subject.entry)? {
@@ -70,7 +67,7 @@ pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) 
     }
 }
 
-/// The same, even if it is overtaken: such a draft can only be deleted.
+/// Like `begin_edit_in_portions`, but also accepts a draft that a published event has superseded, so that it can be deleted.
 pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>> {
     let contributions = reader.contributions();
     let Some(known) = reader.own_contribution(name)? else {
@@ -110,7 +107,7 @@ pub(super) fn lock_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<
 }
 
 impl EventEdit<EventView> {
-    /// Merges a change and then applies a revision. A server that pushes has the whole event; a client has only what it was shown.
+    /// Merges a change, then applies a revision. A pushing server sends the whole event; a client knows only the parts it can see.
     pub(super) fn merge(
         self,
         events: &Events,
@@ -131,7 +128,7 @@ impl EventEdit<EventView> {
         }
         let source_version = edit.entry.contribution.source_version.filter(|_| is_push);
         let sent = source_version.and_then(|_| stated_version(&change));
-        // A server's next version is newer than the one that it sent last, but not always newer than those that its notes have made here.
+        // Compare with the version that the server last sent: its notes may since have raised the version at this hub.
         let as_sent = source_version.map(|version| edit.document.with_version(version)).transpose()?;
         let stamp = Stamp { now: edit.now, after: edit.after, spare: random_uuid() };
         let merged = merge_packed(as_sent.as_ref().unwrap_or(&edit.document), change, &shown, is_push, stamp);
@@ -149,7 +146,7 @@ impl EventEdit<EventView> {
 }
 
 impl EventEdit {
-    /// The same merge of a client's change, for an event that was loaded whole.
+    /// Merges a client's change into a fully loaded event.
     pub(super) fn merge(self, events: &Events, change: &[u8], revision: Revision) -> Result<PendingVersion> {
         let (edit, shown) = self.replace_shown(());
         edit.replace_shown(EventView::from(shown)).0.merge(events, change.to_vec(), false, revision)
@@ -157,12 +154,12 @@ impl EventEdit {
 }
 
 impl<S> EventEdit<S> {
-    /// Whether any version of it has left its organisation, or is about to.
+    /// Whether any version of the event has been published or is on hold.
     pub(super) fn is_out(&self) -> bool {
         self.after.is_some()
     }
 
-    /// Leaves the next version number to the tombstone of a withdrawal: a server that has that one takes only a later version.
+    /// Reserves the next version number for a withdrawal's tombstone. A server that has the tombstone accepts only later versions.
     pub(super) fn after_tombstone(self) -> Self {
         Self { after: self.after.map(|after| ObjectVersion(after.0.saturating_add(1))), ..self }
     }
@@ -172,8 +169,8 @@ impl<S> EventEdit<S> {
         (EventEdit { entry, document, shown: with, now, after, editor, authors, lock }, shown)
     }
 
-    /// Adds what belongs to the event but arrives separately. A draft stays a draft; otherwise this is the next version, and is shared.
-    /// `None` if nothing changes.
+    /// Adds elements that arrive separately from their event, such as clusters. A draft stays a draft; otherwise the result is
+    /// shared as the next version. Returns `None` if nothing changes.
     pub(super) fn amend(self, events: &Events, mut revision: Revision) -> Result<Option<PendingVersion>> {
         let document = self.document.document().into_owned();
         self.attach_clusters(events, &document, &mut revision)?;
@@ -189,7 +186,7 @@ impl<S> EventEdit<S> {
         self.finish(events, unchanged, &revision, Some(source_version)).map(Some)
     }
 
-    /// The event as it is, to be shared.
+    /// Marks the unchanged event for publishing.
     pub(super) fn into_published(self) -> PendingVersion {
         let Contribution { event, version, title, source_version, .. } = self.entry.contribution.clone();
         let authors = self.authors;
@@ -224,7 +221,6 @@ impl<S> EventEdit<S> {
     }
 }
 
-/// A random UUID for something new.
 pub(super) fn random_uuid() -> ObjectUuid {
     ObjectUuid(uuid::Uuid::new_v4().into_bytes())
 }

@@ -18,24 +18,21 @@ use super::upload::Upload;
 use super::{ApiState, JsonResult};
 use crate::reader::{EventReader, Listing};
 
-/// What is done to an element.
 pub(super) enum Change {
-    /// A change of its event, as `events/edit` takes it.
+    /// A change to the event, in the format of `events/edit`.
     Merge(Vec<u8>),
-    /// The same for a change that stays in the organisation: a draft keeps its timestamp.
+    /// Like `Merge`, for a change that is local to the organisation. A draft keeps its timestamp.
     Local(Vec<u8>),
     /// A soft delete, which propagates. With `is_hard` the element is removed if the event was never published.
     Delete { is_hard: bool },
 }
 
 impl Change {
-    /// The element gets these fields.
     pub(super) fn fields(element: &Element<'_>, fields: &Value) -> Result<Self> {
         Ok(Self::Merge(element.change(Edit::Fields(fields.to_string().as_bytes()))?))
     }
 }
 
-/// An element after a change.
 pub(super) struct Changed {
     /// Its event as the caller sees it now.
     pub(super) event: Option<ServedEvent>,
@@ -44,20 +41,19 @@ pub(super) struct Changed {
 }
 
 impl Changed {
-    /// The element, wrapped in its kind.
     pub(super) fn document(&self) -> Json<Value> {
         Json(json!({ self.kind.key(): shown(self.event.as_ref(), self.kind, &self.uuid) }))
     }
 }
 
-/// One element that the caller sees, wrapped in its kind.
+/// Returns one visible element, with its kind as the key.
 pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, name: &str) -> JsonResult {
     let name = EventName::parse(name).ok_or_else(|| none(kind))?;
     let work = move |reader: &EventReader<'_>| {
         let found = reader.with_other_formats().locate(Listing::AsAuthor, kind, name)?.ok_or_else(|| none(kind))?;
         let mut fields = found.element().ok_or_else(|| none(kind))?.fields.clone();
         fields.insert("event_uuid".into(), found.event.uuid().hyphenated().into());
-        // Beside the element, so that a client which edits it does not send the mark back.
+        // Put the exercise flag outside the element, so that a client that edits the element does not send it back.
         Ok(match reader.shows_exercise(found.event.uuid())? {
             true => json!({ kind.key(): fields, "exercise": true }),
             false => json!({ kind.key(): fields }),
@@ -94,7 +90,7 @@ pub(super) fn added(kind: ElementKind, mut elements: Vec<Value>) -> Json<Value> 
     Json(json!({ kind.key(): if elements.len() == 1 { elements.remove(0) } else { Value::Array(elements) } }))
 }
 
-/// Changes one element of one of these kinds, in whichever event of the caller's organisation it is.
+/// Edits an element of one of `kinds` in any event that the caller's organisation owns.
 pub(super) async fn edit(
     api: &Arc<ApiState>,
     writer: &Caller,
@@ -145,13 +141,12 @@ pub(super) async fn edit(
     Ok(Changed { event: show(api, writer, &saved).await?, kind, uuid })
 }
 
-/// Deletes the element that the path names.
 pub(super) async fn delete(api: &Arc<ApiState>, upload: &Upload, kinds: &'static [ElementKind]) -> Result<Changed> {
     let is_hard = upload.asks_for_hard_delete();
     edit(api, &upload.writer, kinds, upload.name()?, move |_| Ok(Change::Delete { is_hard })).await
 }
 
-/// The changes that delete those of an object's attributes whose UUIDs `is_gone` accepts.
+/// Builds deletions for the object's attributes whose UUID satisfies `is_gone`.
 pub(super) fn deleted_attributes(object: &Fields, is_gone: &dyn Fn(&str) -> bool) -> Vec<Value> {
     let uuids = attributes_of(object).filter_map(|attribute| attribute.get("uuid")?.as_str());
     uuids.filter(|uuid| is_gone(uuid)).map(|uuid| json!({ "uuid": uuid, "deleted": true })).collect()
@@ -169,7 +164,7 @@ pub(super) fn shown(event: Option<&ServedEvent>, kind: ElementKind, uuid: &Objec
     element.map_or_else(|| unseen(uuid), |element| json!(element.fields))
 }
 
-/// A caller may have labelled its addition to a colleague's event more strictly than it may read.
+/// Placeholder for an element that the caller added to a colleague's event, with a label stricter than the caller may read.
 fn unseen(uuid: &ObjectUuid) -> Value {
     json!({ "uuid": uuid.hyphenated() })
 }

@@ -17,7 +17,6 @@ use crate::local_tags::LocalTagsError;
 
 pub(crate) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
-/// Why a request fails.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiError(HttpError);
 
@@ -34,31 +33,31 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
-    /// Also for an event that is hidden from the caller.
+    /// Also used for an event that is hidden from the caller.
     pub(super) fn event_not_found() -> Self {
         Self::not_found("Invalid event")
     }
 
-    /// MISP answers this with 404 and a `Location`.
+    /// MISP responds to a duplicate event with 404 and a `Location`.
     pub(super) fn event_exists(uuid: &ObjectUuid) -> Self {
         let location = format!("/events/view/{}", uuid.hyphenated());
         Self(HttpError::new(StatusCode::NOT_FOUND, "Event already exists.").with_location(location))
     }
 
     pub(super) fn read_only_account() -> Self {
-        forbidden("This account reads. The hub's operator can let it contribute or publish.")
+        forbidden("This account is read-only. The hub's operator can allow it to contribute or publish.")
     }
 
     pub(super) fn too_long() -> Self {
-        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "The answer is too long. Ask for pages with `limit` and `page`.")
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "The response is too long. Request pages with `limit` and `page`.")
     }
 
-    /// For work that ended without a result.
+    /// The error for a task that ended without a result.
     pub(super) fn interrupted() -> Self {
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "The answer could not be finished.")
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "The response could not be completed.")
     }
 
-    /// Its message, if the fault is this hub's and may pass.
+    /// Returns the message if this is a server error, which may be transient.
     pub(super) fn passing_fault(&self) -> Option<String> {
         self.0.status().is_server_error().then(|| self.0.message().to_owned())
     }

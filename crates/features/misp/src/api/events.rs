@@ -24,22 +24,22 @@ use super::streaming::stream;
 use super::{Api, ApiState, schemas};
 use crate::reader::{Drafts, EventReader, EventView, Listing};
 
-/// The events that the caller may see, indicators of other formats among them; with `minimal` those that a server that pulls
-/// gets, as it compares them.
+/// Lists the visible events, including those converted from other formats. With `minimal`, returns the short list that servers use
+/// to pull.
 #[utoipa::path(
     method(get, post),
     path = "/events/index",
     tag = "Events",
     request_body = schemas::Filters,
     responses(
-        (status = 200, description = "One line for each event.", body = [schemas::EventLine]),
-        (status = 304, description = "The list is the one whose `ETag` the caller showed in `If-None-Match`.")
+        (status = 200, description = "One entry per event.", body = [schemas::EventLine]),
+        (status = 304, description = "The list still matches the `ETag` in `If-None-Match`.")
     )
 )]
 pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, params: Params) -> Result<Response> {
     let criteria = Criteria::read_index(&params.fields, api.hub.now().0)?;
     if !params.positional.is_empty() {
-        return Err(ApiError::bad_request("The index takes parameters as `name:value`."));
+        return Err(ApiError::bad_request("Index parameters must have the form `name:value`."));
     }
     let is_minimal = is_true(params.fields.get("minimal"));
     // Servers that pull get no drafts.
@@ -53,7 +53,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
             (false, false) => reader.with_other_formats(),
         };
         let drafts = if with_drafts { reader.drafts()? } else { Drafts::default() };
-        // Drafts change, and times such as `7d` move, without a change to the store.
+        // Drafts and relative times such as `7d` can change the result without a change to the store.
         let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
         let name = is_stable.then(|| format!("index {}", Value::Object(params.fields)));
         reader.tagged(name.as_deref(), known_etags(headers), || request.build(reader, &drafts))
@@ -63,7 +63,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
     }))
 }
 
-/// One event, as far as the caller may see it. `HEAD` tells whether there is one.
+/// Returns the parts of an event that the caller may see. Use `HEAD` to check whether it exists.
 #[utoipa::path(
     method(get, post),
     path = "/events/view/{event}",
@@ -125,7 +125,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Res
     pad_not_found(started, document(api, caller, Fields::new(), find).await).await
 }
 
-/// The same at the event's URL.
+/// Alias of `/events/view/{event}`.
 #[utoipa::path(
     get,
     path = "/events/{event}",

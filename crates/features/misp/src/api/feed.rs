@@ -25,8 +25,8 @@ use crate::reader::EventReader;
     path = "/feed/manifest.json",
     tag = "Feed",
     responses(
-        (status = 200, description = "One line for each event, by its UUID.", body = Value),
-        (status = 304, description = "The manifest is the one whose `ETag` the caller showed in `If-None-Match`.")
+        (status = 200, description = "One entry per event, keyed by UUID.", body = Value),
+        (status = 304, description = "The manifest still matches the `ETag` in `If-None-Match`.")
     )
 )]
 pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
@@ -38,7 +38,7 @@ pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap
     Ok(conditional(tagged, |body| ([(CONTENT_TYPE, "application/json")], body)))
 }
 
-/// Visible events by UUID, then tombstones. Written as text at once: as JSON values it would take ten times the memory.
+/// Lists visible events by UUID, then tombstones. Writes text directly, since JSON values would need ten times the memory.
 fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     let mut body = "{".to_owned();
     let mut retired = reader.retired_after_fetch()?;
@@ -67,8 +67,8 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     get,
     path = "/feed/{event}",
     tag = "Feed",
-    params(("event" = String, Path, description = "UUID with `.json` behind it")),
-    responses((status = 200, description = "The event; of what was deleted or withheld since an earlier version, only a tombstone.", body = schemas::EventDocument))
+    params(("event" = String, Path, description = "The event's UUID, followed by `.json`")),
+    responses((status = 200, description = "The event, with tombstones for elements deleted or withheld since an earlier version.", body = schemas::EventDocument))
 )]
 pub(super) async fn event(State(api): Api, caller: Caller, Path(file): Path<String>) -> Result<Response> {
     // Numeric ids are for the API only.
@@ -102,7 +102,7 @@ fn line(event: &Fields, timestamp: Option<u64>) -> Value {
 mod tests {
     use super::*;
 
-    /// The line that a real MISP read from a feed when it was recorded.
+    /// Compares with a recorded manifest entry that a real MISP accepted.
     #[test]
     fn a_line_has_the_shape_that_misp_reads() {
         let event = json!({

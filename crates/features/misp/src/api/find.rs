@@ -1,4 +1,4 @@
-//! `/search`: which events hold a value, how firmly they are anchored in the log, and since when they are here.
+//! `/search`: finds the events that contain a value, with their anchoring in the log and their arrival time.
 
 use std::collections::BTreeMap;
 
@@ -20,18 +20,17 @@ use super::error::{ApiError, Result};
 use super::params::{Params, strings};
 use crate::reader::{EventReader, EventView};
 
-/// Values in one request.
 const VALUES_MAX: usize = 1_000;
-/// Events that are listed for each value; `more` flags the rest.
+/// Maximum events listed per value; `more` indicates truncation.
 const EVENTS_MAX: usize = 50;
-/// Attributes that are listed for each event.
+/// Maximum attributes listed per event.
 const ATTRIBUTES_MAX: usize = 20;
 
-/// What to look for.
+/// A search for values.
 #[derive(ToSchema)]
-#[expect(dead_code, reason = "describes the fields in `openapi` and is never made")]
+#[expect(dead_code, reason = "only describes the OpenAPI schema and is never constructed")]
 pub(super) struct Question {
-    /// A value or a list of them, in any spelling. A network finds its addresses, `*.evil.example` the names below.
+    /// A value or a list of values, in any notation. A network matches its addresses, and `*.evil.example` matches subdomains.
     #[schema(required = false)]
     value: Vec<String>,
 }
@@ -42,37 +41,37 @@ pub(super) struct Findings {
     values: Vec<Finding>,
 }
 
-/// One value.
+/// The result for one value.
 #[derive(Debug, Serialize, ToSchema)]
 struct Finding {
-    /// As it was sent.
+    /// The value as given in the request.
     value: String,
-    /// The type that it was recognised as.
+    /// The detected type of the value.
     kind: &'static str,
-    /// Events that hold it, by UUID.
+    /// The events that contain the value, ordered by UUID.
     events: Vec<Holder>,
-    /// Whether others hold it, too.
+    /// Whether more events match than are listed.
     more: bool,
 }
 
-/// An event that holds a value, as far as the caller sees it.
+/// An event whose visible parts contain the value.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 struct Holder {
     uuid: String,
     title: String,
-    /// Its creator, if policy lets it be named.
+    /// The event's creator, if policy allows naming it.
     from: String,
-    /// When it arrived, in POSIX seconds.
+    /// When the event arrived, in POSIX seconds.
     since: u64,
-    /// `pending`, `signed` or `confirmed`; `held` if its log signed two histories.
+    /// `pending`, `signed` or `confirmed`; `held` if the owner's log has forked.
     anchoring: String,
-    /// Other Member States whose logs confirm it.
+    /// The number of other Member States whose logs confirm the event.
     confirmed_by: usize,
-    /// The attributes.
+    /// The matching attributes.
     attributes: Vec<Place>,
 }
 
-/// An attribute that holds the value.
+/// An attribute that contains the value.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 struct Place {
     uuid: String,
@@ -81,13 +80,13 @@ struct Place {
     value: String,
 }
 
-/// Which events hold a value, and how firmly they are anchored.
+/// Finds the events that contain a value, and reports their anchoring.
 #[utoipa::path(
     method(get, post),
     path = "/search",
     tag = "Search",
     request_body = Question,
-    responses((status = 200, description = "For each value the events that hold it.", body = Findings))
+    responses((status = 200, description = "The matching events for each value.", body = Findings))
 )]
 pub(super) async fn find(State(api): Api, caller: Caller, params: Params) -> Result<Json<Findings>> {
     let values = values(&params.fields)?;
@@ -116,14 +115,14 @@ fn values(fields: &Fields) -> Result<Vec<String>> {
     let values = fields.get("value").and_then(strings);
     let values = values.filter(|values| values.iter().all(|value| !value.trim().is_empty()));
     let values =
-        values.ok_or_else(|| ApiError::bad_request("Say in `value` what to look for: a text or a list of texts."))?;
+        values.ok_or_else(|| ApiError::bad_request("`value` must be a non-empty string or a list of such strings."))?;
     match values.len() {
         1..=VALUES_MAX => Ok(values),
-        _ => Err(ApiError::bad_request(format!("One question has 1 to {VALUES_MAX} values."))),
+        _ => Err(ApiError::bad_request(format!("A search must have 1 to {VALUES_MAX} values."))),
     }
 }
 
-/// An event once for each value that it holds, with the attributes that do. Deleted attributes are skipped.
+/// Returns one match per searched value in the event, with the matching attributes. Skips deleted attributes.
 fn holders(
     reader: &EventReader<'_>,
     handle: &ObjectHandle,

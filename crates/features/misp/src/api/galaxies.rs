@@ -14,7 +14,7 @@ use super::params::Params;
 use super::read::RESPONSE_BYTES_MAX;
 use super::{Api, ApiState, JsonResult, schemas};
 
-/// Galaxies that something visible belongs to.
+/// Lists the galaxies used in visible events.
 #[utoipa::path(
     method(get, post),
     path = "/galaxies/index",
@@ -33,7 +33,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Re
     Ok(Json(galaxies.into_documents().filter(is_sought).collect()))
 }
 
-/// One galaxy, with the clusters that something visible belongs to.
+/// Returns one galaxy, with the clusters used in visible events.
 #[utoipa::path(
     get,
     path = "/galaxies/view/{galaxy}",

@@ -14,33 +14,31 @@ use super::error::{ApiError, Result};
 use super::read::RESPONSE_BYTES_MAX;
 use crate::reader::{Drafts, EventReader, EventView, Fetches, Tagged};
 
-/// Lines that are sorted, up to the end of the page. No more of the shortest lines fit into a response.
+/// Maximum entries kept for sorting, up to the end of the page. More would not fit into a response even at minimum length.
 const SORTED_MAX: usize = RESPONSE_BYTES_MAX / 128;
 
-/// What a request asks of the index.
 pub(super) struct IndexRequest {
     pub(super) criteria: Criteria,
-    /// Only the fields that a server that pulls compares.
+    /// Return only the fields that a pulling server compares.
     pub(super) is_minimal: bool,
-    /// With tombstones, for such a server.
+    /// Include tombstones, for a pulling server.
     pub(super) is_pull: bool,
 }
 
-/// A page of the index.
 pub(super) struct Index {
     pub(super) body: String,
-    /// Lines on all pages.
+    /// The total number of entries on all pages.
     pub(super) count: usize,
 }
 
-/// An event that belongs in the index. Its line is made only if it is on the page.
+/// An event that matches the request. Its entry is built only if it is on the requested page.
 #[derive(Clone, Copy)]
 enum Row<'a> {
     Published(&'a ObjectHandle),
     Line(&'a IndexEntry),
 }
 
-/// A row that waits for its place in the order, in little memory.
+/// A compact form of a row, kept until sorting is complete.
 enum Waiting {
     Published(ObjectUuid),
     Line(Box<IndexEntry>),
@@ -53,7 +51,7 @@ struct Builder<'a> {
     /// Empty unless a server pulls.
     fetches: Fetches,
     index: Index,
-    /// The first rows of a requested order so far, by key and arrival.
+    /// The top rows so far in the requested order, keyed by sort key and arrival.
     sorted: BTreeMap<(SortKey, usize), Waiting>,
 }
 
@@ -70,7 +68,7 @@ impl IndexRequest {
         let index = Index { body: "[".to_owned(), count: 0 };
         let fetches = if self.is_pull { reader.fetches()? } else { Fetches::default() };
         let mut builder = Builder { reader, request: self, drafts, fetches, index, sorted: BTreeMap::new() };
-        // Drafts and tombstones are matched by their lines only.
+        // Drafts and tombstones are matched only against their index entries.
         let is_requested = |line: &IndexEntry| !criteria.asks_for_content() && criteria.may_hold(line);
         for line in drafts.lines.values().filter(|line| is_requested(line)) {
             builder.add(Row::Line(line))?;
@@ -93,7 +91,7 @@ impl IndexRequest {
         for event in retired {
             let Some(tombstone) = reader.tombstone(&event)? else { continue };
             let line = IndexEntry::from(&tombstone);
-            // A server empties its copy only of an event that is listed, whatever its pull rules ask for.
+            // A server empties its copy only if the event is listed, so list fetched events regardless of its pull rules.
             if is_requested(&line) || reader.has_fetched(&event)? {
                 builder.add(Row::Line(&line))?;
             }
@@ -103,7 +101,7 @@ impl IndexRequest {
 }
 
 impl Builder<'_> {
-    /// For a visible event. Its line and content are read only if a filter needs them.
+    /// Whether a visible event matches the request. Its index entry and content are read only if a filter needs them.
     fn is_requested(&self, handle: &ObjectHandle) -> Result<bool> {
         let reader = self.reader;
         let criteria = &self.request.criteria;
@@ -156,7 +154,7 @@ impl Builder<'_> {
         Ok(self.index)
     }
 
-    /// `false` if the event has no line after all.
+    /// Appends a row. Returns `false` if the event has no index entry.
     fn write(&mut self, row: Row<'_>) -> Result<bool> {
         let (line, sighted) = match row {
             Row::Line(line) => (Cow::Borrowed(line), None),
@@ -189,7 +187,7 @@ impl Builder<'_> {
     }
 }
 
-/// Tells whether a request shows an entity tag in `If-None-Match`.
+/// Returns a predicate that checks whether an entity tag is in the request's `If-None-Match`.
 pub(super) fn known_etags(headers: HeaderMap) -> impl Fn(&str) -> bool + Send {
     move |etag| {
         headers.get_all(IF_NONE_MATCH).iter().any(|value| value.to_str().is_ok_and(|known| known.contains(etag)))
@@ -204,7 +202,6 @@ pub(super) fn conditional<T, R: IntoResponse>(tagged: Tagged<T>, respond: impl F
     ([(ETAG, tagged.etag)], response).into_response()
 }
 
-/// Whether an event matches the criteria.
 pub(super) fn is_found(event: &EventView, criteria: &Criteria) -> bool {
     event.readable().any(|portion| criteria.accept_event(&portion))
 }

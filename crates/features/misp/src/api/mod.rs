@@ -49,9 +49,7 @@ pub(crate) use proposals::import_proposals;
 pub(crate) use release::{reasons, recipients};
 pub(crate) use state::ApiState;
 
-/// How a handler gets the state.
 type Api = axum::extract::State<Arc<ApiState>>;
-/// What most handlers return.
 type JsonResult = Result<axum::Json<serde_json::Value>, error::ApiError>;
 
 /// All routes. Clients put parameters into the path (`/events/view/7/deleted:1`), so most routes have a wildcard tail.

@@ -21,7 +21,7 @@ use crate::reader::EventReader;
 const OBJECT: ElementKind = ElementKind::Object;
 const REFERENCE: ElementKind = ElementKind::Reference;
 
-/// One object with its attributes. `HEAD` tells whether there is one.
+/// Returns one object with its attributes. Use `HEAD` to check whether it exists.
 #[utoipa::path(
     get,
     path = "/objects/view/{object}",
@@ -33,7 +33,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Jso
     elements::view(api, caller, OBJECT, &params.subject).await.map(without_deleted)
 }
 
-/// Adds an object with its attributes to an event. With `breakOnDuplicate` it is refused if the event has one with the same values.
+/// Adds an object with its attributes to an event. With `breakOnDuplicate`, fails if the event has an object with the same values.
 #[utoipa::path(
     post,
     path = "/objects/add/{event}",
@@ -60,20 +60,20 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     Ok(elements::added(OBJECT, added))
 }
 
-/// Changes an object. If it comes with attributes, those that are left out are deleted, as in MISP.
+/// Edits an object. If the request lists attributes, omitted attributes are deleted, as in MISP.
 #[utoipa::path(
     post,
     path = "/objects/edit/{object}",
     tag = "Elements",
     params(("object" = String, Path, description = "UUID or number")),
     request_body = Value,
-    responses((status = 200, description = "The object as it is now.", body = Value))
+    responses((status = 200, description = "The updated object.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let name = upload.name()?;
     let mut given = upload.fields(OBJECT)?;
     let make = move |object: &Element<'_>| {
-        // The object's timestamp has to advance with its attributes', or servers that pull skip them.
+        // The object's timestamp must advance when its attributes change, or pulling servers skip them.
         given.remove("timestamp");
         if let Some(Value::Array(sent)) = given.get_mut("Attribute").filter(|sent| **sent != json!([])) {
             let uuids: HashSet<String> =
@@ -93,7 +93,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     path = "/objects/delete/{object}",
     tag = "Elements",
     params(("object" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "It is deleted in the draft.", body = schemas::Done))
+    responses((status = 200, description = "The object was deleted in the draft.", body = schemas::Done))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[OBJECT]).await }).await?;
@@ -128,14 +128,14 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
     path = "/objectReferences/delete/{reference}",
     tag = "Elements",
     params(("reference" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "It is deleted in the draft.", body = schemas::Done))
+    responses((status = 200, description = "The reference was deleted in the draft.", body = schemas::Done))
 )]
 pub(super) async fn delete_reference(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[REFERENCE]).await }).await?;
     Ok(success(uri.path(), "ObjectReference deleted"))
 }
 
-/// What two objects have in common if they are duplicates.
+/// The key for detecting duplicate objects: the name and the attribute values.
 fn content(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]>) {
     let text = |value: Option<&Value>| {
         value.map_or_else(String::new, |value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))

@@ -1,4 +1,4 @@
-//! Request parameters. MISP's clients put the same ones into the path, the query string or a JSON body.
+//! Request parameters, which MISP clients may send in the path, the query string or a JSON body.
 
 use axum::RequestPartsExt;
 use axum::extract::{FromRequest, MatchedPath, Query, RawPathParams, Request};
@@ -12,16 +12,16 @@ use serde_json::{Value, json};
 
 use super::error::{ApiError, Result};
 
-/// Largest search: thousands of values.
+/// Maximum body size, enough to search for thousands of values.
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// JSON values of a search. In memory each takes up to a hundred times its text.
+/// Maximum JSON values per body. A parsed value can need a hundred times as much memory as its text.
 const VALUES_MAX: usize = 100_000;
 
 /// The subject of a route, if it has one, and all parameters.
 pub(super) struct Params {
     /// The path parameter, for example a UUID.
     pub(super) subject: String,
-    /// By name.
+    /// The named parameters.
     pub(super) fields: Fields,
     /// Segments of the path's tail that have no name.
     pub(super) positional: Vec<String>,
@@ -89,7 +89,6 @@ impl Params {
     }
 }
 
-/// A parameter that is one value or a list of them.
 pub(super) fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
@@ -99,7 +98,6 @@ pub(super) fn strings(value: &Value) -> Option<Vec<String>> {
     one_or_many(value).iter().map(|value| value.as_str().map(str::to_owned)).collect()
 }
 
-/// The fields with these names.
 pub(super) fn pick(fields: &Fields, names: &[&str]) -> Fields {
     names.iter().filter_map(|name| Some(((*name).to_owned(), fields.get(*name)?.clone()))).collect()
 }
@@ -107,7 +105,7 @@ pub(super) fn pick(fields: &Fields, names: &[&str]) -> Fields {
 /// Parses JSON, unless it has so many values that its tree would exhaust memory.
 pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T> {
     if values(text) > VALUES_MAX {
-        let message = format!("The body has more than {VALUES_MAX} JSON values: ask in several requests.");
+        let message = format!("The body has more than {VALUES_MAX} JSON values: split it into several requests.");
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
     }
     serde_json::from_slice(text).map_err(|_| unreadable("body"))

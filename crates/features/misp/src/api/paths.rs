@@ -9,10 +9,10 @@ use utoipa_axum::router::UtoipaMethodRouter;
 
 use super::ApiState;
 
-/// What [`utoipa_axum::routes`] makes of a handler.
+/// The return type of [`utoipa_axum::routes`].
 type Route = UtoipaMethodRouter<Arc<ApiState>>;
 
-/// Also takes parameters in the path, `/name:value/name:value`, as MISP's clients write them.
+/// Makes a route also accept path parameters in MISP's form `/name:value/name:value`.
 pub(super) fn named((schemas, mut paths, router): Route) -> Route {
     let tail = ParameterBuilder::new()
         .name("named")
@@ -32,9 +32,8 @@ pub(super) fn named((schemas, mut paths, router): Route) -> Route {
     (schemas, paths, router)
 }
 
-/// Also mounts a route at an alias.
 pub(super) fn also_at(path: &str, (schemas, mut paths, router): Route) -> Route {
-    // A path sorts before itself with a tail.
+    // The plain path sorts before its wildcard variant.
     if let Some(item) = paths.paths.values().next().cloned() {
         paths.paths.insert(path.to_owned(), item);
     }

@@ -27,8 +27,8 @@ use crate::reader::{EventReader, Listing};
 
 const PROPOSAL: ElementKind = ElementKind::Proposal;
 
-/// Proposals on the events that the caller sees, or on the one whose UUID or number follows in the path.
-#[utoipa::path(get, path = "/shadow_attributes/index", tag = "Proposals", responses((status = 200, description = "Each wrapped in `ShadowAttribute`.", body = [Value])))]
+/// Lists the proposals on all visible events, or on one event whose UUID or number is appended to the path.
+#[utoipa::path(get, path = "/shadow_attributes/index", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
 pub(super) async fn index(
     State(api): Api,
     caller: Caller,
@@ -43,7 +43,7 @@ pub(super) async fn index(
     let since = params.fields.get("timestamp").map(|time| number(Some(time)));
     let states = params.fields.get("deleted").map(params::one_or_many);
     let states: Option<Vec<bool>> = states.map(|all| all.iter().map(|state| is_true(Some(state))).collect());
-    // Servers that pull ask for those since a time, and take what is published.
+    // Pulling servers send `timestamp`, and get only published proposals.
     let listing = if since.is_some() { Listing::Published } else { Listing::AsAuthor };
     let work = move |reader: &EventReader<'_>| {
         let reader = &if since.is_some() { reader.passed_on() } else { reader.clone() };
@@ -77,8 +77,8 @@ pub(super) async fn index(
     api.look_up(&caller, work).await.map(Json)
 }
 
-/// The same under the name that PyMISP uses.
-#[utoipa::path(get, path = "/shadowAttributes/index", tag = "Proposals", responses((status = 200, description = "Each wrapped in `ShadowAttribute`.", body = [Value])))]
+/// Alias of `/shadow_attributes/index`, used by PyMISP.
+#[utoipa::path(get, path = "/shadowAttributes/index", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
 pub(super) async fn index_of_clients(
     api: Api,
     caller: Caller,
@@ -108,7 +108,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: Params) -> Jso
     tag = "Proposals",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = [Value],
-    responses((status = 200, description = "How many are new or changed.", body = Value))
+    responses((status = 200, description = "The number of new or changed proposals.", body = Value))
 )]
 pub(super) async fn push(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
@@ -119,7 +119,7 @@ pub(super) async fn push(State(api): Api, upload: Upload) -> JsonResult {
             (0, 0) => "Nothing to update.".to_owned(),
             (_, 0) => format!("{stored} Proposal(s) added."),
             _ => format!(
-                "{failed} of the proposals could not be saved: they are incomplete, or their attribute is not here."
+                "{failed} of the proposals could not be saved: they are incomplete, or their attribute was not found."
             ),
         };
         Ok(Json(json!({ "success": failed == 0, "message": message, "counter": stored })))
@@ -130,7 +130,7 @@ pub(super) async fn push(State(api): Api, upload: Upload) -> JsonResult {
 /// Shares proposals that a connector has read. Those on an event that is hidden or gone are dropped.
 ///
 /// # Errors
-/// A fault of this hub, after which they are worth another try.
+/// Fails only on a server error at this hub, in which case the caller should retry.
 pub(crate) async fn import_proposals(
     api: &Arc<ApiState>,
     caller: &Caller,
@@ -139,11 +139,11 @@ pub(crate) async fn import_proposals(
 ) -> Result<(), String> {
     let imported = write(api, caller, move |reader| import(reader, EventName::Uuid(event), &proposals)).await;
     let Err(error) = imported else { return Ok(()) };
-    tracing::warn!(event = %event.hyphenated(), "the proposals of a MISP server on an event are not shared");
+    tracing::warn!(event = %event.hyphenated(), "cannot share a MISP server's proposals on an event");
     error.passing_fault().map_or(Ok(()), Err)
 }
 
-/// Also returns how many were stored, and how many failed.
+/// Returns the next version, and the numbers of stored and failed proposals.
 fn import(
     reader: &EventReader<'_>,
     name: EventName,
@@ -186,7 +186,7 @@ fn import(
         match known.get(&new.uuid) {
             Some(known) if !new.is_newer_than(known) => continue,
             Some(known) if annotating.holds(known) => annotating.revision.update(PROPOSAL, new.uuid, new.fields),
-            // Only the event's owner closes what another organisation proposed.
+            // Only the event's owner may close another organisation's proposal.
             Some(_) if !annotating.owns_event() => continue,
             _ => annotating.add(target, new),
         }
@@ -229,7 +229,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     path = "/shadowAttributes/delete/{attribute}",
     tag = "Proposals",
     params(("attribute" = String, Path, description = "UUID or number of the attribute")),
-    responses((status = 200, description = "It is proposed.", body = schemas::Done))
+    responses((status = 200, description = "The proposal was saved.", body = schemas::Done))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let given = Fields::from_iter([("proposal_to_delete".to_owned(), true.into())]);
@@ -272,20 +272,20 @@ fn pick_state(proposal: &Fields) -> Fields {
     path = "/shadowAttributes/accept/{proposal}",
     tag = "Proposals",
     params(("proposal" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "It is in the draft.", body = schemas::Done))
+    responses((status = 200, description = "The proposal was applied to the draft.", body = schemas::Done))
 )]
 pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(close(api, upload, true)).await?;
     Ok(success(uri.path(), "Proposed change accepted."))
 }
 
-/// Closes a proposal without applying it; for its author and the event's owner.
+/// Closes a proposal without applying it. Allowed for its author and the event's owner.
 #[utoipa::path(
     post,
     path = "/shadowAttributes/discard/{proposal}",
     tag = "Proposals",
     params(("proposal" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "It is closed.", body = schemas::Done))
+    responses((status = 200, description = "The proposal was closed.", body = schemas::Done))
 )]
 pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(close(api, upload, false)).await?;
@@ -330,7 +330,7 @@ async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<
     write(&api, &upload.writer, work).await
 }
 
-/// An open proposal by its number, or by its UUID, which a proposal to change an attribute shares with that attribute.
+/// Finds an open proposal by number or UUID. A proposal to change an attribute has that attribute's UUID.
 fn find(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
     let name = EventName::parse(name).ok_or_else(none)?;
     let mut found = None;

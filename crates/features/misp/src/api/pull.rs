@@ -1,4 +1,4 @@
-//! Events for MISP servers that pull or read the feed: with tombstones for what earlier versions had, and with UUIDs that MISP accepts.
+//! Serves events to MISP servers that pull or read the feed, with tombstones for removed elements and UUIDs that MISP accepts.
 
 use std::io;
 use std::sync::Arc;
@@ -28,13 +28,13 @@ pub(super) async fn event(api: Arc<ApiState>, caller: Caller, surface: Surface, 
                 portion.add_last_word();
             }
             match surface {
-                // A server stores a feed's distribution as it comes.
+                // MISP does not lower the distribution of events from a feed, so do it here.
                 Surface::Feed => lower_distribution(portion.fields_mut()),
                 _ => portion.lower_analyst_data(),
             }
             Ok(portion)
         });
-        // Inside an attribute, MISP reads them only if that attribute has changed.
+        // Send sightings next to the event: MISP reads those inside an attribute only if the attribute has changed.
         let sightings = pulled.sightings.iter().map(ServedSighting::for_server);
         let beside = (!pulled.sightings.is_empty()).then(|| ("Sighting".to_owned(), sightings.collect()));
         pulled.history.write_with(portions, &Fields::from_iter(beside), out).map_err(|error| match error.kind() {

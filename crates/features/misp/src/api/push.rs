@@ -1,4 +1,4 @@
-//! What a MISP server asks before it pushes.
+//! The requests that a MISP server sends before it pushes.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -18,7 +18,6 @@ use super::saving::run_to_completion;
 use super::upload::Upload;
 use crate::reader::EventReader;
 
-/// An event that a server could push.
 #[derive(Debug, Deserialize)]
 struct Offer {
     #[serde(rename = "Event")]
@@ -38,13 +37,13 @@ fn seconds<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::Error> {
     Ok(written.get().trim_matches('"').parse().unwrap_or(0))
 }
 
-/// Which of these events to push: those that are absent or hidden, and newer versions of the organisation's own.
+/// Selects the offered events that a server should push: absent or hidden events, and newer versions of the organisation's own.
 #[utoipa::path(
     post,
     path = "/events/filterEventIdsForPush",
     tag = "Events",
     request_body = Value,
-    responses((status = 200, description = "UUIDs of the events that are wanted.", body = [String])),
+    responses((status = 200, description = "UUIDs of the events to push.", body = [String])),
     extensions(("x-only-reads" = json!(true)))
 )]
 pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<String>>> {
@@ -53,7 +52,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
         let offers: Vec<Offer> = serde_json::from_slice(&body)
             .map_err(|_| ApiError::bad_request("The body is not a list of events with `uuid` and `timestamp`."))?;
         let choose = move |reader: &EventReader<'_>| {
-            // Each once, so that repeating an offer does not add up the time that a hidden event takes.
+            // Deduplicate, so that repeating an offer cannot amplify the timing difference of a hidden event.
             let offered: BTreeSet<_> =
                 offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
             let mut visible = BTreeSet::new();
@@ -64,7 +63,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
             }
             let mut own = reader.own_versions(&offered)?;
             for (event, version) in &mut own {
-                // A copy that this hub has given a later timestamp is no later version.
+                // If this hub served the event with a raised timestamp, a copy with that timestamp is not a newer version.
                 *version = reader.served_timestamp(event)?.unwrap_or_default().max(*version);
             }
             Ok(offers.into_iter().map(|offer| offer.event).filter(|event| is_wanted(event, &own, &visible)).collect())
@@ -77,7 +76,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Vec<S
     run_to_completion(work).await
 }
 
-/// Tells a server that it may push event reports: it leaves them out unless this has a `description`.
+/// Signals support for event reports. A MISP server omits them from pushes unless this response has a `description`.
 #[utoipa::path(
     get,
     path = "/eventReports/add",

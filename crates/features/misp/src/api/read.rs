@@ -1,4 +1,4 @@
-//! How handlers read.
+//! Helpers that run a handler's reads as the calling account.
 
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
@@ -11,7 +11,7 @@ use super::error::{ApiError, Result};
 use super::params::pick;
 use crate::reader::EventReader;
 
-/// Largest response, large events not counted; clients ask for pages beyond it.
+/// Maximum response size, excluding streamed large events. Clients must paginate beyond it.
 pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 impl ApiState {
@@ -24,7 +24,7 @@ impl ApiState {
         self.events.read(caller.clone(), Output::INTERACTIVE, work).await.ok_or_else(ApiError::interrupted)?
     }
 
-    /// The same for a lookup. Not-found latency is padded, so that hidden and absent look alike.
+    /// Like `read`, but pads the latency of a not-found result, so that hidden and absent events look alike.
     pub(super) async fn look_up<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -43,7 +43,6 @@ pub(super) async fn pad_not_found<T>(started: Instant, result: Result<T>) -> Res
     result
 }
 
-/// The page of a list that `limit` and `page` ask for.
 pub(super) fn page(params: &Fields) -> Result<Page> {
     Ok(Criteria::read(&pick(params, &["limit", "page"]), Scope::Events, 0)?.page)
 }

@@ -1,4 +1,4 @@
-//! The `Release` section of a response: who gets an event, for its author.
+//! The `Release` section of a response, which tells the author who receives an event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::error::{Result, forbidden};
 
-/// Who gets the event, and how many of its elements are held back for which reason; with a `warning` if it stays at this hub.
+/// Lists the recipients and counts withheld elements by reason. Adds a `warning` if no other hub receives the event.
 pub(super) fn release(report: &PublishAnswer) -> Result<Value> {
     let refused = |reason: &str| forbidden(format!("Event not published: {reason}."));
     let Some(object) = report.objects.first() else { return Err(refused("it is empty")) };
@@ -35,7 +35,6 @@ pub(super) fn release(report: &PublishAnswer) -> Result<Value> {
     Ok(release)
 }
 
-/// The warning for an event that no other hub gets.
 fn warning(object: &PublishedObject) -> String {
     let earlier = object.earlier.iter().map(|earlier| {
         let outcome = if earlier.notified { "were told that it is superseded" } else { "still serve it" };
@@ -44,7 +43,6 @@ fn warning(object: &PublishedObject) -> String {
     format!("Published at this hub only: {}.{}", reasons(object), earlier.collect::<String>())
 }
 
-/// Quality findings, one sentence each.
 fn advice(quality: &Quality) -> Vec<String> {
     let listed = quality
         .listed
@@ -55,12 +53,12 @@ fn advice(quality: &Quality) -> Vec<String> {
     listed.chain(guarded).chain(lacks).collect()
 }
 
-/// The countries whose hubs get something of the event.
+/// The countries whose hubs receive at least one unit of the event.
 pub(crate) fn recipients(object: &PublishedObject) -> BTreeSet<&str> {
     object.hubs.iter().filter(|hub| !hub.released.is_empty()).map(|hub| hub.country.as_str()).collect()
 }
 
-/// Why no hub gets the event itself, which holds back everything in it.
+/// The reasons why the event's container unit is withheld, which also withholds all its content.
 pub(crate) fn reasons(object: &PublishedObject) -> String {
     let of_event = object.hubs.iter().flat_map(|hub| hub.held.iter()).filter(|held| held.unit.position == 0);
     let text: BTreeSet<&str> = of_event.map(|held| held.words.as_str()).collect();

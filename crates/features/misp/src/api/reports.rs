@@ -19,8 +19,8 @@ use crate::reader::{EventReader, EventView, Listing};
 
 const REPORT: ElementKind = ElementKind::Report;
 
-/// The reports of the events that the caller sees, or of the one that `event_id` names.
-#[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "Each wrapped in `EventReport`.", body = [Value])))]
+/// Lists the reports of all visible events, or of the event `event_id`.
+#[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "The reports, each wrapped in `EventReport`.", body = [Value])))]
 pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
     let named = |name: &Value| name.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found);
     let event = params.fields.get("event_id").map(named).transpose()?;
@@ -86,12 +86,12 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     tag = "Elements",
     params(("report" = String, Path, description = "UUID or number")),
     request_body = Value,
-    responses((status = 200, description = "The report as it is now.", body = Value))
+    responses((status = 200, description = "The updated report.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let name = upload.name()?;
     let mut given = upload.fields(REPORT)?;
-    // Clients send back the time that they were shown.
+    // Ignore the timestamp, since clients echo the old one.
     given.remove("timestamp");
     let make = move |report: &Element<'_>| Change::fields(report, &given.into());
     let work = async move { elements::edit(&api, &upload.writer, &[REPORT], name, make).await };
@@ -104,7 +104,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     path = "/eventReports/delete/{report}",
     tag = "Elements",
     params(("report" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "It is deleted in the draft.", body = schemas::Done))
+    responses((status = 200, description = "The report was deleted in the draft.", body = schemas::Done))
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let changed = run_to_completion(async move { elements::delete(&api, &upload, &[REPORT]).await }).await?;

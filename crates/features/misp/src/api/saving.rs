@@ -22,16 +22,14 @@ use super::release::release;
 use crate::contributions::{Contribution, Entry, Status};
 use crate::reader::{EventReader, EventView};
 
-/// The deliberately vague error for an event that somebody else is adding, or that a colleague hides from the caller.
+/// A deliberately vague error, used if another account is adding the event or a colleague's event is hidden from the caller.
 pub(super) const NOT_SAVED: &str = "Event could not be saved.";
 
-/// The result of saving a document.
 pub(super) struct Saved {
     pub(super) event: ObjectUuid,
     pub(super) title: String,
-    /// Its status.
     pub(super) state: Status,
-    /// Who gets it, if it was published.
+    /// The `Release` section of the response, if the event was published.
     pub(super) release: Option<Value>,
 }
 
@@ -43,7 +41,6 @@ pub(super) async fn run_to_completion<T: Send + 'static>(
     pad_not_found(started, tokio::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
 }
 
-/// Runs `work` on a blocking thread.
 pub(super) async fn blocking<T: Send + 'static>(
     api: &Arc<ApiState>,
     work: impl FnOnce(&ApiState) -> Result<T> + Send + 'static,
@@ -65,7 +62,7 @@ pub(super) async fn write<T: Send + 'static>(
     Ok(outcome)
 }
 
-/// Saves a document as a draft, submits it for review, or publishes it, as the client asks and the account may.
+/// Saves a document as a draft, submits it for review, or publishes it, depending on the request and the account's permissions.
 ///
 /// An event whose UUID somebody else has published also goes to review. That event may be hidden from the caller, who learns only that an
 /// operator decides.
@@ -77,7 +74,7 @@ pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingV
     let may_publish = pending.is_published && caller.publishes && !blocking(api, is_of_others).await?;
     let is_amended = pending.source_version.is_some();
     let is_waiting = pending.before.as_ref().is_some_and(|before| matches!(before.state, Status::Submitted));
-    // A note or cluster must neither release what waits for an operator, nor replace the recipients that an operator chose.
+    // Adding a note or cluster must not release an event that awaits review, nor replace recipients that an operator chose.
     match may_publish && !(is_amended && (is_waiting || blocking(api, was_addressed).await?)) {
         true => publish_now(api, caller, pending).await,
         false => keep(api, caller.clone(), pending).await,
@@ -87,12 +84,12 @@ pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingV
 async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<Saved> {
     let state = if pending.is_published { Status::Submitted } else { Status::Draft };
     let work = move |api: &ApiState| {
-        // Reject now what could never be published.
+        // Reject documents that could never be published.
         api.publisher.parse_one(&pending.document).map_err(ServiceError::from)?;
         cancel_hold(api, &pending)?;
         let contribution = contribution(api, &caller, &pending, state.clone());
         api.contributions.queue.save(contribution, pending.document)?;
-        tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), state = state.name(), "an event is saved");
+        tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), state = state.name(), "saved an event");
         Ok(Saved { event: pending.event, title: pending.title, state, release: None })
     };
     blocking(api, work).await
@@ -115,7 +112,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
         Err(error) => return Err(disclaim(api, claimed, before, error).await),
     };
     let state = if report.hold.is_some() { Status::OnHold } else { Status::Published };
-    tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "an event of an account is published");
+    tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "published an account's event");
     let contribution = contribution(api, caller, &pending, state.clone());
     let contributions = api.contributions.clone();
     let event = pending.event;
@@ -123,11 +120,11 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     let remember = move || contributions.record_release(contribution, is_on_hold, &document);
     if let Ok(Err(error)) = tokio::task::spawn_blocking(remember).await {
         // It is published already, so the request must not fail.
-        tracing::error!(event = %event.hyphenated(), %error, "nobody will be able to change a published event");
+        tracing::error!(event = %event.hyphenated(), %error, "cannot record the release; the published event will not be editable");
     }
     let noted = api.read(caller, move |reader| Ok(reader.record(Action::Published, &event)?));
     if noted.await.is_err() {
-        tracing::error!("the access log lacks an entry");
+        tracing::error!("cannot write to the access log");
     }
     Ok(Saved { event, title: pending.title, state, release: Some(release) })
 }
@@ -192,7 +189,7 @@ pub(super) async fn respond(api: &Arc<ApiState>, caller: &Caller, saved: Saved, 
     let release: Fields = saved.release.map(|release| ("Release".to_owned(), release)).into_iter().collect();
     match document(api.clone(), caller.clone(), release.clone(), find).await {
         Err(error) if error.is_not_found() => {
-            // It is not in the log yet.
+            // The event is not in the log yet, so return a minimal response.
             let event = json!({
                 "id": api.events.ids.number_of(&saved.event).to_string(),
                 "uuid": saved.event.hyphenated(),
@@ -207,7 +204,6 @@ pub(super) async fn respond(api: &Arc<ApiState>, caller: &Caller, saved: Saved, 
     }
 }
 
-/// MISP's success response.
 pub(super) fn success(path: &str, message: &str) -> Json<Value> {
     Json(json!({ "saved": true, "success": true, "name": message, "message": message, "url": path }))
 }

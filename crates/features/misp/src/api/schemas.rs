@@ -1,18 +1,18 @@
-//! The forms of what MISP's clients send and get. MISP writes most numbers as text; whatever else an event says is served as it is.
-#![expect(dead_code, reason = "these types describe documents in `openapi` and are never made")]
+//! OpenAPI schemas of MISP requests and responses. MISP encodes most numbers as strings. Unlisted event fields are served as is.
+#![expect(dead_code, reason = "these types only describe OpenAPI schemas and are never constructed")]
 
 use serde_json::Value;
 use utoipa::ToSchema;
 
-/// One term, a list of terms, or `{"OR": [..], "AND": [..], "NOT": [..]}`; `!` in front means not, `%` anything.
+/// One term, a list of terms, or `{"OR": [..], "AND": [..], "NOT": [..]}`. A leading `!` negates, and `%` is a wildcard.
 #[derive(ToSchema)]
 pub(super) struct Terms(Value);
 
-/// POSIX seconds, a day such as `2026-12-24`, or a span back from now such as `7d`; two of them are a range.
+/// POSIX seconds, a date such as `2026-12-24`, or an age such as `7d`. A list of two values is a range.
 #[derive(ToSchema)]
 pub(super) struct Moments(Value);
 
-/// What to look for. `docs/reference/search.md` lists all parameters; any other is refused.
+/// Search filters. `docs/reference/search.md` lists all parameters; unknown ones are rejected.
 #[derive(ToSchema)]
 pub(super) struct Filters {
     /// Value of an attribute.
@@ -54,28 +54,28 @@ pub(super) struct Filters {
     /// Part of any text.
     #[schema(required = false)]
     searchall: Terms,
-    /// When it was last changed.
+    /// Time of the last change.
     #[schema(required = false)]
     timestamp: Moments,
-    /// When this server got it.
+    /// When this server received the event.
     #[schema(required = false)]
     publish_timestamp: Moments,
-    /// First day of an event.
+    /// Earliest event date.
     #[schema(required = false)]
     from: Moments,
-    /// Last day of an event.
+    /// Latest event date.
     #[schema(required = false)]
     to: Moments,
-    /// 1 or `only`: deleted elements only; `[0, 1]`: those, too.
+    /// 1 or `only` returns only deleted elements; `[0, 1]` returns both live and deleted ones.
     #[schema(required = false)]
     deleted: Value,
     /// Leave attributes and objects out.
     #[schema(required = false)]
     metadata: bool,
-    /// Results on a page.
+    /// Results per page.
     #[schema(required = false)]
     limit: u32,
-    /// Which page, from 1.
+    /// Page number, starting at 1.
     #[schema(required = false)]
     page: u32,
     /// `json`, `csv`, `text`, `suricata` or `stix2`.
@@ -87,7 +87,7 @@ pub(super) struct Filters {
     /// In `restSearch`: leave out attributes whose score is below the threshold.
     #[schema(required = false, rename = "excludeDecayed")]
     exclude_decayed: bool,
-    /// In `restSearch`: that threshold, from 0 to 100; 30 by default.
+    /// In `restSearch`: the threshold for `excludeDecayed`, from 0 to 100; 30 by default.
     #[schema(required = false)]
     score: u8,
     /// In `restSearch`: `lifetime` in days, `decay_speed`, `threshold` and `default_base_score`.
@@ -95,16 +95,16 @@ pub(super) struct Filters {
     model_overrides: Value,
 }
 
-/// How one event is shown.
+/// Options for viewing one event.
 #[derive(ToSchema)]
 pub(super) struct Shown {
-    /// 1, or `[0, 1]`: with deleted elements.
+    /// 1 or `[0, 1]` includes deleted elements.
     #[schema(required = false)]
     deleted: Value,
     /// Leave attributes and objects out.
     #[schema(required = false)]
     metadata: bool,
-    /// 0 leaves out the events that this hub relates to it, which are otherwise in `RelatedEvent`.
+    /// 0 omits the correlated events in `RelatedEvent`.
     #[schema(required = false, rename = "includeEventCorrelations")]
     include_event_correlations: bool,
 }
@@ -116,37 +116,37 @@ pub(super) struct EventDocument {
     event: Event,
 }
 
-/// An event, as far as the caller may see it.
+/// The parts of an event that the caller may see.
 #[derive(ToSchema)]
 pub(super) struct Event {
-    /// Number on this server.
+    /// Numeric id on this server.
     id: String,
-    /// Its identity everywhere.
+    /// Globally unique identifier.
     uuid: String,
-    /// Its title.
+    /// The event's title.
     #[schema(required = false)]
     info: Value,
-    /// Whether it was released.
+    /// Whether the event is published.
     published: bool,
-    /// POSIX seconds of its version.
+    /// The event's version, in POSIX seconds.
     #[schema(required = false)]
     timestamp: String,
-    /// How far it may go from here.
+    /// The MISP distribution level for onward sharing.
     #[schema(required = false)]
     distribution: String,
-    /// Attributes and objects that the caller may see, the ones in objects among them.
+    /// The number of visible attributes, including those inside objects.
     #[schema(required = false)]
     attribute_count: String,
-    /// Who created it.
+    /// The organisation that created the event.
     #[schema(required = false, rename = "Orgc")]
     creator: Organisation,
-    /// Its own attributes.
+    /// Attributes that are not inside an object.
     #[schema(required = false, rename = "Attribute")]
     attributes: Vec<Attribute>,
     /// Its objects.
     #[schema(required = false, rename = "Object")]
     objects: Vec<Object>,
-    /// Its tags, and the labels that count.
+    /// The event's tags, including its effective handling labels.
     #[schema(required = false, rename = "Tag")]
     tags: Vec<Tag>,
 }
@@ -154,16 +154,16 @@ pub(super) struct Event {
 /// An attribute of an event or an object.
 #[derive(ToSchema)]
 pub(super) struct Attribute {
-    /// Number on this server.
+    /// Numeric id on this server.
     id: String,
-    /// Its identity everywhere.
+    /// Globally unique identifier.
     uuid: String,
-    /// Number of its event.
+    /// Numeric id of the attribute's event.
     event_id: String,
     /// For example `ip-dst`.
     #[schema(required = false, rename = "type")]
     type_name: Value,
-    /// What it says.
+    /// The attribute's value.
     #[schema(required = false)]
     value: Value,
     /// Its tags.
@@ -175,14 +175,14 @@ pub(super) struct Attribute {
 #[derive(ToSchema)]
 #[schema(as = MispObject)]
 pub(super) struct Object {
-    /// Number on this server.
+    /// Numeric id on this server.
     id: String,
-    /// Its identity everywhere.
+    /// Globally unique identifier.
     uuid: String,
     /// Name of its template.
     #[schema(required = false)]
     name: Value,
-    /// What is in it.
+    /// The object's attributes.
     #[schema(rename = "Attribute")]
     attributes: Vec<Attribute>,
 }
@@ -198,9 +198,9 @@ pub(super) struct Tag {
 /// An organisation.
 #[derive(ToSchema)]
 pub(super) struct Organisation {
-    /// Number on this server.
+    /// Numeric id on this server.
     id: String,
-    /// Its identity everywhere.
+    /// Globally unique identifier.
     uuid: String,
     /// Its name.
     name: String,
@@ -216,24 +216,24 @@ pub(super) struct OrganisationLine {
 /// One event of a list, with fewer fields if `minimal` was asked for.
 #[derive(ToSchema)]
 pub(super) struct EventLine {
-    /// Number on this server.
+    /// Numeric id on this server.
     id: String,
-    /// Its identity everywhere.
+    /// Globally unique identifier.
     uuid: String,
-    /// POSIX seconds of its version.
+    /// The event's version, in POSIX seconds.
     timestamp: String,
-    /// Always so.
+    /// Whether the event is published.
     published: bool,
 }
 
-/// A list.
+/// A list of results.
 #[derive(ToSchema)]
 pub(super) struct Found {
-    /// Its members.
+    /// The results.
     response: Value,
 }
 
-/// What a search found: a `response`, or a STIX bundle.
+/// Search results: either a `response` or a STIX bundle.
 #[derive(ToSchema)]
 pub(super) struct Searched {
     /// A list of events or objects, or `{"Attribute": [..]}`.
@@ -242,7 +242,7 @@ pub(super) struct Searched {
     /// `bundle`.
     #[schema(required = false, rename = "type")]
     kind: String,
-    /// Of the bundle.
+    /// The id of the STIX bundle.
     #[schema(required = false)]
     id: String,
     /// Objects of STIX 2.1.
@@ -250,7 +250,7 @@ pub(super) struct Searched {
     objects: Vec<Value>,
 }
 
-/// Tags that stand on anything that the caller may see.
+/// The tags used on anything that the caller may see.
 #[derive(ToSchema)]
 pub(super) struct Tags {
     #[schema(rename = "Tag")]
@@ -260,27 +260,27 @@ pub(super) struct Tags {
 /// A tag, and how often the caller sees it.
 #[derive(ToSchema)]
 pub(super) struct CountedTag {
-    /// Number on this server.
+    /// Numeric id on this server.
     id: String,
     /// For example `tlp:green`.
     name: String,
-    /// Events.
+    /// The number of events with this tag.
     count: u64,
-    /// Attributes.
+    /// The number of attributes with this tag.
     attribute_count: u64,
 }
 
-/// Which server this is, and what the caller may do there.
+/// The server's version and the caller's permissions.
 #[derive(ToSchema)]
 pub(super) struct Version {
-    /// The version of MISP whose API this is.
+    /// The MISP version that this API is compatible with.
     version: String,
     /// Whether servers may push here.
     #[schema(required = false)]
     perm_sync: bool,
 }
 
-/// Sent back as it came.
+/// The text of a connection test, which is echoed back.
 #[derive(ToSchema)]
 pub(super) struct Echo {
     /// Any text.
@@ -288,22 +288,22 @@ pub(super) struct Echo {
     text: Value,
 }
 
-/// What arrived.
+/// The request as the server received it.
 #[derive(ToSchema)]
 pub(super) struct Echoed {
     /// The body.
     body: Echo,
-    /// The headers that matter.
+    /// Selected request headers.
     headers: Value,
 }
 
-/// The account that calls.
+/// The caller's account.
 #[derive(ToSchema)]
 pub(super) struct Account {
-    /// Who it is.
+    /// The user's details.
     #[schema(rename = "User")]
     user: Value,
-    /// What it may do.
+    /// The account's permissions.
     #[schema(rename = "Role")]
     role: Value,
     /// Its organisation.
@@ -318,7 +318,7 @@ pub(super) struct RoleLine {
     role: Value,
 }
 
-/// What galaxies to look for.
+/// A search for galaxies.
 #[derive(ToSchema)]
 pub(super) struct GalaxyText {
     /// Part of a name, type, description or UUID.
@@ -326,68 +326,68 @@ pub(super) struct GalaxyText {
     value: String,
 }
 
-/// One galaxy: a vocabulary whose entries have texts of their own.
+/// A galaxy with its clusters.
 #[derive(ToSchema)]
 pub(super) struct GalaxyLine {
     #[schema(rename = "Galaxy")]
     galaxy: Galaxy,
-    /// Those that something visible belongs to.
+    /// The clusters used in visible events.
     #[schema(required = false, rename = "GalaxyCluster")]
     clusters: Vec<Value>,
 }
 
-/// What a galaxy is.
+/// A galaxy's metadata.
 #[derive(ToSchema)]
 pub(super) struct Galaxy {
-    /// Number on this server.
+    /// Numeric id on this server.
     id: String,
-    /// Its identity everywhere.
+    /// Globally unique identifier.
     uuid: String,
     /// For example `Threat Actor`.
     #[schema(required = false)]
     name: Value,
 }
 
-/// What became of an event that was handed in.
+/// The result of adding or editing an event.
 #[derive(ToSchema)]
 pub(super) struct Saved {
     /// The event, as the caller may see it now.
     #[schema(rename = "Event")]
     event: Event,
-    /// Which countries' hubs get it, what is held back for which reason, and when it goes out.
+    /// The countries whose hubs receive the event, what is withheld and why, and when it will be sent.
     #[schema(required = false, rename = "Release")]
     release: Value,
 }
 
-/// What was done, as MISP says it.
+/// MISP's success response.
 #[derive(ToSchema)]
 pub(super) struct Done {
-    /// Always so.
+    /// Always `true`.
     saved: bool,
-    /// Always so.
+    /// Always `true`.
     success: bool,
-    /// What was done, in words.
+    /// A description of the result.
     message: String,
 }
 
-/// Which custom clusters. Each field takes one value or a list.
+/// Filters for custom clusters. Each field accepts one value or a list.
 #[derive(ToSchema)]
 pub(super) struct ClusterFilters {
     /// UUIDs of clusters. `id`, `galaxy_id`, `galaxy_uuid`, `version`, `distribution`, `type`, `value`, `extends_uuid` and `tag_name` work alike.
     #[schema(required = false)]
     uuid: Vec<String>,
-    /// UUIDs or numbers of events that use them.
+    /// UUIDs or numbers of events that use the clusters.
     #[schema(required = false)]
     eventid: Vec<String>,
-    /// Only `uuid` and `version` of each.
+    /// Return only each cluster's `uuid` and `version`.
     #[schema(required = false)]
     minimal: bool,
 }
 
-/// Whose analyst data.
+/// Filters analyst data by creator.
 #[derive(ToSchema)]
 pub(super) struct Creators {
-    /// Names of organisations; `!` in front means not.
+    /// Organisation names; a leading `!` excludes one.
     #[schema(required = false)]
     orgc_name: Vec<String>,
 }
@@ -400,7 +400,7 @@ pub(super) struct FreeText {
     /// `true` leaves out what is on a warning list, `"soft"` adds it without `to_ids`.
     #[schema(required = false, rename = "adhereToWarninglists")]
     adhere_to_warninglists: Value,
-    /// Of the new attributes.
+    /// The distribution level of the new attributes.
     #[schema(required = false)]
     distribution: String,
     /// List the indicators, and add nothing.
@@ -427,22 +427,22 @@ pub(super) struct NewTag {
     name: String,
 }
 
-/// A tag, and what it stands on.
+/// A tag and the element that it applies to.
 #[derive(ToSchema)]
 pub(super) struct Tagging {
     /// UUID of an event, an attribute or an object.
     uuid: String,
     /// Name of the tag.
     tag: String,
-    /// Whether it stays with the own organisation.
+    /// Whether only the caller's organisation sees the tag.
     #[schema(required = false)]
     local: bool,
 }
 
-/// What somebody saw. It names its attribute by `uuid` or `id`, or a `value` that attributes have.
+/// A new sighting. Identify its attribute by `uuid` or `id`, or give a `value` to match several attributes.
 #[derive(ToSchema)]
 pub(super) struct NewSighting {
-    /// Value of attributes.
+    /// The attribute value that was seen.
     #[schema(required = false)]
     value: Value,
     /// Several values.
@@ -457,7 +457,7 @@ pub(super) struct NewSighting {
     /// 0: seen; 1: a false positive; 2: expired.
     #[schema(required = false, rename = "type")]
     kind: Value,
-    /// What saw it.
+    /// The source of the sighting, such as a sensor.
     #[schema(required = false)]
     source: Value,
     /// POSIX seconds; now if absent.
@@ -472,89 +472,89 @@ pub(super) struct SightingLine {
     sighting: Sighting,
 }
 
-/// That an attribute was seen.
+/// A report that an attribute was seen.
 #[derive(ToSchema)]
 pub(super) struct Sighting {
-    /// Number on this server.
+    /// Numeric id on this server.
     id: String,
-    /// Its identity everywhere.
+    /// Globally unique identifier.
     uuid: String,
-    /// Number of its attribute.
+    /// Numeric id of the sighted attribute.
     attribute_id: String,
-    /// Number of its event.
+    /// Numeric id of the attribute's event.
     event_id: String,
-    /// Number of who reported it, or of this hub where that is nobody's business.
+    /// Numeric id of the reporting organisation, or of this hub if the reporter is not disclosed.
     org_id: String,
     /// POSIX seconds.
     date_sighting: String,
-    /// What saw it, for the reporter's own organisation and this hub's.
+    /// The source of the sighting. Shown only to the reporter's organisation and the hub's.
     source: String,
     /// 0: seen; 1: a false positive; 2: expired.
     #[schema(rename = "type")]
     kind: String,
 }
 
-/// A sighting that another server has.
+/// A sighting pushed by a MISP server.
 #[derive(ToSchema)]
 pub(super) struct PushedSighting {
-    /// Its identity everywhere.
+    /// Globally unique identifier.
     uuid: String,
-    /// What was seen.
+    /// UUID of the sighted attribute.
     attribute_uuid: String,
     /// POSIX seconds.
     date_sighting: Value,
     /// 0: seen; 1: a false positive; 2: expired.
     #[schema(required = false, rename = "type")]
     kind: Value,
-    /// What saw it.
+    /// The source of the sighting, such as a sensor.
     #[schema(required = false)]
     source: Value,
 }
 
-/// What a list of sightings is about.
+/// The event or attribute whose sightings are listed.
 #[derive(ToSchema)]
 pub(super) struct SightingSubject {
     /// `event` or `attribute`.
     #[schema(required = false)]
     context: String,
-    /// Its number or UUID.
+    /// Numeric id or UUID of the event or attribute.
     id: Value,
-    /// Number, UUID or name of who reported them.
+    /// Numeric id, UUID or name of the reporting organisation.
     #[schema(required = false)]
     org_id: Terms,
 }
 
-/// What sightings to look for.
+/// Filters for sightings.
 #[derive(ToSchema)]
 pub(super) struct SightingFilters {
-    /// Numbers or UUIDs of events or attributes, by the context.
+    /// Numeric ids or UUIDs of events or attributes, depending on the context.
     #[schema(required = false)]
     id: Value,
-    /// The same.
+    /// Alias of `id`.
     #[schema(required = false)]
     uuid: Value,
     /// 0: seen; 1: a false positive; 2: expired.
     #[schema(required = false, rename = "type")]
     kind: Terms,
-    /// What saw it.
+    /// The source of the sighting, such as a sensor.
     #[schema(required = false)]
     source: Terms,
-    /// Number, UUID or name of who reported it.
+    /// Numeric id, UUID or name of the reporting organisation.
     #[schema(required = false)]
     org_id: Terms,
-    /// Seen since then; 30 days if absent, 0 for all.
+    /// Maximum age; 30 days by default, 0 for no limit.
     #[schema(required = false)]
     last: Moments,
-    /// Seen since then.
+    /// Earliest sighting time.
     #[schema(required = false)]
     from: Moments,
-    /// Seen until then.
+    /// Latest sighting time.
     #[schema(required = false)]
     to: Moments,
-    /// With the attribute.
+    /// Include the sighted attribute.
     #[schema(required = false, rename = "includeAttribute")]
     with_attribute: bool,
-    /// With the event.
+    /// Include the event's metadata.
     #[schema(required = false, rename = "includeEvent")]
     with_event: bool,
 }
@@ -566,17 +566,17 @@ pub(super) struct WarningLists {
     lists: Vec<WarningListLine>,
 }
 
-/// One list of them.
+/// One warning list.
 #[derive(ToSchema)]
 pub(super) struct WarningListLine {
     #[schema(rename = "Warninglist")]
     list: WarningList,
 }
 
-/// What a list is for.
+/// A warning list's metadata.
 #[derive(ToSchema)]
 pub(super) struct WarningList {
-    /// Number on this server.
+    /// Numeric id on this server.
     id: String,
     /// Its name.
     name: String,
@@ -585,7 +585,7 @@ pub(super) struct WarningList {
     kind: String,
 }
 
-/// A name of tags.
+/// A search for tags by name.
 #[derive(ToSchema)]
 pub(super) struct TagName {
     /// For example `tlp:%`.

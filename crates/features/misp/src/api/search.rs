@@ -43,7 +43,7 @@ use crate::reader::{EventReader, EventView, Listed, Listing, RelatedEvents};
     path = "/events/restSearch",
     tag = "Search",
     request_body = schemas::Filters,
-    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+    responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn events(api: Api, caller: Caller, params: Params) -> Result<Response> {
     search(api, caller, url::parameters(params, url::positions(Scope::Events))?, Scope::Events).await
@@ -55,7 +55,7 @@ pub(super) async fn events(api: Api, caller: Caller, params: Params) -> Result<R
     path = "/attributes/restSearch",
     tag = "Search",
     request_body = schemas::Filters,
-    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+    responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn attributes(api: Api, caller: Caller, params: Params) -> Result<Response> {
     search(api, caller, url::parameters(params, url::positions(Scope::Attributes))?, Scope::Attributes).await
@@ -67,7 +67,7 @@ pub(super) async fn attributes(api: Api, caller: Caller, params: Params) -> Resu
     path = "/objects/restSearch",
     tag = "Search",
     request_body = schemas::Filters,
-    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+    responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn objects(api: Api, caller: Caller, params: Params) -> Result<Response> {
     search(api, caller, url::parameters(params, url::positions(Scope::Objects))?, Scope::Objects).await
@@ -85,7 +85,7 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -
     let publisher = api.publisher.clone();
     let started = Instant::now();
     let selection = criteria.selection();
-    // The index also finds hidden events, and ruling one out takes a moment.
+    // Pad the latency: the index also finds hidden events, and the time to filter them out could reveal them.
     let is_padded = selection.required.iter().flatten().any(|it| matches!(it, Feature::Value(_) | Feature::Element(_)))
         || !criteria.required_words().is_empty();
     let response = stream(api, caller, form.output(), move |reader, out| {
@@ -109,7 +109,6 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: Scope) -
     response
 }
 
-/// A running search.
 struct Search<'r, 'a> {
     reader: &'r EventReader<'a>,
     /// Selects the published events that may match.
@@ -131,7 +130,7 @@ impl Search<'_, '_> {
         // Events are sorted by their records or index lines, before any is opened.
         let order = criteria.order.as_ref().filter(|order| order.is_by_event());
         let mut ordered = Vec::new();
-        // What an index has selected nearly always matches, so it is opened at once. Otherwise its cached line may rule it out.
+        // Events selected by an index nearly always match, so open them directly. Otherwise check the cached index entry first.
         let is_selective = !self.query.terms.is_empty() && order.is_none();
         let accept = |handle: &ObjectHandle| criteria.accept_published(handle.object.version, handle.stored);
         let mut look_at = |listed: &Listed<'_, '_>| -> Result<ControlFlow<()>, ContributionError> {
@@ -152,7 +151,7 @@ impl Search<'_, '_> {
             Ok(ControlFlow::Continue(()))
         };
         if is_selective || (order.is_none() && !criteria.asks_for_event_fields()) {
-            // One more than the page shows that it is full.
+            // One extra result shows that the page is full.
             let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
             reader.each_to_open(self.listing(), self.query, accept, expected, &mut look_at)?;
         } else {
@@ -209,7 +208,7 @@ impl Search<'_, '_> {
         Ok(true)
     }
 
-    /// Whether an event matches by what is left of it.
+    /// Whether an event still matches after the detection and warning-list filters.
     fn is_found(&self, event: &EventView) -> Result<bool, StoreError> {
         for portion in event.readable().filter(|portion| self.criteria.accept_event(portion)) {
             if self.criteria.accept_event(&*self.screened(portion)?) {

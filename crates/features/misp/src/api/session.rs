@@ -1,4 +1,4 @@
-//! What clients ask first: the server's version, their own account, and a connection test.
+//! Session routes: the server's version, the caller's account, and a connection test.
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -18,7 +18,7 @@ use crate::organisations::{host, organisation_of};
 /// The MISP version that this API mimics: servers of another minor version do not push.
 const MISP_VERSION: &str = "2.5.1";
 
-/// Which version of MISP this server speaks, and what the caller may do.
+/// Returns the compatible MISP version and the caller's permissions.
 #[utoipa::path(get, path = "/servers/getVersion", tag = "Server", responses((status = 200, description = "The version.", body = schemas::Version)))]
 pub(super) async fn version(State(api): Api, account: Caller) -> Json<Value> {
     Json(json!({
@@ -42,15 +42,15 @@ pub(super) async fn client_version() -> Json<Value> {
     Json(json!({ "version": MISP_VERSION }))
 }
 
-/// No list of attribute types: every type is accepted.
-#[utoipa::path(get, path = "/attributes/describeTypes.json", tag = "Server", responses((status = 200, description = "No list: every type is taken.", body = Value)))]
+/// Returns an empty object, because every attribute type is accepted.
+#[utoipa::path(get, path = "/attributes/describeTypes.json", tag = "Server", responses((status = 200, description = "An empty object.", body = Value)))]
 pub(super) async fn types() -> Json<Value> {
-    // PyMISP uses its own list if there is no `result`. An error would be logged at each of its starts.
+    // PyMISP falls back to its own list if `result` is absent. It would log an error response at every start.
     Json(json!({}))
 }
 
 /// Echoes a text, for a server's connection test.
-#[utoipa::path(post, path = "/servers/postTest", tag = "Server", extensions(("x-only-reads" = json!(true))), request_body = schemas::Echo, responses((status = 200, description = "What arrived.", body = schemas::Echoed)))]
+#[utoipa::path(post, path = "/servers/postTest", tag = "Server", extensions(("x-only-reads" = json!(true))), request_body = schemas::Echo, responses((status = 200, description = "The request as the server received it.", body = schemas::Echoed)))]
 pub(super) async fn echo(headers: HeaderMap, params: Params) -> Json<Value> {
     let header =
         |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
@@ -64,7 +64,7 @@ pub(super) async fn echo(headers: HeaderMap, params: Params) -> Json<Value> {
     get,
     path = "/users/view/{user}",
     tag = "Accounts",
-    params(("user" = String, Path, description = "`me`, or its own number", example = "me")),
+    params(("user" = String, Path, description = "`me`, or the caller's numeric id", example = "me")),
     responses((status = 200, description = "The caller.", body = schemas::Account))
 )]
 pub(super) async fn user(account: Caller, Path(user): Path<String>) -> JsonResult {
@@ -141,7 +141,7 @@ pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Valu
     Json([host].into_iter().chain(others).map(|it| json!({ "Organisation": organisation_line(&it) })).collect())
 }
 
-/// One of these organisations.
+/// Returns the hub's or the caller's organisation.
 #[utoipa::path(
     get,
     path = "/organisations/view/{organisation}",

@@ -27,7 +27,7 @@ pub(super) async fn index(State(api): Api, account: Caller) -> Json<Value> {
     Json(json!({ "response": groups }))
 }
 
-/// The same under the name that PyMISP uses.
+/// Alias of `/sharing_groups/index`, used by PyMISP.
 #[utoipa::path(
     get,
     path = "/sharingGroups/index",
@@ -61,7 +61,7 @@ fn groups(api: &ApiState, account: &Account) -> BTreeMap<ObjectUuid, GroupDocume
     known.map(|group| (uuid_of(group), group.clone())).collect()
 }
 
-/// Groups that are older than the ids of version 4 mostly have one that MISP rejects.
+/// Maps the group id to a valid UUID. MISP rejects most ids of older groups, which are not version 4 UUIDs.
 fn uuid_of(group: &GroupDocument) -> ObjectUuid {
     portable_uuid(&ObjectUuid(group.id.0))
 }

@@ -28,10 +28,10 @@ use crate::reader::{EventReader, EventView, Reporters};
 const PUSHED_BYTES_MAX: usize = 8 << 20;
 /// Estimated size of a sighting without its attribute and event.
 const LINE_BYTES: usize = 512;
-/// Largest list of their UUIDs.
+/// Maximum size of the list of sighting UUIDs that a server offers.
 const OFFERED_BYTES_MAX: usize = 1 << 20;
 
-/// Adds a sighting of each attribute that has a value, or of one attribute.
+/// Adds a sighting to one attribute, or to every attribute with a given value.
 #[utoipa::path(
     post,
     path = "/sightings/add",
@@ -78,7 +78,7 @@ pub(super) async fn add_to(api: Api, caller: Caller, params: Params) -> JsonResu
     path = "/sightings/delete/{sighting}",
     tag = "Sightings",
     params(("sighting" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "It is gone.", body = Value))
+    responses((status = 200, description = "The sighting was deleted.", body = Value))
 )]
 pub(super) async fn delete(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let none = || ApiError::not_found("Invalid sighting.");
@@ -93,7 +93,7 @@ pub(super) async fn delete(State(api): Api, caller: Caller, params: Params) -> J
     path = "/sightings/listSightings",
     tag = "Sightings",
     request_body = schemas::SightingSubject,
-    responses((status = 200, description = "The newest first.", body = [schemas::SightingLine]))
+    responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingLine]))
 )]
 pub(super) async fn list(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let mut fields = params.fields;
@@ -101,7 +101,7 @@ pub(super) async fn list(State(api): Api, caller: Caller, params: Params) -> Jso
     fields.insert("last".to_owned(), 0.into());
     let criteria = SightingCriteria::read(&fields, api.hub.now().0)?;
     if criteria.subjects.is_none() {
-        return Err(ApiError::bad_request("`id` names the event or attribute that the list is about."));
+        return Err(ApiError::bad_request("Specify the event or attribute in `id`."));
     }
     let context = Context::of(fields.get("context").and_then(Value::as_str).unwrap_or("attribute"))?;
     Ok(Json(listed(api.events.ids.numbering(), find(api.clone(), caller, criteria, context, false).await?)))
@@ -112,7 +112,7 @@ pub(super) async fn list(State(api): Api, caller: Caller, params: Params) -> Jso
     method(get, post),
     path = "/sightings/index",
     tag = "Sightings",
-    responses((status = 200, description = "The newest first.", body = [schemas::SightingLine]))
+    responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingLine]))
 )]
 pub(super) async fn index(State(api): Api, caller: Caller, params: Params) -> JsonResult {
     let mut fields = params.fields;
@@ -134,7 +134,7 @@ pub(super) async fn search(api: Api, caller: Caller, params: Params) -> Result<R
     search_in(api, caller, params, context).await
 }
 
-/// Searches sightings of events or attributes: what a server that pulls asks for.
+/// Searches the sightings of given events or attributes. Used by servers that pull.
 #[utoipa::path(
     method(get, post),
     path = "/sightings/restSearch/{context}",
@@ -180,7 +180,6 @@ async fn search_in(State(api): Api, caller: Caller, params: Params, context: Con
     Ok(([(RESULT_COUNT, count.to_string())], Json(json!({ "response": lines }))).into_response())
 }
 
-/// What a search is limited to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Context {
     Event,
@@ -193,12 +192,11 @@ impl Context {
         match text {
             "event" => Ok(Self::Event),
             "attribute" => Ok(Self::Attribute),
-            _ => Err(ApiError::bad_request("The context is `event` or `attribute`.")),
+            _ => Err(ApiError::bad_request("Invalid context: expected `event` or `attribute`.")),
         }
     }
 }
 
-/// A sighting with its context.
 struct Found {
     sighting: ServedSighting,
     value: Value,
@@ -268,13 +266,13 @@ async fn find(
     });
     let found = found.await?;
     if found.is_empty() {
-        // The latency would tell hidden from absent.
+        // Pad the latency so that hidden and absent events look alike.
         pad_latency(started).await;
     }
     Ok(found)
 }
 
-/// Sightings of one event, each with what was asked for of its attribute and the event.
+/// Joins one event's sightings with the requested attribute and event data.
 fn about(
     seen: Vec<ServedSighting>,
     event: &EventView,
@@ -311,14 +309,14 @@ impl Found {
     }
 }
 
-/// Which of these sightings of an event are here and visible; a server pushes the others.
+/// Returns the offered sightings that this hub already has and the caller may see. A server pushes the others.
 #[utoipa::path(
     post,
     path = "/sightings/filterSightingUuidsForPush/{event}",
     tag = "Sightings",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = [String],
-    responses((status = 200, description = "UUIDs of those that are here.", body = [String])),
+    responses((status = 200, description = "UUIDs of the known sightings.", body = [String])),
     extensions(("x-only-reads" = json!(true)))
 )]
 pub(super) async fn known(
@@ -345,7 +343,7 @@ pub(super) async fn known(
     tag = "Sightings",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = [schemas::PushedSighting],
-    responses((status = 200, description = "How many are new.", body = Value))
+    responses((status = 200, description = "The number of new sightings.", body = Value))
 )]
 pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<String>, body: Body) -> JsonResult {
     let now = api.hub.now().0;
@@ -361,7 +359,6 @@ pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<Stri
     }))
 }
 
-/// Runs `work` on a visible event.
 async fn of_event<T: Send + 'static>(
     api: Arc<ApiState>,
     caller: Caller,

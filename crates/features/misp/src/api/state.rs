@@ -1,4 +1,4 @@
-//! What the handlers share.
+//! Shared state of the handlers.
 
 use std::sync::Arc;
 
@@ -12,15 +12,14 @@ use tokio::sync::Semaphore;
 use crate::contributions::Contributions;
 use crate::reader::Events;
 
-/// State of the MISP routes.
 pub(crate) struct ApiState {
     pub(crate) hub: HubInfo,
     pub(crate) events: Arc<Events>,
     pub(crate) contributions: Arc<Contributions>,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) taxonomies: Vec<Taxonomy>,
-    /// Uploads in memory.
+    /// Limits the number of uploads held in memory.
     pub(crate) uploads: Arc<Semaphore>,
-    /// Uploads in transit, by organisation, so that a slow sender holds up only its own.
+    /// Limits concurrent uploads per organisation, so that a slow sender delays only its own organisation.
     pub(crate) arriving: KeyedSemaphore<ObjectUuid>,
 }

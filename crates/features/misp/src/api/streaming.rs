@@ -78,7 +78,6 @@ impl ResponseWriter {
         }
     }
 
-    /// Sends what is buffered.
     fn send_buffered(&mut self) -> io::Result<()> {
         if matches!(self.connection, Connection::Buffering { .. }) {
             let (chunks, receiver) = mpsc::channel(1);

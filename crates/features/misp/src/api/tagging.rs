@@ -27,7 +27,7 @@ const TAGGABLE: [ElementKind; 3] = [ElementKind::Event, ElementKind::Attribute, 
     path = "/tags/attachTagToObject",
     tag = "Elements",
     request_body = schemas::Tagging,
-    responses((status = 200, description = "The tag stands in the draft, or on the event for the own organisation.", body = schemas::Done))
+    responses((status = 200, description = "The tag was added to the draft, or as a local tag.", body = schemas::Done))
 )]
 pub(super) async fn attach_tag(
     State(api): Api,
@@ -58,7 +58,7 @@ pub(super) async fn attach_tag(
     path = "/tags/removeTagFromObject",
     tag = "Elements",
     request_body = schemas::Tagging,
-    responses((status = 200, description = "The tag is gone from the draft, or from what the own organisation sees.", body = schemas::Done))
+    responses((status = 200, description = "The tag was removed from the draft or from the local tags.", body = schemas::Done))
 )]
 pub(super) async fn remove_tag(
     State(api): Api,
@@ -71,7 +71,7 @@ pub(super) async fn remove_tag(
             move |api: &ApiState, organisation, event| api.events.local_tags.remove(organisation, event, &name);
         match on_event_of_others(&api, &caller, element, forget).await? {
             Some(true) => return Ok(success(uri.path(), &format!("Tag {tag} successfully removed."))),
-            Some(false) => return Err(ApiError::bad_request("Your organisation has not put this tag there.")),
+            Some(false) => return Err(ApiError::bad_request("Your organisation has not attached this tag.")),
             None => {}
         }
         let name = tag.clone();
@@ -80,7 +80,7 @@ pub(super) async fn remove_tag(
         let element = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
         if element.is_some_and(|element| element.has_tag(&tag)) {
             return Err(ApiError::bad_request(
-                "This label follows from how the event is marked: attach another one instead.",
+                "This label is derived from the event's marking and cannot be removed. Attach another label instead.",
             ));
         }
         Ok(success(uri.path(), &format!("Tag {tag} successfully removed from {}.", described(&changed))))
@@ -112,7 +112,6 @@ fn writer(caller: &Caller) -> Result<&Caller> {
     if caller.may_write() { Ok(caller) } else { Err(ApiError::read_only_account()) }
 }
 
-/// The request of both routes.
 pub(super) struct Tagging {
     caller: Caller,
     element: EventName,

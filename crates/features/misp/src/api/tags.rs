@@ -14,7 +14,6 @@ use super::error::{ApiError, Result};
 use super::params::Params;
 use super::{Api, ApiState, JsonResult, schemas};
 
-/// How many events and attributes have a tag.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Uses {
     events: usize,
@@ -22,7 +21,7 @@ pub(super) struct Uses {
 }
 
 /// Tags in use on anything visible.
-#[utoipa::path(get, path = "/tags/index", tag = "Tags", responses((status = 200, description = "Tags with their numbers.", body = schemas::Tags)))]
+#[utoipa::path(get, path = "/tags/index", tag = "Tags", responses((status = 200, description = "Tags with their usage counts.", body = schemas::Tags)))]
 pub(super) async fn index(State(api): Api, caller: Caller) -> JsonResult {
     let tags = visible(api, caller).await?;
     Ok(Json(json!({ "Tag": tags.iter().map(line).collect::<Vec<Value>>() })))
@@ -34,7 +33,7 @@ pub(super) async fn index(State(api): Api, caller: Caller) -> JsonResult {
     path = "/tags/search",
     tag = "Tags",
     request_body = schemas::TagName,
-    responses((status = 200, description = "Tags with their numbers.", body = [Value]))
+    responses((status = 200, description = "Tags with their usage counts.", body = [Value]))
 )]
 pub(super) async fn search(State(api): Api, caller: Caller, params: Params) -> Result<Json<Vec<Value>>> {
     let sought = TagCriteria::read(&params.fields)?;
@@ -61,7 +60,7 @@ pub(super) async fn add(params: Params) -> JsonResult {
         || given.get("exportable").is_some_and(|flag| !is_true(Some(flag)))
     {
         return Err(ApiError::bad_request(
-            "This server keeps no settings of tags. Attach a tag with `local` to keep it in your organisation.",
+            "This server does not store tag settings. Attach a tag with `local` to keep it in your organisation.",
         ));
     }
     let name = text("name").ok_or_else(|| ApiError::bad_request("Name the tag in `name`."))?;
@@ -69,7 +68,7 @@ pub(super) async fn add(params: Params) -> JsonResult {
 }
 
 /// The tags and organisations that a server's administrator can choose from for pull rules.
-#[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", tag = "Tags", responses((status = 200, description = "Names, of what the caller sees.", body = Value)))]
+#[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", tag = "Tags", responses((status = 200, description = "Names of the visible tags and organisations.", body = Value)))]
 pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResult {
     let names = api.read(&caller, |reader| {
         let mut organisations = BTreeSet::new();

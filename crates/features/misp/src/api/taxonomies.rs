@@ -17,7 +17,7 @@ use super::{Api, ApiState, JsonResult};
     get,
     path = "/taxonomies/index",
     tag = "Tags",
-    responses((status = 200, description = "Each with the number of its tags that the caller sees.", body = [Value]))
+    responses((status = 200, description = "The taxonomies, each with the number of its tags in visible use.", body = [Value]))
 )]
 pub(super) async fn index(State(api): Api, caller: Caller) -> Result<Json<Vec<Value>>> {
     let used = used(&api, caller).await?;

@@ -26,9 +26,7 @@ const METADATA_ONLY: &str = "metadata:1";
 /// Prefix of a MISP server's user agent; PyMISP has another.
 const SERVERS: &str = "MISP ";
 
-/// A document from an account that may write.
 pub(super) struct Upload {
-    /// The account.
     pub(super) writer: Caller,
     /// The path parameter, for example a UUID; empty if there is none.
     pub(super) subject: String,
@@ -38,11 +36,10 @@ pub(super) struct Upload {
     pub(super) is_push: bool,
     /// Whether the user agent is a MISP server's.
     pub(super) is_server: bool,
-    /// What follows the subject in the path.
+    /// The path segments after the subject.
     parameters: Vec<String>,
-    /// The document as it was sent.
     pub(super) body: Vec<u8>,
-    /// Limits the uploads in memory. Work that outlasts its request has to keep it.
+    /// Limits the uploads in memory. A task that outlives its request must keep the permit.
     pub(super) _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -89,12 +86,11 @@ impl FromRequest<Arc<ApiState>> for Upload {
 }
 
 impl Upload {
-    /// What the path names.
+    /// The UUID or numeric id in the path.
     pub(super) fn name(&self) -> Result<EventName> {
         EventName::parse(&self.subject).ok_or_else(ApiError::event_not_found)
     }
 
-    /// Whether the path's tail has this parameter.
     pub(super) fn has_parameter(&self, parameter: &str) -> bool {
         self.parameters.iter().any(|given| given == parameter)
     }
@@ -108,14 +104,13 @@ impl Upload {
         }
     }
 
-    /// Clients say so in the body or in the path.
+    /// Whether the body or the path requests a hard delete.
     pub(super) fn asks_for_hard_delete(&self) -> bool {
         ["1", "true", "hard:1"].iter().any(|parameter| self.has_parameter(parameter))
             || params::parse::<Fields>(&self.body).is_ok_and(|fields| is_true(fields.get("hard")))
     }
 }
 
-/// Whether a request says that it comes from a MISP server.
 pub(super) fn is_misp_server(headers: &HeaderMap) -> bool {
     headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).is_some_and(|agent| agent.starts_with(SERVERS))
 }

@@ -12,9 +12,8 @@ use serde_json::{Map, Value, json};
 use super::error::{ApiError, Result};
 use super::{Api, JsonResult, params, schemas};
 
-/// Largest request.
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// Values in one request: each is checked against every list.
+/// Maximum values per request. Each is checked against every list.
 const VALUES_MAX: usize = 5_000;
 
 /// The lists that values are checked against before they are published.
@@ -45,14 +44,14 @@ fn line(list: &WarningList) -> Value {
     } })
 }
 
-/// Which lists values are on.
+/// Checks values against the warning lists.
 #[utoipa::path(
     post,
     path = "/warninglists/checkValue",
     tag = "Warning lists",
     extensions(("x-only-reads" = json!(true))),
     request_body = Vec<String>,
-    responses((status = 200, description = "By value the lists that it is on; an empty list if there is none.", body = Value))
+    responses((status = 200, description = "The matching lists by value; an empty array if nothing matches.", body = Value))
 )]
 pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonResult {
     let values = values(&read_body(body, BODY_BYTES_MAX).await?)?;
@@ -76,5 +75,5 @@ pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonRe
 
 fn values(body: &[u8]) -> Result<Vec<String>> {
     let values = params::strings(&params::parse::<Value>(body)?).filter(|values| values.len() <= VALUES_MAX);
-    values.ok_or_else(|| ApiError::bad_request(format!("Send a list of {VALUES_MAX} texts at most.")))
+    values.ok_or_else(|| ApiError::bad_request(format!("Send a list of at most {VALUES_MAX} strings.")))
 }

@@ -1,4 +1,4 @@
-//! Which events a push has to look at, so that a round costs as much as what changed and not as much as the store.
+//! Tracks the events that a push must examine, so that a round's cost depends on the changes and not on the store's size.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,21 +9,20 @@ use super::sync_state::Backlog;
 use super::{Connector, Result, SyncState};
 use crate::reader::Fingerprint;
 
-/// Unfinished events that are carried into the next round; with more, that round looks at all events.
+/// Maximum unfinished events carried into the next round. Beyond it, that round scans all events.
 const CARRIED_MAX: usize = 100_000;
 
-/// The events that one round looks at.
 pub(super) struct Survey {
-    /// Those that policy shows.
+    /// Events that policy allows the server to see.
     pub(super) shown: BTreeMap<ObjectUuid, Fingerprint>,
-    /// Those that were pushed and not retracted, and that it does not show.
+    /// Pushed events that policy now hides and that have not been retracted.
     pub(super) hidden: Vec<ObjectUuid>,
     checkpoint: Checkpoint,
     has_offers: bool,
 }
 
 impl Survey {
-    /// Looks at what changed or was left unfinished. Without `has_offers`, only events that were pushed before matter.
+    /// Collects changed and unfinished events. Without `has_offers`, only previously pushed events are considered.
     pub(super) async fn take(connector: &Connector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
         let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
         let pushed = (!has_offers)
@@ -41,7 +40,7 @@ impl Survey {
         Ok(Self { hidden: hidden.map(|(event, _)| *event).collect(), shown, checkpoint, has_offers })
     }
 
-    /// What the next round has to look at again. `needs_work` judges an event that policy shows.
+    /// The events that the next round must examine again: all hidden ones, and visible ones that satisfy `needs_work`.
     pub(super) fn backlog(&self, needs_work: impl Fn(&ObjectUuid, &Fingerprint) -> bool) -> Option<Backlog> {
         let shown = self.shown.iter().filter(|(event, fingerprint)| needs_work(event, fingerprint));
         let unfinished = shown.map(|(event, _)| event).chain(&self.hidden).copied();

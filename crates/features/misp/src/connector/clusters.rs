@@ -10,14 +10,13 @@ use cresset_protocol::ids::ObjectUuid;
 use super::server::Server;
 use super::{ConnectorError, Result};
 
-/// Clusters that are asked for with one event, tagged ones first. The others stay plain tags.
+/// Maximum clusters fetched per event, tagged ones first. The rest remain plain tags.
 const CLUSTERS_MAX: usize = 200;
 
 /// `None` for a cluster that MISP ships, or that the hub's user may not see.
 type Fetched = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
 
-/// Puts the custom clusters that an event is tagged with, and those that these relate to, into its document. `creator` stands in for a
-/// cluster that names none.
+/// Embeds the event's tagged custom clusters and their related clusters in its document. `creator` is the default creator.
 pub(super) async fn attach(server: &Server, mut document: Vec<u8>, creator: &Organisation) -> Result<Vec<u8>> {
     let mut fetched = Fetched::new();
     loop {
@@ -39,8 +38,8 @@ pub(super) async fn attach(server: &Server, mut document: Vec<u8>, creator: &Org
     }
 }
 
-/// The document with its clusters, or unchanged with the clusters that have to be fetched first. An invalid document stays as it is, for
-/// the parser to reject.
+/// Embeds the fetched clusters, or returns the document unchanged with the UUIDs still to fetch. An invalid document is also
+/// returned unchanged, for the parser to reject.
 fn attach_fetched(document: Vec<u8>, fetched: &Fetched) -> (Vec<u8>, Vec<ObjectUuid>) {
     let missing = RefCell::new(BTreeSet::new());
     let mut revision = Revision::default();

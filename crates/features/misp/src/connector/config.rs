@@ -13,30 +13,30 @@ outbound_section! {
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub struct ServerConfig {
-        /// Its name in commands.
+        /// The server's name in commands.
         pub name: String,
         /// The name under which its sync state is stored; set it to the old name after renaming.
         pub id: Option<String>,
-        /// Its URL.
+        /// The server's base URL.
         pub url: String,
-        /// File with the API key of a sync user there.
+        /// File with the API key of a sync user on the server.
         pub key_file: PathBuf,
-        /// Publish the events of its local organisations.
+        /// Publish the events of the server's local organisations.
         #[serde(default = "on")]
         pub pull: bool,
         /// Push what this hub's own organisation may see.
         #[serde(default = "on")]
         pub push: bool,
-        /// Withdraw the events that are deleted or unpublished there.
+        /// Withdraw events that are deleted or unpublished on the server.
         #[serde(default = "on")]
         pub withdraw: bool,
-        /// Seconds between runs; 0 for by command only.
+        /// Seconds between runs; 0 to run only on command.
         #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
         pub every: u64,
         /// UUIDs of further organisations whose events this hub publishes: those that synchronise with the server and with no other hub.
         #[serde(default, deserialize_with = "uuids")]
         pub organisations: Vec<ObjectUuid>,
-        /// Other formats that it gets as events.
+        /// Other formats to convert to events and push to the server.
         #[serde(default)]
         pub formats: Vec<EventFormat>,
     }
@@ -48,7 +48,7 @@ outbound_section! {
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub struct FeedConfig {
-        /// Its name in commands.
+        /// The feed's name in commands.
         pub name: String,
         /// The name under which its sync state is stored; set it to the old name after renaming.
         pub id: Option<String>,
@@ -78,27 +78,27 @@ pub enum Kind {
 pub struct ConnectorConfig {
     /// Server or feed.
     pub kind: Kind,
-    /// Its name in commands.
+    /// The connector's name in commands.
     pub name: String,
     /// The name under which its sync state is stored.
     pub id: String,
-    /// Its base URL.
+    /// The base URL of the server or feed.
     pub url: String,
     /// File with the API key.
     pub key_file: Option<PathBuf>,
-    /// How it is reached.
+    /// Proxy, TLS and network settings for the connection.
     pub egress: Egress,
-    /// Whether to publish its events.
+    /// Whether to pull and publish the source's events.
     pub pull: bool,
-    /// Whether to push events to it.
+    /// Whether to push events to the server.
     pub push: bool,
-    /// Whether to withdraw the events that are deleted or unpublished there.
+    /// Whether to withdraw events that are deleted or unpublished on the server.
     pub withdraw: bool,
-    /// Seconds between runs; 0 for by command only.
+    /// Seconds between runs; 0 to run only on command.
     pub every: u64,
     /// Further organisations whose events this hub publishes.
     pub organisations: Vec<ObjectUuid>,
-    /// Other formats that it gets as events.
+    /// Other formats to convert to events and push to the server.
     pub formats: Vec<EventFormat>,
 }
 
@@ -135,7 +135,6 @@ const fn on() -> bool {
     true
 }
 
-/// Default seconds between runs.
 const fn every() -> u64 {
     300
 }

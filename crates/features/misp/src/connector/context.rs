@@ -1,4 +1,4 @@
-//! Pushes what MISP does not take from inside an event: custom clusters, analyst data and proposals.
+//! Pushes an event's context (custom clusters, analyst data and proposals), which MISP ignores when embedded in the event.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::sync_state::Marks;
 use super::{Connector, Entry, Result, SyncState, proposals};
 use crate::reader::{EventContext, Fingerprint};
 
-/// Events without any context whose progress is recorded together.
+/// Batch size for recording progress on events that have no context.
 const MARKED_MAX: usize = 1_000;
 
 /// Whether the server may lack some of an event's context.
@@ -20,7 +20,7 @@ pub(super) fn is_due(entry: &Entry, fingerprint: &Fingerprint) -> bool {
     entry.outcome.is_on_both_sides() && entry.marks().context != digest(entry, fingerprint)
 }
 
-/// Of an event that came from the server, only what others have added counts.
+/// A digest of the context to push. For an event that came from the server, it covers only annotations by others.
 fn digest(entry: &Entry, fingerprint: &Fingerprint) -> u64 {
     match entry.outcome.is_from_there() {
         true => fingerprint.annotations,
@@ -63,7 +63,7 @@ async fn push_event_context(
     event: &ObjectUuid,
     EventContext { clusters, annotations }: EventContext,
 ) -> Result<()> {
-    // Related clusters come last, and MISP links a relation only to a target that it has.
+    // Push in reverse order: related clusters are listed last, and MISP links a relation only if it already has the target.
     let clusters = if version.takes_clusters { clusters } else { Vec::new() };
     for cluster in clusters.into_iter().rev() {
         let mut fields = cluster.to_fields();
@@ -92,7 +92,7 @@ async fn push_event_context(
     Ok(())
 }
 
-/// A server refuses what it has created itself, or has on a block list. That must not keep the rest from it.
+/// Pushes one item and only logs a rejection, since a server rejects items that it created itself or has blocklisted.
 async fn offer(
     server: &Server,
     event: &ObjectUuid,
@@ -101,7 +101,7 @@ async fn offer(
     body: Value,
 ) -> Result<()> {
     if let Some(reason) = server.refusal(server.push(route, in_path, &body).await).await? {
-        tracing::warn!(event = %event.hyphenated(), reason, "a MISP server refuses a cluster, note or proposal");
+        tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected a cluster, note or proposal");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! A connector's part in withdrawals and erasures: it tells its server at once, and forgets what it noted about destroyed events.
+//! Handles withdrawals and erasures: wakes the connector to update its server, and clears stored details of erased events.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use cresset_provenance::StoreError;
 use super::{Connector, Entry, Kind, SyncState};
 
 impl Connector {
-    /// Follows the change feed until it is dropped.
+    /// Follows the change feed until the future is dropped.
     pub(super) async fn follow(self: Arc<Self>) {
         let handle = |removals: &[Removal]| {
             let erased = removals.iter().filter(|removal| removal.is_erased && removal.live_since.is_none());
@@ -35,13 +35,13 @@ impl Connector {
         self.clear_details(&chosen)
     }
 
-    /// Its server, if an event was pushed to that.
+    /// Returns this connector's server as a recipient, if the event was pushed to it.
     pub(crate) fn as_recipient(&self, event: &ObjectUuid) -> Result<Option<Recipient>, ServiceError> {
         let recipient = || Recipient { name: self.config.name.clone(), how: "pushed".to_owned() };
         Ok(self.pushed_entry(event)?.filter(|entry| entry.marks().was_pushed).map(|_| recipient()))
     }
 
-    /// The state of an event that its server may have from this hub, without details.
+    /// The sync entry, without details, of an event that the server may have received from this hub.
     pub(crate) fn pushed_entry(&self, event: &ObjectUuid) -> Result<Option<Entry>, StoreError> {
         Ok(SyncState::stored_entry(&self.stored, event)?.filter(Entry::may_be_stored))
     }

@@ -19,42 +19,42 @@ pub enum ConnectorError {
     #[error(transparent)]
     Outbound(#[from] OutboundError),
     /// The key file is unusable.
-    #[error("`{}` holds no API key", .0.display())]
+    #[error("`{}` does not contain an API key", .0.display())]
     Key(std::path::PathBuf),
     /// A feed cannot be pushed to.
-    #[error("this is a feed: nothing can be given to it")]
+    #[error("cannot push to a feed")]
     NoServer,
     /// The server responds with an error.
-    #[error("the server answers {status} to {what}: {message}")]
+    #[error("the server returned {status} for {what}: {message}")]
     Refused {
-        /// Its status.
+        /// The HTTP status.
         status: u16,
         /// The request.
         what: &'static str,
-        /// Its message.
+        /// The server's error message.
         message: String,
-        /// How long it asks not to be contacted.
+        /// The delay from the `Retry-After` header.
         retry_after: Option<Duration>,
     },
     /// The response cannot be parsed.
-    #[error("the server answers {0} with something that this hub cannot read")]
+    #[error("cannot parse the server's response to {0}")]
     Unreadable(&'static str),
     /// The key may not push events of other organisations.
     NoSync,
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// Contributions cannot be read.
     #[error(transparent)]
     Contributions(#[from] ContributionError),
     /// This hub cannot publish at the moment.
-    #[error("this hub publishes nothing at the moment: {0}")]
+    #[error("this hub cannot publish at the moment: {0}")]
     Paused(String),
     /// An account is changing the event.
     #[error("somebody is changing this event")]
     Changing,
     /// A blocking task ended early.
-    #[error("the work stopped")]
+    #[error("a background task stopped unexpectedly")]
     Stopped,
 }
 

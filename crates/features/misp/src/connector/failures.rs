@@ -1,11 +1,10 @@
-//! Ends a stage of a run when event after event fails.
+//! Ends a stage of a run after repeated failures.
 
 use super::{ConnectorError, Result};
 
-/// Consecutive failures that end a stage.
 const FAILURES_MAX: usize = 3;
 
-/// One failing event does not block the others, and a server that is down is not asked for each of thousands.
+/// Counts consecutive failures, so that one bad event is skipped but a server that is down is not sent thousands of requests.
 #[derive(Debug, Default)]
 pub(super) struct FailureCounter {
     in_a_row: usize,
@@ -23,14 +22,14 @@ impl FailureCounter {
     }
 }
 
-/// The first error of a run whose stages do not depend on each other, so that events that always fail in one hold up no other.
+/// Keeps the first error of a run's independent stages, so that a stage that keeps failing does not block the others.
 #[derive(Debug, Default)]
 pub(super) struct Stages {
     error: Option<ConnectorError>,
 }
 
 impl Stages {
-    /// Returns the stage's error if the server asks for a pause, and keeps any other for the end.
+    /// Returns the error immediately if the server asks for a pause; otherwise defers it to `finish`.
     pub(super) fn record(&mut self, outcome: Result<()>) -> Result<()> {
         match outcome {
             Err(error) if error.retry_after().is_some() => return Err(error),

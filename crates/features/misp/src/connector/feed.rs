@@ -13,7 +13,6 @@ use super::server::{
 };
 use super::{ConnectorConfig, ConnectorError, Result};
 
-/// One feed.
 pub(super) struct Feed {
     remote: Remote,
     key: Option<HeaderValue>,
@@ -26,7 +25,7 @@ impl Feed {
         Ok(Self { remote: Remote::new(&config.url, &config.egress)?, key })
     }
 
-    /// Its events; `None` if the manifest still has the `known` entity tag.
+    /// Lists the feed's events; `None` if the manifest still has the `known` entity tag.
     pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>> {
         const WHAT: &str = "manifest.json";
         let response = self.fetch(WHAT, known, INDEX_BYTES_MAX).await?;
@@ -37,7 +36,7 @@ impl Feed {
         let etag = response.headers.get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
         let lines = read_members(WHAT, &response.body, |uuid, line: &RawValue| Some(listed(uuid, line)))?;
         let events: Vec<Listed> = lines.iter().flatten().copied().collect();
-        // An invalid line is skipped, but a document without any valid one is something else, such as an error message.
+        // Invalid entries are skipped, but a document with no valid entry is not a manifest (it may be an error message).
         if events.is_empty() && !lines.is_empty() {
             return Err(ConnectorError::Unreadable(WHAT));
         }

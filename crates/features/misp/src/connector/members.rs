@@ -8,10 +8,10 @@ use serde::{Deserialize, Deserializer};
 
 use super::{ConnectorError, Result};
 
-/// Members of one response: more than the sync state of one server holds.
+/// Maximum members per response, which exceeds the capacity of one server's sync state.
 const MEMBERS_MAX: usize = 600_000;
 
-/// Maps the members of a JSON array or object with `keep`, which gets an empty name for an array's.
+/// Maps the members of a JSON array or object with `keep`. Array members have an empty name.
 pub(super) fn read_members<'b, T: Deserialize<'b>, K>(
     what: &'static str,
     body: &'b [u8],

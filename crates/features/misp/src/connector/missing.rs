@@ -1,7 +1,7 @@
 //! Events that this hub published for a server, and that the server no longer lists.
 //!
-//! One that is being edited stays shared. One that was deleted or unpublished is withdrawn, unless many vanish at once: then the connector
-//! reports them, and a person calls [`Connector::withdraw`].
+//! An event that is being edited stays shared. A deleted or unpublished event is withdrawn, unless many vanish at once: then the
+//! connector only reports them, and an operator calls [`Connector::withdraw`].
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -19,12 +19,11 @@ use super::source::Source;
 use super::{Connector, ConnectorError, Entry, Outcome, Result, SyncState};
 use crate::organisations::host;
 
-/// Events that are checked in one run. If more are missing, the key has probably lost access to them.
+/// Maximum events checked per run. If more are missing, the API key has probably lost access to them.
 const CHECKS_MAX: usize = 1_000;
-/// One run withdraws a hundredth of the server's events at most, within these bounds.
+/// One run withdraws at most 1 % of the server's events, clamped to this range.
 const WITHDRAWALS_MAX: RangeInclusive<usize> = 10..=100;
 
-/// Records which events are missing from the server's index.
 pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<()> {
     let listed: BTreeSet<&ObjectUuid> = listed.iter().map(|event| &event.uuid).collect();
     let missing =
@@ -35,7 +34,7 @@ pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<()> {
     Ok(())
 }
 
-/// Asks the server what became of each of them, and withdraws those that are gone.
+/// Queries the server about each missing event, and withdraws those that were deleted or unpublished.
 pub(super) async fn check(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<()> {
     let Source::Server(server) = source else { return Ok(()) };
     let waiting = record_withdrawn(connector, state)?;
@@ -84,15 +83,15 @@ async fn fate(server: &Server, event: &ObjectUuid, entry: &Entry) -> Result<Outc
     })
 }
 
-/// A key that has lost its access, or a server that was restored or emptied, looks like deletions. `listed` events are still there, and
-/// `waiting` ones vanished earlier.
+/// Whether so many events vanished that lost access, or a restored or emptied server, is likelier than deletion. `listed` counts
+/// the remaining events, and `waiting` those that vanished earlier.
 fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
     let allowed = (listed / 100).clamp(*WITHDRAWALS_MAX.start(), *WITHDRAWALS_MAX.end());
     // The last case is the remainder of a loss that took several runs to check.
     gone > allowed || (gone > 1 && listed == 0) || (gone > 0 && waiting >= CHECKS_MAX)
 }
 
-/// Notes the events that an operator has withdrawn by command, and returns how many others still wait for one.
+/// Records the events that an operator has withdrawn, and returns how many still await an operator.
 fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usize> {
     let mut withdrawn = Vec::new();
     let mut waiting = 0;
@@ -108,7 +107,7 @@ fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usiz
     Ok(waiting)
 }
 
-/// Withdraws an event as an error, so that holders keep a hidden copy and nothing is lost.
+/// Withdraws an event with class `error`, so that recipients keep a hidden copy and nothing is lost.
 async fn withdraw(connector: &Connector, event: ObjectUuid, entry: Entry) -> Result<Entry> {
     let detail = format!("{} on the server", entry.outcome.code());
     let order = connector.order(event, &detail);
@@ -118,7 +117,7 @@ async fn withdraw(connector: &Connector, event: ObjectUuid, entry: Entry) -> Res
         for (number, _) in publisher.held()?.iter().filter(|(_, held)| held.objects.iter().all(|one| one.0 == event)) {
             publisher.cancel_hold(*number)?;
         }
-        // What an operator has withdrawn keeps its class, and does not come back with the server's next publish.
+        // An operator's withdrawal keeps its class, and is not undone when the server publishes the event again.
         match publisher.known_versions(&event)?.last() {
             Some(newest) if newest.is_live_local() => withdrawals.withdraw(&order).map(|_| true),
             _ => Ok(false),
@@ -129,7 +128,7 @@ async fn withdraw(connector: &Connector, event: ObjectUuid, entry: Entry) -> Res
     Ok(Entry { outcome: Outcome::Withdrawn, detail, may_return, ..entry })
 }
 
-/// Says what becomes of the `earlier` versions at other hubs when a new one goes to nobody.
+/// Describes what happens to the `earlier` versions at other hubs when a new version has no recipients.
 pub(super) fn kept_elsewhere(
     connector: &Connector,
     event: &ObjectUuid,
@@ -137,11 +136,11 @@ pub(super) fn kept_elsewhere(
     why: &str,
 ) -> String {
     if !earlier.is_empty() && earlier.iter().all(|version| version.notified) {
-        return format!("the other hubs were told to stop serving the version before it; {why}");
+        return format!("the other hubs were told to stop serving the previous version; {why}");
     }
     let name = &connector.config.name;
     let uuid = event.hyphenated();
-    format!("the other hubs have a version before it: `cresset misp withdraw {name} {uuid}` empties it there; {why}")
+    format!("the other hubs have an earlier version: `cresset misp withdraw {name} {uuid}` empties it there; {why}")
 }
 
 impl Connector {
@@ -161,18 +160,18 @@ impl Connector {
         };
         let entry = state.get(&uuid).filter(is_over).cloned().ok_or_else(|| {
             let name = &self.config.name;
-            ServiceError::not_found_text(format!("no event {event} was published for `{name}` and is gone there now"))
-                .hint("`cresset misp status` lists those that were; any other event is changed where it was published")
+            ServiceError::not_found_text(format!("event {event} was not published for `{name}`, or is still shared by that server"))
+                .hint("`cresset misp status` lists the events that can be withdrawn; change any other event where it was published")
         })?;
         let contributions = &self.events.contributions;
         let now = self.hub.now();
         let _lock =
             contributions.try_lock(uuid).ok_or_else(|| ServiceError::usage("somebody is changing this event"))?;
-        let incomplete = || ServiceError::not_found_text("the event's complete text is not here");
+        let incomplete = || ServiceError::not_found_text("this hub does not have the complete event");
         let published = contributions.published(&uuid)?.ok_or_else(incomplete)?;
         let version = published.version;
         let document = published.native.ok_or_else(incomplete)?;
-        // No hold window: what follows would cancel it.
+        // Skip the hold window, because the withdrawal below would cancel a held publish.
         let at_once = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
         let last = forget_all(&document, now).map_err(ServiceError::integrity)?;
         let last = Contribution::read(last, Creator::IfUnnamed(&host(&self.hub)), uuid, now);

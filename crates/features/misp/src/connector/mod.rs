@@ -61,7 +61,6 @@ pub use outcome::Outcome;
 pub use report::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
 pub use sync_state::{Entry, Marks, SyncState};
 
-/// Events that one report lists.
 const EVENTS_SHOWN_MAX: usize = 1_000;
 
 /// All configured connectors, by name.
@@ -73,13 +72,13 @@ pub struct Connector {
     hub: HubInfo,
     events: Arc<Events>,
     publisher: Arc<Publisher>,
-    /// Its limit on uploads applies here too, and it stores proposals.
+    /// Used to store proposals and to share the API's upload limit.
     api: Arc<ApiState>,
     storage: Storage,
     stored: KeyValues,
     follower: Follower,
     handle: Handle,
-    /// What policy sees as the reader of pushed events: a system of the hub's own organisation.
+    /// The account under which policy filters pushed events: a system of the hub's own organisation.
     account: Arc<Account>,
     /// Loaded on first use, and locked during a run.
     state: Mutex<Option<SyncState>>,
@@ -87,14 +86,14 @@ pub struct Connector {
     last: parking_lot::Mutex<Option<SyncReport>>,
 }
 
-/// Which way events go.
+/// The direction of a sync run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// From the server to this hub.
     Pull,
     /// From this hub to the server.
     Push,
-    /// The same, but only updates and retractions of events that were pushed before.
+    /// Like `Push`, but only updates and retracts previously pushed events.
     Update,
 }
 
@@ -126,8 +125,8 @@ impl Connectors {
 
     /// A connector by name.
     pub fn find(&self, name: &str) -> Result<&Arc<Connector>, ServiceError> {
-        let unknown = || ServiceError::not_found_text(format!("no [[misp]] is called `{name}`"));
-        self.0.get(name).ok_or_else(|| unknown().hint("`cresset misp list` shows them"))
+        let unknown = || ServiceError::not_found_text(format!("unknown MISP server or feed `{name}`"));
+        self.0.get(name).ok_or_else(|| unknown().hint("`cresset misp list` shows the configured names"))
     }
 }
 
@@ -156,12 +155,12 @@ impl Connector {
         }
     }
 
-    /// What status and metrics show of it.
+    /// The connector's health, for status and metrics.
     pub fn health(&self) -> TargetStatus {
         self.handle.status()
     }
 
-    /// Only a command `retries`: each attempt makes the server alert its users.
+    /// Runs one sync. Only operator commands set `retries`, because each attempt makes the server alert its users.
     async fn run_sync(&self, direction: Direction, retries: bool) -> SyncReport {
         let mut guard = self.state.lock().await;
         let (mut processed, sightings, error) = match self.open_state(&mut guard) {
@@ -239,12 +238,12 @@ impl Connector {
             }
         }
         if self.config.push && !(version.takes_clusters && version.takes_analyst_data) {
-            let warning = "the role of this key lacks perm_galaxy_editor or perm_analyst_data: custom clusters or notes stay away";
+            let warning = "the role of this key lacks perm_galaxy_editor or perm_analyst_data: custom clusters or notes are not pushed";
             warnings.push(warning.to_owned());
         }
         match server.local_organisations().await {
             Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
-                warnings.push("no organisation is at home there: none of its events is published".to_owned());
+                warnings.push("the server has no local organisation, so none of its events is published".to_owned());
             }
             Ok(_) => {}
             Err(error) => {
@@ -270,7 +269,6 @@ impl Connector {
             .ok_or(ConnectorError::Stopped)??)
     }
 
-    /// Its name in commands.
     pub(crate) fn name(&self) -> &str {
         &self.config.name
     }
@@ -295,7 +293,6 @@ fn reason(error: &ConnectorError) -> String {
     error.problem().message
 }
 
-/// The message and the hint of an error.
 fn split_hint(error: Option<&ConnectorError>) -> (Option<String>, Option<String>) {
     error.map(Diagnostic::problem).map_or((None, None), |problem| (Some(problem.message), problem.hint))
 }

@@ -25,7 +25,7 @@ fn warning(link: &Value) -> Option<String> {
     let is_set = |key: &str| ["1", "true"].contains(&text(link, key).as_str());
     (is_set("push") && is_set("internal")).then(|| {
         format!(
-            "it passes TLP:GREEN on to `{}` ({}), a link marked `internal`: right only if that server serves the same organisations",
+            "it passes TLP:GREEN on to `{}` ({}), a link marked `internal`: safe only if that server serves the same organisations",
             name("name"),
             name("url")
         )

@@ -4,69 +4,69 @@ use minicbor::{Decode, Encode};
 
 use self::Outcome::*;
 
-/// The outcome for an event.
+/// The result of syncing one event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Outcome {
-    /// Listed there, and not processed yet.
+    /// Listed by the server, and not processed yet.
     #[default]
     #[n(0)]
     Waiting,
-    /// This hub published it.
+    /// This hub published the event.
     #[n(1)]
     Published,
-    /// This hub publishes it when its hold window is over.
+    /// This hub will publish the event when its hold window ends.
     #[n(2)]
     OnHold,
-    /// This hub has that version.
+    /// This hub already has the listed version.
     #[n(3)]
     Unchanged,
-    /// Another hub shares it.
+    /// The event belongs to another hub or owner.
     #[n(4)]
     NotOurs,
-    /// No other hub may get it.
+    /// No other hub may receive the event.
     #[n(5)]
     Refused,
-    /// It cannot be read.
+    /// The event cannot be parsed.
     #[n(6)]
     Unreadable,
-    /// It exceeds the size limit.
+    /// The event exceeds the size limit.
     #[n(7)]
     TooLarge,
-    /// It was listed and is not there.
+    /// The event was listed, but the server did not return it.
     #[n(8)]
     Gone,
-    /// This hub pushed it.
+    /// This hub pushed the event.
     #[n(9)]
     Pushed,
-    /// The server had it already.
+    /// The server already had the event.
     #[n(10)]
     Known,
-    /// The server rejects it.
+    /// The server rejected the event.
     #[n(11)]
     Declined,
     /// The push failed.
     #[n(12)]
     Failed,
-    /// It was retracted from the server.
+    /// The event was retracted from the server.
     #[n(13)]
     Retracted,
     /// The server still has something that should be retracted.
     #[n(14)]
     StillThere,
-    /// This hub published it for the server, which does not list it any more.
+    /// Pulled and published, but no longer listed by the server.
     #[n(15)]
     Unlisted,
-    /// This hub published it for the server, where it was deleted since.
+    /// Pulled and published, then deleted on the server.
     #[n(16)]
     Deleted,
-    /// It was deleted or unpublished there, and this hub withdrew it from the other hubs.
+    /// Deleted or unpublished on the server, and withdrawn from the other hubs.
     #[n(17)]
     Withdrawn,
-    /// The server accepted it, and dropped a part.
+    /// The server accepted the event but dropped part of it.
     #[n(18)]
     Incomplete,
-    /// This hub published it for the server, where it was unpublished since, without a change.
+    /// Pulled and published, then unpublished on the server without being edited.
     #[n(19)]
     Unpublished,
 }
@@ -108,7 +108,7 @@ impl Outcome {
         !self.was_offered()
     }
 
-    /// Whether this hub published it for the server, and the server's last index still had it.
+    /// Whether the event was pulled and published, and was still in the server's last index.
     pub(super) const fn is_out(self) -> bool {
         matches!(self, Published | OnHold | Unchanged)
     }

@@ -1,4 +1,4 @@
-//! Syncs proposals on events that both sides have. MISP does not advance an event's timestamp for a proposal, so they are listed apart.
+//! Syncs proposals on events that both sides have. They need their own listing, as they do not advance the event's timestamp.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,7 +17,6 @@ use crate::api::import_proposals;
 const FIRST_RUN_S: u64 = 90 * 86_400;
 /// How far the server's clock may be behind.
 const CLOCK_SKEW_S: u64 = 300;
-/// Pages that one run reads.
 const PAGES_MAX: usize = 20;
 
 /// Shares the proposals of the server's local organisations. Others arrive through their own hubs.
@@ -40,7 +39,7 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
         return Ok(());
     };
     let mut creators = source.local_creators(&connector.config).await?.unwrap_or_default();
-    // The server books the proposals that this hub pushes under the organisation of the hub's user.
+    // The server attributes proposals pushed by this hub to the sync user's organisation, so do not pull those back.
     creators.remove(&server.own_organisation().await?.1);
     let mut by_event = BTreeMap::<ObjectUuid, Vec<Fields>>::new();
     for proposal in listed {
@@ -59,7 +58,7 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
                 let caller = Caller::new(connector.account.clone(), None);
                 import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
             }
-            // They are listed again until their event is here.
+            // Keep the cursor before these proposals until their event has been published.
             Some(Outcome::Waiting | Outcome::OnHold) => {
                 let oldest = proposals.iter().filter_map(timestamp).min().unwrap_or(next);
                 next = next.min(oldest.saturating_sub(1).max(now.saturating_sub(FIRST_RUN_S)));
@@ -70,7 +69,7 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
     Ok(state.set_mark(IndexMark { proposals_since: Some(next.max(since)), ..state.mark().clone() })?)
 }
 
-/// Those of an event's proposals that the server lacks, or has open although they are closed, as `events/pushProposals` takes them.
+/// The proposals that the server lacks, or still has open although they are closed, in the format of `events/pushProposals`.
 pub(super) async fn missing(server: &Server, event: &ObjectUuid, proposals: Vec<Annotation>) -> Result<Vec<Fields>> {
     if proposals.is_empty() {
         return Ok(Vec::new());
@@ -86,7 +85,7 @@ pub(super) async fn missing(server: &Server, event: &ObjectUuid, proposals: Vec<
     };
     let mut missing: Vec<Fields> = proposals.into_iter().map(Annotation::into_portable).filter(is_news).collect();
     if !missing.is_empty() {
-        // MISP stores these numbers as they come, and takes no organisation by name.
+        // MISP stores these ids unchanged and cannot resolve an organisation by name.
         let (organisation, _) = server.own_organisation().await?;
         for proposal in &mut missing {
             proposal.extend(["org_id", "event_org_id"].map(|key| (key.to_owned(), organisation.clone().into())));

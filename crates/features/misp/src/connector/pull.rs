@@ -30,19 +30,18 @@ use crate::api::{reasons, recipients};
 use crate::contributions::claim_of;
 use crate::organisations::host;
 
-/// The outcome for a version, with its reason.
 type Resolution = (Outcome, String);
 
 /// Outcomes of events that were not shared.
 const UNSHARED: [Outcome; 5] =
     [Outcome::Refused, Outcome::NotOurs, Outcome::Unreadable, Outcome::TooLarge, Outcome::Gone];
 
-/// Further runs in which a missing or invalid file of a feed is fetched. A web server may have the manifest before the file is complete.
+/// Maximum retries of a missing or invalid feed file. A web server may serve the manifest before the file is complete.
 const FEED_ATTEMPTS_MAX: u32 = 24;
 
 pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<()> {
     state.is_listed = false;
-    // An event that is fetched while this hub cannot publish would count as refused for good.
+    // An event fetched while this hub cannot publish would be recorded as permanently rejected.
     connector.publisher.check_ready().map_err(ConnectorError::Paused)?;
     let source = Source::connect(&connector.config)?;
     list(connector, &source, state).await?;
@@ -115,15 +114,15 @@ async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> 
             missing::record(state, &index.events)?;
             sightings::record_listed(state, &index.events)?;
         }
-        // With the tag stored, the events that found no room would not be listed again.
+        // Drop the entity tag if some events did not fit into the state, so that the next run lists them again.
         let etag = index.etag.filter(|_| state.left_out == 0);
         state.set_mark(IndexMark { etag, basis, ..state.mark().clone() })?;
     }
     Ok(())
 }
 
-/// A hold that expired during a long outage is no longer released automatically. The server still has the event, so it is published again.
-/// One that an operator cancelled is not.
+/// Requeues events whose hold expired during a long outage and is no longer released automatically. Holds that an operator
+/// cancelled are not retried.
 fn retry_expired_holds(connector: &Connector, state: &mut SyncState) -> Result<()> {
     let on_hold: BTreeMap<ObjectUuid, Entry> = state.with(&[Outcome::OnHold]).into_iter().collect();
     if on_hold.is_empty() {
@@ -141,7 +140,6 @@ fn retry_expired_holds(connector: &Connector, state: &mut SyncState) -> Result<(
     Ok(())
 }
 
-/// Marks held events that have been released as published.
 fn record_ended_holds(connector: &Connector, state: &mut SyncState) -> Result<()> {
     for (event, entry) in state.with(&[Outcome::OnHold]) {
         if matches!(settled(connector, &event, &entry)?, Some((Outcome::Unchanged, _))) {
@@ -164,7 +162,7 @@ fn is_new(event: &Listed, state: &SyncState) -> bool {
     })
 }
 
-/// A digest of everything beside the event that a refusal depends on: policy, membership, settings and the program's version.
+/// A digest of the inputs other than the event that can cause a rejection: policy, membership, settings and program version.
 fn basis(connector: &Connector) -> String {
     let rules = connector.publisher.release_rules();
     let mut pieces: Vec<&[u8]> = vec![env!("CARGO_PKG_VERSION").as_bytes()];
@@ -173,7 +171,7 @@ fn basis(connector: &Connector) -> String {
     HEXLOWER.encode(&domain::NATIVE.digest(&pieces))
 }
 
-/// Processes one event. After an error, which is the server's or this hub's, the event waits for the next run.
+/// Processes one event. After an error at the server or this hub, the event is retried in the next run.
 async fn process(
     connector: &Connector,
     source: &Source,
@@ -186,7 +184,7 @@ async fn process(
     }
     let document = match source.event(event).await {
         Ok(Some(document)) => document,
-        Ok(None) => return Ok((Outcome::Gone, "it is listed, and not there for this key".to_owned())),
+        Ok(None) => return Ok((Outcome::Gone, "it is listed, but this key cannot fetch it".to_owned())),
         Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
             return Ok((Outcome::TooLarge, error.to_string()));
         }
@@ -215,7 +213,7 @@ async fn process(
     let read = tokio::task::spawn_blocking(read).await.map_err(|_| ConnectorError::Stopped)?;
     let contribution = match read {
         Ok(contribution) if contribution.uuid != *event => {
-            return Ok((Outcome::Unreadable, "the server answers with another event".to_owned()));
+            return Ok((Outcome::Unreadable, "the server returned a different event".to_owned()));
         }
         Ok(contribution) if !contribution.is_published && connector.config.kind == Kind::Server => {
             return Ok((Outcome::Gone, "it is not published any more".to_owned()));
@@ -229,7 +227,7 @@ async fn process(
     if let Some(resolution) = settled(connector, event, waiting)? {
         return Ok(resolution);
     }
-    // Recorded first: after a crash in between, the next version would look like a change to somebody else's event.
+    // Record ownership before publishing. Otherwise, after a crash, the next version would seem to change another owner's event.
     state.record(vec![(*event, Entry { is_theirs: true, ..waiting.clone() })])?;
     let claim = claim_of(*event, organisation(connector), Some(contribution.version));
     connector.publisher.claim(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
@@ -255,11 +253,11 @@ async fn process(
     Ok((outcome, detail))
 }
 
-/// The outcome, if it follows without fetching the event: from who owns it, and whether this version is published.
+/// Determines the outcome without fetching the event, if its owner or its published versions already decide it.
 fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result<Option<Resolution>> {
     let claim = claim_of(connector.events.stored_uuid(event)?, organisation(connector), None);
     if waiting.is_theirs {
-        // Releases up to 0.2.0 noted a connector's events in its own state alone.
+        // Releases up to 0.2.0 recorded ownership only in the connector's state.
         connector.publisher.adopt(&claim.object, &claim.organisation)?;
     }
     let versions = connector.publisher.known_versions(&claim.object)?;
@@ -280,7 +278,7 @@ fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result
         return Ok(Some((Outcome::Unchanged, String::new())));
     }
     if connector.events.contributions.is_of_others(&claim.object, &claim.organisation)? {
-        return Ok(Some((Outcome::NotOurs, "somebody else published it through this hub, and changes it".to_owned())));
+        return Ok(Some((Outcome::NotOurs, "somebody else published it through this hub and owns it".to_owned())));
     }
     Ok(None)
 }
@@ -290,8 +288,8 @@ fn organisation(connector: &Connector) -> ObjectUuid {
     source_organisation(&format!("misp/{}", connector.config.id))
 }
 
-/// The lowest version under which an event that the connector withdrew is shared again: MISP publishes it with its old timestamp, and the
-/// next number is that of the tombstone. `None` if it was not withdrawn, or if an operator has since given a graver reason.
+/// The lowest version for republishing an event that the connector withdrew. MISP reuses the old timestamp, and the next number
+/// belongs to the tombstone. `None` if the event was not withdrawn, or an operator has since chosen a stricter withdrawal class.
 fn returning_version(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result<Option<ObjectVersion>> {
     if !waiting.may_return || connector.events.withdrawals.class_of(event)? != Some(Class::Error) {
         return Ok(None);
@@ -300,7 +298,7 @@ fn returning_version(connector: &Connector, event: &ObjectUuid, waiting: &Entry)
     Ok(newest.map(|newest| ObjectVersion(newest.version().0.saturating_add(2))))
 }
 
-/// Who gets it, or why nobody does.
+/// Converts a publish result to an outcome, with the recipients or the reason for having none.
 fn resolution(report: &PublishAnswer) -> Resolution {
     let Some(object) = report.objects.first() else { return (Outcome::Refused, "it is empty".to_owned()) };
     if let Some(reason) = &object.refused {

@@ -21,7 +21,6 @@ use super::{
 };
 use crate::reader::{EventReader, Fingerprint};
 
-/// Events that are offered in one request.
 const OFFERED_MAX: usize = 1_000;
 
 /// Without `pushes`, only events that were pushed before are updated or retracted.
@@ -33,7 +32,7 @@ pub(super) async fn run(connector: &Connector, state: &mut SyncState, pushes: bo
         return Ok(());
     }
     let survey = Survey::take(connector, state, pushes).await?;
-    // Before any work: whatever fails or is put off in this round is looked at again in the next.
+    // Save the backlog first, so that anything that fails or is deferred in this round is retried in the next.
     state.backlog = survey.backlog(|event, fingerprint| match state.get(event) {
         Some(entry) if pushes || entry.marks().was_pushed => !is_settled(entry, fingerprint),
         _ => pushes,
@@ -68,7 +67,6 @@ pub(super) async fn run(connector: &Connector, state: &mut SyncState, pushes: bo
     stages.finish()
 }
 
-/// Pushes those of the events that the server lacks.
 async fn offer(connector: &Connector, server: &Server, state: &mut SyncState, offers: &[Visible]) -> Result<()> {
     let mut failures = FailureCounter::default();
     for offered in offers.chunks(OFFERED_MAX) {
@@ -94,7 +92,7 @@ fn is_outdated(entry: &Entry, fingerprint: &Fingerprint, retries: bool) -> bool 
         || (matches!(entry.outcome, Outcome::Pushed | Outcome::Declined) && !entry.marks().is_verified)
 }
 
-/// Whether no round has anything to do about a visible event until it changes.
+/// Whether a visible event needs no further work until it changes.
 fn is_settled(entry: &Entry, fingerprint: &Fingerprint) -> bool {
     let marks = entry.marks();
     let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
@@ -147,12 +145,16 @@ async fn push_all(
         let mut marks = Marks { was_pushed: true, ..before.as_ref().map(Entry::marks).unwrap_or_default() };
         let was_pushed = before.as_ref().is_some_and(|before| before.marks().was_pushed);
         if !was_pushed {
-            // Recorded first: after a crash in between, nobody would know that the server has it.
-            let begun = Entry::new(fingerprint.version, Outcome::Failed, "the hub stopped while it gave this event");
+            // Record the push first, so that a crash cannot leave an untracked copy on the server.
+            let begun = Entry::new(fingerprint.version, Outcome::Failed, "the hub stopped while pushing this event");
             if state.record(vec![(event, Entry { marks: Some(marks), ..begun })])? > 0 {
                 let server = &connector.config.name;
                 let event = event.hyphenated();
-                tracing::warn!(server, event, "not given: there is no room to note it, and it could not be taken back");
+                tracing::warn!(
+                    server,
+                    event,
+                    "event not pushed: the sync state is full, so it could not be retracted later"
+                );
                 continue;
             }
         }
@@ -165,12 +167,13 @@ async fn push_all(
             }
             // Withdrawn or restricted meanwhile; the next run handles it.
             Ok(None) => {
-                let hidden = Entry::new(fingerprint.version, Outcome::Failed, "this hub cannot show it any more");
+                let hidden =
+                    Entry::new(fingerprint.version, Outcome::Failed, "it is no longer visible to this connector");
                 state.record(vec![(event, Entry { marks: Some(marks), ..hidden })])?;
             }
             Err(error) => {
                 let failed = match before {
-                    // Until the server says otherwise.
+                    // Keep `StillThere` until the server confirms the removal.
                     Some(before) if before.outcome == Outcome::StillThere => Entry { detail: reason(&error), ..before },
                     Some(before) if before.version == fingerprint.version => {
                         before.failed(Outcome::Failed, reason(&error))
@@ -185,8 +188,8 @@ async fn push_all(
     Ok(())
 }
 
-/// Pushes one event, and deletes the elements that the server may no longer have. `None` if there is nothing to push. After an error, the
-/// next run tries again.
+/// Pushes one event, and deletes elements that the server is no longer allowed to have. Returns `None` if there is nothing to push.
+/// After an error, the next run retries.
 async fn push_event(
     connector: &Connector,
     server: &Server,
@@ -260,7 +263,7 @@ async fn push_event(
     Ok(Some(retraction::still_there(&before, fingerprint.version, left)))
 }
 
-/// The outcome for an event that the server accepted, by its copy afterwards.
+/// The outcome of an accepted push, determined by reading back the server's copy.
 fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> Entry {
     let absent = || Some("the server accepted it, but does not have it: see its audit log".to_owned());
     match remote.map_or_else(absent, |remote| Missing::of(pushed, remote).detail()) {
@@ -269,13 +272,13 @@ fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> E
     }
 }
 
-/// What the server may have of an event, to be compared with its copy.
+/// The parts of an event that the server is allowed to have, for comparison with its copy.
 fn document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
     let whole = reader.for_push(&event)?.and_then(|event| event.whole());
     Ok(whole.map(|event| for_server(event).into_document()))
 }
 
-/// The same as text, rendered portion by portion.
+/// Like `document`, but serialised portion by portion.
 fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
     Ok(reader.for_push(&event)?.and_then(|event| {
         let mut text = BoundedBuffer::with_limit(OBJECT_BYTES_MAX as usize);
@@ -288,7 +291,7 @@ fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, 
     }))
 }
 
-/// As a server that pulls would store it.
+/// Converts an event to the form in which a pulling server would store it.
 fn for_server(mut event: ServedEvent) -> ServedEvent {
     event.prepare_for_server();
     lower_distribution(event.fields_mut());

@@ -19,7 +19,7 @@ use super::{ConnectorError, Result};
 const CONTENT_FIELDS: [&str; 6] = ["type", "value", "comment", "info", "name", "content"];
 /// Servers format these differently, so only their presence is compared.
 const TIMES: [&str; 2] = ["first_seen", "last_seen"];
-/// Elements and tags of one event. Three bytes of JSON make one, which takes 48 in memory.
+/// Maximum elements and tags per event. Three bytes of JSON can produce an element that needs 48 bytes of memory.
 const MEMBERS_MAX: usize = 1 << 20;
 
 /// An event, or an element of one.
@@ -27,23 +27,21 @@ const MEMBERS_MAX: usize = 1 << 20;
 #[serde(from = "Stated")]
 pub(super) struct RemoteCopy {
     pub(super) uuid: Option<ObjectUuid>,
-    /// When it was saved last.
+    /// The element's `timestamp`.
     pub(super) saved: u64,
     pub(super) is_deleted: bool,
-    /// Whether it was deleted in the way in which this hub retracts elements.
+    /// Whether it is deleted with its content overwritten, which is how this hub retracts elements.
     pub(super) is_emptied: bool,
     /// Whether it is an attribute with a file.
     pub(super) has_file: bool,
-    /// Hash of its content.
     pub(super) content_hash: u64,
-    /// Absent if all are empty, as they are for most of the attributes of a large event.
+    /// `None` if all lists are empty, which saves memory for most attributes of a large event.
     lists: Option<Box<Lists>>,
 }
 
-/// What an event or element contains.
 #[derive(Debug, Default)]
 pub(super) struct Lists {
-    /// The server's numbers for the open proposals on it.
+    /// The server's ids of the open proposals on this element.
     pub(super) proposals: Vec<u64>,
     /// Names of its tags, without local ones.
     pub(super) tags: Vec<String>,
@@ -99,7 +97,6 @@ impl RemoteCopy {
         self.tags.iter().any(|tag| tag == name || tag.trim().to_lowercase() == name.trim().to_lowercase())
     }
 
-    /// The members of one of MISP's lists.
     pub(super) fn list(&self, name: &str) -> &[Self] {
         match name {
             "Attribute" => &self.attributes,
@@ -114,7 +111,7 @@ impl RemoteCopy {
         self.attributes.iter().chain(self.objects.iter().flat_map(|object| &object.attributes))
     }
 
-    /// Counts the undeleted elements inside it that `fits` accepts. Notes of a deleted element count as deleted.
+    /// Counts the undeleted descendants whose UUID satisfies `fits`. Notes on a deleted element count as deleted.
     pub(super) fn count_living(&self, fits: &impl Fn(&ObjectUuid) -> bool) -> usize {
         let is_living = |element: &Self| !element.is_deleted && element.uuid.as_ref().is_some_and(fits);
         let notes = self.notes.iter().filter(|note| !self.is_deleted && is_living(note)).count();
@@ -146,7 +143,7 @@ pub(super) fn hash_content<'w>(word: impl Fn(&str) -> Option<&'w str>) -> u64 {
     hasher.finish()
 }
 
-/// The same for an element that this hub pushes.
+/// `hash_content` for an element that this hub pushes.
 pub(super) fn hash_fields(element: &serde_json::Map<String, Value>) -> u64 {
     hash_content(|name| element.get(name).and_then(Value::as_str))
 }
@@ -278,7 +275,7 @@ impl<'de> Deserialize<'de> for Scalar {
             type Value = Scalar;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a text, a number or a flag")
+                f.write_str("a string, number or boolean")
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Scalar, E> {

@@ -15,13 +15,13 @@ pub struct ConnectorList {
 /// One server, as configured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConnectorInfo {
-    /// Its name in commands.
+    /// The server's name in commands.
     pub name: String,
     /// Its URL.
     pub url: String,
-    /// Whether this hub publishes what its organisations publish.
+    /// Whether this hub pulls and publishes the events of the server's organisations.
     pub pull: bool,
-    /// Whether it gets what this hub's organisation may see.
+    /// Whether this hub pushes the events that its own organisation may see.
     pub push: bool,
     /// Seconds between runs.
     pub every_s: u64,
@@ -45,22 +45,22 @@ pub struct ConnectorStatus {
 pub struct SyncReport {
     /// `pull` or `push`.
     pub direction: String,
-    /// When it ended, POSIX seconds.
+    /// When the run ended, in POSIX seconds.
     pub finished: u64,
     /// Number of events by outcome in this run.
     pub outcomes: BTreeMap<String, usize>,
-    /// The first events that it processed.
+    /// The processed events; truncated if there are many.
     pub events: Vec<EventOutcome>,
     /// Sightings that were new to either side.
     #[serde(default)]
     pub sightings: usize,
-    /// Why it ended early.
+    /// The error that ended the run early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// What to do next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
-    /// How long the server asks not to be contacted.
+    /// The delay from the server's `Retry-After` header.
     #[serde(skip)]
     pub retry_after: Option<Duration>,
 }
@@ -72,7 +72,7 @@ pub struct EventOutcome {
     pub uuid: String,
     /// Stable code, for scripts.
     pub outcome: String,
-    /// Why, for people.
+    /// A human-readable explanation.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
 }
@@ -84,9 +84,9 @@ pub struct ConnectionTest {
     pub server: ConnectorInfo,
     /// The server's product and version.
     pub version: String,
-    /// Problems of its setup, such as onward links.
+    /// Problems with the server's setup, such as onward links.
     pub warnings: Vec<String>,
-    /// Why it does not work.
+    /// Why the test failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// What to do next.

@@ -1,8 +1,8 @@
-//! Retracts pushed events that the server may no longer have: a later version is marked more strictly, the owner withdrew it, or policy
-//! changed.
+//! Retracts pushed events that the server is no longer allowed to have, because a later version is marked more strictly, the owner
+//! withdrew the event, or policy changed.
 //!
-//! An event that is permanently unavailable is deleted there. MISP never accepts a deleted event again, so one that policy may show again
-//! is emptied instead.
+//! A permanently unavailable event is deleted on the server. MISP never accepts a deleted event again, so an event that policy may
+//! allow again is emptied instead.
 
 use cresset_hub::access::Unavailable;
 use cresset_interop::misp::server::DELETED;
@@ -16,12 +16,12 @@ use super::update::{Deletion, emptied};
 use super::{Connector, Entry, Outcome, Result, SyncState, reason};
 use crate::reader::KnownElements;
 
-/// Whether retractions may be sent now. They must not follow from a passing policy fault, or from the erasure of a hub that leaves.
+/// Whether retractions may be sent now. A transient policy error, or the erasure of a departing hub, must not trigger them.
 pub(super) fn is_time(connector: &Connector) -> bool {
     connector.publisher.is_policy_settled()
 }
 
-/// Those of the pushed and now `hidden` events that the server may no longer have.
+/// Selects the pushed and now `hidden` events that must be retracted, with the reason for each.
 pub(super) async fn closed(
     connector: &Connector,
     state: &mut SyncState,
@@ -42,14 +42,13 @@ pub(super) async fn closed(
     let noted = closed.iter().filter_map(|(event, _)| Some((*event, state.get(event)?)));
     let noted = noted.filter(|(_, entry)| entry.outcome != Outcome::StillThere);
     let note = |(event, entry): (ObjectUuid, &Entry)| {
-        let noted = Entry::new(entry.version, Outcome::StillThere, "it may not be there any more");
+        let noted = Entry::new(entry.version, Outcome::StillThere, "it must be removed from the server");
         (event, Entry { marks: Some(Marks { was_pushed: true, context: 0, ..entry.marks() }), ..noted })
     };
     state.record(noted.map(note).collect())?;
     Ok(closed)
 }
 
-/// Retracts events one by one.
 pub(super) async fn run(
     connector: &Connector,
     server: &Server,
@@ -85,19 +84,16 @@ async fn retract(server: &Server, event: &ObjectUuid, known: Option<&KnownElemen
     let gone = || Ok(Entry::new(before.version, Outcome::Retracted, ""));
     let was_added = before.marks().was_added;
     if known.is_none() && was_added && server.has(event).await? {
-        // Delete before reading, which can fail. The copy then shows whether it worked.
+        // Delete first, because reading the copy can fail. The read then confirms the deletion.
         server.refusal(server.delete(event).await).await?;
     }
     let Some(mut remote) = server.copy(event).await? else { return gone() };
     if !was_added {
-        return Ok(refused(
-            before.version,
-            "it may not be there any more, unless the server has it from somebody else",
-        ));
+        return Ok(refused(before.version, "it must be removed, unless the server has it from somebody else"));
     }
     let is_to_go = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
     if !is_to_wait(before) {
-        // An emptied event has no use for proposals of new attributes either. MISP only hides them.
+        // Also discard proposals for new attributes. MISP only hides discarded proposals.
         for proposal in &remote.proposals {
             server.refusal(server.discard_proposal(*proposal).await).await?;
         }
@@ -123,8 +119,8 @@ async fn retract(server: &Server, event: &ObjectUuid, known: Option<&KnownElemen
     Ok(still_there(before, before.version, remote.count_living(may_be_ours)))
 }
 
-/// Deletes for good those attributes that are to go and have proposals, which repeat their values and go with nothing less. Returns the
-/// server's copy afterwards, if there was any. That is unpublished, until the retraction follows.
+/// Hard-deletes retracted attributes that have proposals, because proposals repeat the value and survive a soft delete. If any were
+/// deleted, returns the server's updated copy, which stays unpublished until the retraction is sent.
 pub(super) async fn remove_proposals(
     server: &Server,
     event: &ObjectUuid,
@@ -145,24 +141,24 @@ fn is_empty(remote: &RemoteCopy, is_to_go: &impl Fn(&ObjectUuid) -> bool) -> boo
         && remote.count_living(is_to_go) == 0
 }
 
-/// Whether to check only, as an exponential back-off: a server that ignores deletions alerts its users at each attempt.
+/// Exponential back-off: whether to only check in this round. A server that ignores deletions alerts its users at each attempt.
 pub(super) fn is_to_wait(before: &Entry) -> bool {
     before.outcome == Outcome::StillThere && before.failures > 1 && !before.failures.is_power_of_two()
 }
 
-/// The server accepted a deletion without applying it.
+/// The entry for a deletion that the server accepted but did not apply.
 pub(super) fn still_there(before: &Entry, version: u64, count: usize) -> Entry {
     let detail = match count {
         // Only the title is left.
         0 => "delete the event on the server by hand".to_owned(),
-        1 => "1 element may not be there any more: delete it on the server by hand".to_owned(),
-        count => format!("{count} elements may not be there any more: delete them on the server by hand"),
+        1 => "1 element must be removed: delete it on the server by hand".to_owned(),
+        count => format!("{count} elements must be removed: delete them on the server by hand"),
     };
     let failures = if before.outcome == Outcome::StillThere { before.failures.saturating_add(1) } else { 1 };
     Entry { failures, ..Entry::new(version, Outcome::StillThere, detail) }
 }
 
-/// The server rejects a retraction.
+/// The entry for a retraction that the server rejected.
 pub(super) fn refused(version: u64, reason: &str) -> Entry {
     Entry::new(version, Outcome::StillThere, format!("delete it on the server by hand: {reason}"))
 }

@@ -1,4 +1,4 @@
-//! What a connector does when the runner gives it a turn, and what it reports about its health.
+//! A connector's scheduled rounds and health reporting.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use cresset_protocol::diagnostic::Problem;
 use super::server::Server;
 use super::{Connector, ConnectorConfig, Direction, Kind, Outcome, Result, SyncReport, SyncState};
 
-/// The scheduled work of one connector.
 pub(super) struct Rounds(pub(super) Arc<Connector>);
 
 pub(super) fn handle(hub: &HubInfo, config: &ConnectorConfig) -> Handle {
@@ -29,7 +28,7 @@ impl runner::Connector for Rounds {
         if trigger == Trigger::Schedule {
             return self.0.round().await.map(|()| Progress::Idle);
         }
-        // A withdrawal does not wait for the next round. It may concern no event of this server, so a success proves nothing.
+        // Woken by a withdrawal. The run may never contact the server, so success says nothing about its health.
         let last = self.0.last.lock().clone();
         let run = self.0.scheduled_sync(Direction::Update).await;
         if run.events.is_empty() && run.error.is_none() {
@@ -44,14 +43,14 @@ impl Connector {
     pub async fn sync(&self, direction: Direction) -> SyncReport {
         let is_pull = direction == Direction::Pull;
         if !is_pull && self.config.kind == Kind::Feed {
-            // The command is at fault, not the feed.
+            // Pushing to a feed is a usage error, and must not affect the feed's health.
             return self.run_sync(direction, true).await;
         }
         let mut report = SyncReport::default();
         let command = async {
             report = self.run_sync(direction, true).await;
             report.outcome()?;
-            // A push with nothing to do has not contacted the server, and so ends no failure.
+            // An idle push has not contacted the server, so it does not clear an earlier failure.
             let is_idle = !is_pull && report.events.is_empty() && report.sightings == 0;
             match self.handle.failure() {
                 Some(failure) if is_idle => Err(failure.into()),
@@ -63,7 +62,7 @@ impl Connector {
         report
     }
 
-    /// One run as the schedule makes it: without retries.
+    /// A scheduled run, which does not retry incompletely stored events.
     pub async fn scheduled_sync(&self, direction: Direction) -> SyncReport {
         self.run_sync(direction, false).await
     }
@@ -95,7 +94,7 @@ impl Connector {
         server.version().await.map(drop)
     }
 
-    /// Reports the events that wait for another attempt or for room. They fail alone, so no run ends with their error.
+    /// Reports events that await a retry or did not fit into the sync state. Their errors do not fail a whole run.
     pub(super) fn report_backlog(&self, state: &SyncState) {
         let mut waiting = 0;
         let mut failed = 0;
@@ -112,7 +111,7 @@ impl Connector {
             format!("`cresset misp status {name}` says why"),
         );
         let overflow = Problem::hinted(
-            format!("no room for {} of the listed events: a connector follows about 500,000", state.left_out),
+            format!("no room for {} of the listed events: a connector tracks about 500,000", state.left_out),
             "list fewer events there, and fetch the others with a second connector",
         );
         self.handle.set_backlog(waiting + state.left_out as u64);

@@ -19,21 +19,20 @@ use super::{ConnectorConfig, ConnectorError, Result, reason};
 
 /// Largest index: some 300,000 events.
 pub(super) const INDEX_BYTES_MAX: usize = 64 << 20;
-/// Largest event, as `events/add` of this hub takes it.
+/// Maximum event size, the same as for this hub's `events/add`.
 pub(super) const EVENT_BYTES_MAX: usize = 128 << 20;
 /// Largest of all other responses.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
-/// MISP's keys have 40 characters; others get a little room.
+/// MISP's keys have 40 characters; the margin allows for other key formats.
 const KEY_BYTES_MAX: usize = 200;
 /// Largest response that is parsed into a tree, which takes many times the memory of its text.
 const TREE_BYTES_MAX: usize = 256 << 10;
 /// Largest response with one cluster.
 const CLUSTER_BYTES_MAX: usize = 1 << 20;
-/// Largest proposal; lists have them without their files.
+/// Maximum size of a listed proposal. Lists do not include attached files.
 const PROPOSAL_BYTES_MAX: usize = 128 << 10;
 /// Proposals in one response.
 pub(super) const PROPOSALS_PAGE: usize = 500;
-/// Longest quote of the server's text.
 const QUOTE_CHARS_MAX: usize = 200;
 /// The parameters that MISP servers pull with: include deleted elements, exclude what is local to the server.
 const VIEW: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/includeWarninglistHits:0/\
@@ -44,7 +43,6 @@ const USER: &str = "users/view/me";
 /// Without these MISP silently drops tags, or leaves events unpublished.
 const PERMISSIONS: [&str; 5] = ["perm_add", "perm_modify", "perm_publish", "perm_tagger", "perm_tag_editor"];
 
-/// A client for one server.
 pub(super) struct Server {
     remote: Remote,
     key: HeaderValue,
@@ -68,15 +66,15 @@ pub(super) struct Version {
     pub(super) takes_analyst_data: bool,
 }
 
-/// One line of the index.
+/// One entry of the server's event index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Listed {
     pub(super) uuid: ObjectUuid,
-    /// When it was saved last.
+    /// The event's `timestamp`.
     pub(super) saved: u64,
     /// Its creator, if the index names one.
     pub(super) creator: Option<ObjectUuid>,
-    /// When a sighting of it was reported last; 0 for never.
+    /// The time of the event's latest sighting; 0 if it has none.
     pub(super) sighted: u64,
 }
 
@@ -143,7 +141,6 @@ impl Server {
         Ok(local?.into_iter().collect())
     }
 
-    /// Which of these versions the server does not have.
     pub(super) async fn wanted(&self, events: &[(ObjectUuid, u64)]) -> Result<BTreeSet<ObjectUuid>> {
         let offered = events.iter().map(|(uuid, saved)| json!({ "uuid": name(uuid), "timestamp": saved.to_string() }));
         let offers: Value = offered.map(|event| json!({ "Event": event })).collect();
@@ -184,12 +181,10 @@ impl Server {
         read.map_err(|_| ConnectorError::Stopped)?.map(Some)
     }
 
-    /// Pushes a new event.
     pub(super) async fn add(&self, event: Vec<u8>) -> Result<()> {
         self.put("events/add", "events/add/metadata:1", event).await
     }
 
-    /// Pushes the next version of an event.
     pub(super) async fn edit(&self, uuid: &ObjectUuid, event: &Value) -> Result<()> {
         self.put("events/edit", &format!("events/edit/{}/metadata:1", name(uuid)), event.to_string().into_bytes()).await
     }
@@ -199,13 +194,12 @@ impl Server {
         check_status(what, self.remote.send(request, EVENT_BYTES_MAX).await?).map(drop)
     }
 
-    /// Deletes an event.
     pub(super) async fn delete(&self, uuid: &ObjectUuid) -> Result<()> {
         let path = format!("events/delete/{}", name(uuid));
         self.post("events/delete", &path, None).await.map(drop)
     }
 
-    /// Deletes an attribute for good, with its file and its proposals.
+    /// Hard-deletes an attribute, with its file and proposals.
     pub(super) async fn delete_attribute(&self, uuid: &ObjectUuid) -> Result<()> {
         let path = format!("attributes/delete/{}/1", uuid.hyphenated());
         self.post("attributes/delete", &path, None).await.map(drop)
@@ -215,7 +209,7 @@ impl Server {
     pub(super) async fn discard_proposal(&self, number: u64) -> Result<()> {
         let path = format!("shadow_attributes/discard/{number}");
         match self.post("shadow_attributes/discard", &path, None).await {
-            // How MISP says that the key may not.
+            // MISP returns 500 if the API key may not discard proposals.
             Ok(_) | Err(ConnectorError::Refused { status: 500, .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -266,7 +260,7 @@ impl Server {
         Ok(by_type.iter().flat_map(BTreeMap::keys).filter_map(|uuid| ObjectUuid::parse_hyphenated(uuid).ok()).collect())
     }
 
-    /// The server's number and the UUID of the organisation of the hub's user.
+    /// The numeric id and UUID of the sync user's organisation on the server.
     pub(super) async fn own_organisation(&self) -> Result<(String, ObjectUuid)> {
         let user = self.user().await?;
         let field = |key: &str| user.get("Organisation")?.get(key)?.as_str();
@@ -278,8 +272,7 @@ impl Server {
         read(USER, &self.get(USER, USER, TREE_BYTES_MAX).await?)
     }
 
-    /// The server's reason if it rejected a request permanently. Any other error is about the key, a rate limit or a proxy, and is
-    /// returned.
+    /// Returns the reason for a permanent rejection as `Ok(Some(_))`. Other errors (key, rate limit, proxy) are propagated.
     pub(super) async fn refusal(&self, response: Result<()>) -> Result<Option<String>> {
         let Err(error) = response else { return Ok(None) };
         match &error {
@@ -299,7 +292,6 @@ impl Server {
         self.post("sightings/restSearch", "sightings/restSearch/event", Some(&asked)).await
     }
 
-    /// Which of these sightings of an event the server has.
     pub(super) async fn known_sightings(
         &self,
         event: &ObjectUuid,
@@ -319,7 +311,7 @@ impl Server {
         Ok(PERMISSIONS.into_iter().filter(|permission| !is_true(role.get(permission))).collect())
     }
 
-    /// Other servers that it synchronises with.
+    /// The server's own sync links.
     pub(super) async fn servers(&self) -> Result<Vec<Value>> {
         const WHAT: &str = "servers/index";
         read(WHAT, &self.get(WHAT, WHAT, TREE_BYTES_MAX).await?)
@@ -428,7 +420,6 @@ pub(super) fn if_found(what: &'static str, response: Response) -> Result<Option<
     if response.status == StatusCode::NOT_FOUND { Ok(None) } else { Ok(Some(check_status(what, response)?.body)) }
 }
 
-/// Turns an error status into an error.
 pub(super) fn check_status(what: &'static str, response: Response) -> Result<Response> {
     if response.status.is_success() {
         return Ok(response);

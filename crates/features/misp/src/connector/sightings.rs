@@ -18,7 +18,6 @@ use super::sync_state::Marks;
 use super::{Connector, ConnectorError, Result, SyncState};
 use crate::reader::{Fingerprint, Reporters};
 
-/// Sightings in one request.
 const BATCH_MAX: usize = 1_000;
 
 /// The events with sightings to push.
@@ -34,7 +33,7 @@ pub(super) fn news<'b>(
     })
 }
 
-/// Pushes the sightings that the server may know.
+/// Pushes the sightings that the server is allowed to see.
 pub(super) async fn push(
     connector: &Connector,
     server: &Server,
@@ -76,7 +75,7 @@ async fn push_event_sightings(server: &Server, event: &ObjectUuid, seen: Vec<Ser
             let count = new.len();
             let response = server.push("sightings/bulkSaveSightings", Some(event), &new.into()).await;
             if let Some(reason) = server.refusal(response).await? {
-                tracing::warn!(event = %event.hyphenated(), reason, "a MISP server does not take sightings");
+                tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected sightings");
                 return Ok(told);
             }
             told += count;
@@ -118,7 +117,7 @@ pub(super) async fn pull(connector: &Connector, source: &Source, state: &mut Syn
                 | ConnectorError::Refused { status: 400 | 403..=405, .. }
                 | ConnectorError::Outbound(OutboundError::TooLarge(_))),
             ) => {
-                tracing::warn!(event = %event.hyphenated(), %error, "sightings of an event are left out");
+                tracing::warn!(event = %event.hyphenated(), %error, "skipping the sightings of an event");
                 Vec::new()
             }
             Err(error) => {

@@ -29,7 +29,6 @@ impl Source {
         }
     }
 
-    /// One event; `None` if it is not there.
     pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
         match self {
             Self::Server(server) => server.event(uuid).await,
@@ -43,7 +42,7 @@ impl Source {
         let named: BTreeSet<ObjectUuid> = config.organisations.iter().copied().collect();
         match server.local_organisations().await {
             Ok(local) => Ok(Some(local.into_iter().chain(named).collect())),
-            // Some servers do not list their organisations. After a transient error, their events would be skipped unnoticed.
+            // Some servers deny this listing. Transient errors must still fail, or local events would be skipped unnoticed.
             Err(ConnectorError::Refused { status: 400..=405, .. }) if !named.is_empty() => Ok(Some(named)),
             Err(error) => Err(error),
         }

@@ -20,45 +20,44 @@ const SHARDS: usize = 256;
 /// Events in one shard: half a million in all.
 const SHARD_EVENTS_MAX: usize = 2_000;
 const SHARD_BYTES_MAX: usize = SHARD_EVENTS_MAX * (DETAIL_BYTES_MAX + 128);
-/// Longest reason that is kept.
 const DETAIL_BYTES_MAX: usize = 300;
 const MARK_BYTES_MAX: usize = 4_096;
 
-/// What the last round left for the next. In memory only: the first round after a start looks at all events.
+/// Work carried from one push round to the next. Kept in memory only, so the first round after a start scans all events.
 pub(super) struct Backlog {
     pub(super) checkpoint: Checkpoint,
-    /// Events that needed work in that round, whatever came of it.
+    /// Events that needed work in the last round, whether or not it succeeded.
     pub(super) unfinished: BTreeSet<ObjectUuid>,
     /// Whether it covers events that were never pushed.
     pub(super) has_offers: bool,
 }
 
-/// One event.
+/// The sync state of one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Entry {
-    /// Its timestamp at its source.
+    /// The event's timestamp at its source.
     #[n(0)]
     pub version: u64,
     /// The outcome for that version.
     #[n(1)]
     pub outcome: Outcome,
-    /// Why.
+    /// A human-readable reason for the outcome.
     #[n(2)]
     pub detail: String,
     /// Whether this hub published this or an earlier version for the server, and not for somebody else.
     #[cbor(n(3), skip_if = "Not::not")]
     pub is_theirs: bool,
-    /// Failed attempts to fetch, publish or push it: what fails most is tried last.
+    /// Failed attempts to fetch, publish or push the event. Events with the most failures are tried last.
     #[cbor(n(4), skip_if = "is_zero")]
     pub failures: u32,
     /// Sync progress; `None` keeps what is recorded already.
     #[n(5)]
     pub marks: Option<Marks>,
-    /// Whether it is unlisted because somebody edits it, so that it need not be downloaded again.
+    /// Whether the event is unlisted because it is being edited. Avoids downloading it again.
     #[cbor(n(6), skip_if = "Not::not")]
     pub is_edited: bool,
-    /// Whether the connector withdrew it, and so shares it again when the server does.
+    /// Whether the connector withdrew the event, and will share it again if the server republishes it.
     #[cbor(n(7), skip_if = "Not::not")]
     pub may_return: bool,
 }
@@ -67,7 +66,7 @@ pub struct Entry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Marks {
-    /// Whether any version of it was pushed.
+    /// Whether any version of the event was pushed.
     #[n(0)]
     pub was_pushed: bool,
     /// Digest of what policy showed the server.
@@ -82,13 +81,13 @@ pub struct Marks {
     /// Time up to which sightings were pulled.
     #[n(4)]
     pub heard: u64,
-    /// Whether this hub created it on the server. Any hub can publish the UUID of an event that the server has from elsewhere.
+    /// Whether this hub created the event on the server. If not, the server may have an unrelated event with the same UUID.
     #[cbor(n(5), skip_if = "Not::not")]
     pub was_added: bool,
-    /// Failed attempts to change it on the server: what fails most is tried last.
+    /// Failed attempts to update the server's copy. Events with the most failures are tried last.
     #[cbor(n(6), skip_if = "is_zero")]
     pub missed: u32,
-    /// Whether the server's copy was read back. Earlier releases took its word.
+    /// Whether the server's copy was read back. Earlier releases trusted the server's response.
     #[cbor(n(7), skip_if = "Not::not")]
     pub is_verified: bool,
     /// Digest of the clusters, notes and proposals that were pushed.
@@ -97,7 +96,6 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// After one more failure.
     pub(super) fn missed_again(self) -> Self {
         Self { missed: self.missed.saturating_add(1), ..self }
     }
@@ -108,7 +106,7 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
 }
 
 impl Entry {
-    /// Without failures or marks.
+    /// Creates an entry without failures or sync progress.
     pub fn new(version: u64, outcome: Outcome, detail: impl Into<String>) -> Self {
         Self { version, outcome, detail: detail.into(), ..Self::default() }
     }
@@ -127,7 +125,7 @@ impl Entry {
         self.may_be_stored() && self.outcome.was_offered() && self.outcome != Outcome::Retracted
     }
 
-    /// The same event, to be tried once more.
+    /// Records a failed attempt, to be retried.
     pub(super) fn failed(self, outcome: Outcome, why: String) -> Self {
         Self { outcome, detail: why, failures: self.failures.saturating_add(1), ..self }
     }
@@ -140,7 +138,7 @@ pub(super) struct IndexMark {
     /// Its entity tag.
     #[n(0)]
     pub(super) etag: Option<String>,
-    /// Digest of the rules that refusals were based on.
+    /// Digest of the rules under which events were rejected.
     #[n(1)]
     pub(super) basis: String,
     /// Proposals from this time on are new.
@@ -148,24 +146,22 @@ pub(super) struct IndexMark {
     pub(super) proposals_since: Option<u64>,
 }
 
-/// Events of one shard.
 type Shard = BTreeMap<ObjectUuid, Entry>;
 
 /// The sync state of one connector.
 pub struct SyncState {
     stored: KeyValues,
-    /// By the last byte of the UUID.
+    /// Indexed by the last byte of the UUID.
     shards: Vec<Shard>,
     mark: IndexMark,
     /// Events with a new outcome since the last report.
     changed: BTreeSet<ObjectUuid>,
-    /// Sightings that were synced since then.
+    /// Sightings synced since the last report.
     pub(super) sightings: usize,
-    /// What the last push left for the next.
     pub(super) backlog: Option<Backlog>,
-    /// Whether the last pull got through the index.
+    /// Whether the last pull processed the server's whole index.
     pub(super) is_listed: bool,
-    /// Events of the last index that there was no room for.
+    /// The number of events in the last index that did not fit into the state.
     pub(super) left_out: usize,
 }
 
@@ -182,7 +178,7 @@ impl SyncState {
         let read = |shard: usize| {
             let Some(bytes) = stored.get(&shard_name(shard))? else { return Ok(Shard::new()) };
             let kept: Vec<(ObjectUuid, Entry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
-                tracing::error!(server, %error, "what became of some events cannot be read: they are compared anew");
+                tracing::error!(server, %error, "a shard of the sync state is damaged: its events will be compared again");
                 Vec::new()
             });
             if kept.iter().any(|(_, entry)| !entry.detail.is_empty()) {
@@ -208,7 +204,7 @@ impl SyncState {
             is_listed: false,
             left_out: 0,
         };
-        // Earlier releases stored the details with the rest.
+        // Earlier releases stored the details unencrypted, so rewrite those shards.
         state.save(&in_the_clear)?;
         Ok(state)
     }
@@ -229,7 +225,7 @@ impl SyncState {
         self.shards.get(shard_of(event))?.get(event)
     }
 
-    /// Records outcomes; returns how many events there was no room for.
+    /// Records outcomes, and returns the number of events that did not fit.
     pub fn record(&mut self, events: Vec<(ObjectUuid, Entry)>) -> Result<usize, StoreError> {
         let mut touched = BTreeSet::new();
         let mut left_out = 0;
@@ -265,7 +261,6 @@ impl SyncState {
         self.save(&touched)
     }
 
-    /// Removes the details of these events.
     pub(super) fn clear_details(&mut self, events: &[ObjectUuid]) -> Result<(), StoreError> {
         let mut touched = BTreeSet::new();
         for event in events {
@@ -312,20 +307,17 @@ impl SyncState {
         changed.iter().filter_map(|event| Some(event_outcome(event, self.get(event)?))).collect()
     }
 
-    /// Number of events by outcome.
     pub(super) fn outcomes(&self) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
         self.entries().for_each(|(_, entry)| *counts.entry(entry.outcome.code().to_owned()).or_default() += 1);
         counts
     }
 
-    /// Events that may need attention.
     pub(super) fn noteworthy(&self) -> Vec<EventOutcome> {
         let entries = self.entries().filter(|(_, entry)| entry.outcome.is_noteworthy());
         entries.map(|(event, entry)| event_outcome(event, entry)).collect()
     }
 
-    /// Every event.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &Entry)> {
         self.shards.iter().flatten()
     }

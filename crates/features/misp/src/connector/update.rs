@@ -1,7 +1,7 @@
 //! Builds the update for a server that has an earlier version of an event, with retracted elements marked as deleted.
 //!
-//! MISP keeps every element that an update omits, and every one whose own timestamp is the same or later. So each retracted element is
-//! listed, and each changed one gets a later timestamp than it has there.
+//! MISP keeps an element if the update omits it or does not have a later timestamp for it. So each retracted element is listed
+//! explicitly, and each changed element gets a later timestamp than on the server.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -20,22 +20,20 @@ const OWN_ORGANISATION: &str = "0";
 /// How an element is deleted on a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Deletion {
-    /// Its content is overwritten, too.
+    /// The element's content is also overwritten.
     Emptied,
     /// Only the flag is set: some MISP versions reject an emptied element as invalid, and leave it unchanged.
     Bare,
 }
 
-/// What an update changes on the server.
 #[derive(Debug, Default)]
 pub(super) struct Update {
-    /// Elements that it retracts.
     pub(super) removed: BTreeSet<ObjectUuid>,
-    /// Whether the server's copy differs from it.
+    /// Whether the server's copy differs from the update.
     pub(super) differs: bool,
 }
 
-/// Adds retractions to an event for a server. Only `known` elements are retracted: what others added there stays.
+/// Adds retractions to an outgoing event. Only `known` elements are retracted; elements added on the server are kept.
 pub(super) fn complete(event: &mut Fields, remote: &RemoteCopy, known: &KnownElements, deletion: Deletion) -> Update {
     let mut shown = BTreeSet::new();
     collect(event, &mut shown);
@@ -49,7 +47,7 @@ pub(super) fn complete(event: &mut Fields, remote: &RemoteCopy, known: &KnownEle
     Update { removed: work.removed, differs }
 }
 
-/// A version in which everything that `is_to_go` accepts is deleted.
+/// Builds a version in which all elements that satisfy `is_to_go` are deleted.
 pub(super) fn emptied(
     event: &ObjectUuid,
     remote: &RemoteCopy,
@@ -131,7 +129,7 @@ impl Work<'_> {
                 }
                 differs |= is_other;
             } else if self.is_to_go(&uuid) && has_content(remote, &|inside| self.is_to_go(inside)) {
-                // Even if it was deleted there: a soft delete keeps the value.
+                // Retract even if the element is already deleted on the server, because a soft delete keeps the value.
                 members.push(deleted(list, remote, &|inside| self.is_to_go(inside), self.deletion).into());
                 let living =
                     std::iter::once(remote).chain(remote.list("Attribute")).filter(|remote| !remote.is_deleted);
@@ -140,7 +138,7 @@ impl Work<'_> {
                 self.removed.extend(living);
                 differs = true;
             } else if !remote.is_deleted && self.known.has_gaps && !self.shown.contains(&uuid) {
-                // It may be from an erased version, or added there. A person has to check.
+                // The element may come from an erased version or have been added on the server. Report it for a manual check.
                 self.removed.insert(uuid);
             }
         }
@@ -152,25 +150,25 @@ impl Work<'_> {
     }
 }
 
-/// Whether an element, or an attribute of it that is to go, is not emptied yet.
+/// Whether an element, or one of its attributes to be retracted, still has content.
 fn has_content(remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bool) -> bool {
     let is_left = |inside: &RemoteCopy| !inside.is_emptied && inside.uuid.as_ref().is_some_and(is_to_go);
     !remote.is_emptied || remote.list("Attribute").iter().any(is_left)
 }
 
-/// Whether the server lacks a tag of the element, for example because it dropped that the first time.
+/// Whether the server lacks one of the element's tags, for example because it dropped the tag in an earlier push.
 fn lacks_tags(element: &Fields, remote: &RemoteCopy) -> bool {
     tags(element).any(|tag| !remote.has_tag(tag))
 }
 
-/// Whether the server lacks a note on the element. It looks for new ones only in elements that are newer than its own.
+/// Whether the server lacks a note on the element. MISP only imports notes from elements that are newer than its copy.
 fn lacks_notes(element: &Fields, remote: &RemoteCopy) -> bool {
     let stored: BTreeSet<ObjectUuid> = remote.notes.iter().filter_map(|note| note.uuid).collect();
     let lists = ["Note", "Opinion", "Relationship"].into_iter().filter_map(|list| element.get(list)?.as_array());
     lists.flatten().filter_map(uuid_of).any(|note| !stored.contains(&note))
 }
 
-/// Whether an element's content differs there, or this hub has retracted it.
+/// Whether the element's content or deletion state differs from the server's copy.
 fn is_otherwise(element: &Fields, remote: &RemoteCopy) -> bool {
     match (is_true(element.get("deleted")), remote.is_deleted) {
         (false, false) => hash_fields(element) != remote.content_hash,
@@ -209,7 +207,6 @@ pub(super) fn save_after(element: &mut Fields, saved: u64) {
     }
 }
 
-/// UUIDs of everything in an element.
 fn collect(element: &Fields, found: &mut BTreeSet<ObjectUuid>) {
     for member in element.values().filter_map(Value::as_array).flatten() {
         found.extend(uuid_of(member));
@@ -252,7 +249,7 @@ struct Strictness {
     pap: usize,
 }
 
-/// From the weakest to the strictest, each under all its names.
+/// TLP levels from weakest to strictest, each with its aliases.
 const TLP: [&[&str]; 5] =
     [&["tlp:clear", "tlp:white"], &["tlp:green"], &["tlp:amber"], &["tlp:amber+strict"], &["tlp:red"]];
 const PAP: [&[&str]; 4] = [&["pap:clear", "pap:white"], &["pap:green"], &["pap:amber"], &["pap:red"]];

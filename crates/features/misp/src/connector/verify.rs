@@ -9,7 +9,6 @@ use cresset_protocol::ids::ObjectUuid;
 use super::remote_copy::RemoteCopy;
 use super::server::quote;
 
-/// What was pushed and is not on the server.
 #[derive(Debug, Default)]
 pub(super) struct Missing {
     /// Elements that are absent or still in an older state.
@@ -30,7 +29,7 @@ impl Missing {
         missing
     }
 
-    /// What the operator should know; `None` if nothing is missing.
+    /// Describes the missing parts for the operator; `None` if nothing is missing.
     pub(super) fn detail(&self) -> Option<String> {
         let tag = self.tag.as_ref().map(|tag| {
             format!("the server dropped the tag `{}`: give the hub's user the role `Sync user`", quote(tag))
@@ -60,7 +59,7 @@ impl Missing {
             let stored: HashMap<_, _> = remote.list(list).iter().map(|element| (element.uuid, element)).collect();
             for element in pushed.list(list).iter().filter(|element| !element.is_deleted) {
                 match stored.get(&element.uuid) {
-                    // Somebody there has deleted it.
+                    // A user of the server has deleted the element.
                     Some(stored) if stored.is_deleted && !stored.is_emptied => {}
                     // MISP has tags on events and attributes only.
                     Some(stored) if stored.saved >= element.saved => self.compare(element, stored, list == "Attribute"),

@@ -1,5 +1,5 @@
-//! The authors of a contribution: accounts that wrote it, or saw all of it when they changed it. They keep seeing all of it, whatever
-//! labels they give it, or they could never correct one. Everybody else gets what policy serves.
+//! Tracks a contribution's authors: the accounts that wrote it, or saw all of it when editing. Authors keep full access whatever
+//! labels they set, so that they can correct a label. Other accounts see what policy allows.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::Contributions;
 
-/// Authors of one event; beyond it the earliest are dropped.
+/// Maximum authors per event. The earliest are dropped first.
 const AUTHORS_MAX: usize = 16;
 
 impl Contributions {

@@ -11,14 +11,14 @@ use thiserror::Error;
 
 pub(super) type Result<T, E = ContributionError> = std::result::Result<T, E>;
 
-/// An event that an organisation behind this hub is drafting or has submitted.
+/// An event that an organisation served by this hub is drafting or has submitted.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Contribution {
     /// The event.
     #[n(0)]
     pub event: ObjectUuid,
-    /// Version of its document, or the newest published one if it has none.
+    /// The version of the stored document or, if there is none, the newest published version.
     #[n(1)]
     pub version: ObjectVersion,
     /// Its title.
@@ -42,16 +42,17 @@ pub struct Contribution {
     /// The newest version that its organisation has published, or is about to.
     #[n(8)]
     pub published: Option<ObjectVersion>,
-    /// The accounts that see all of it. Absent in entries of the first release.
+    /// The accounts that see the whole event. Absent in entries written by release 0.1.0.
     #[n(9)]
     pub authors: Option<Vec<AccountId>>,
-    /// The version that its MISP server gave it, if that server's notes, proposals or clusters have made a later one here.
+    /// The version at the source MISP server, if that server's notes, proposals or clusters have raised the version at this hub.
     #[n(10)]
     pub source_version: Option<ObjectVersion>,
     /// The authors of the published version, for when the draft of the next one is deleted.
     #[n(11)]
     pub published_authors: Option<Vec<AccountId>>,
-    /// The withdrawn version after which the event was submitted anew. The document is no copy of that one, and outlives its erasure.
+    /// The withdrawn version that this resubmission replaces. The new document is not a copy, so it survives that version's
+    /// erasure.
     #[n(12)]
     pub replaces: Option<ObjectVersion>,
 }
@@ -59,13 +60,13 @@ pub struct Contribution {
 /// The status of a contribution.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Status {
-    /// Its organisation is editing it.
+    /// The organisation is still editing the event.
     #[n(0)]
     Draft,
-    /// An operator has to publish or refuse it.
+    /// Waiting for an operator to publish or reject it.
     #[n(1)]
     Submitted,
-    /// An operator refused it, with this reason.
+    /// Rejected by an operator, with the reason.
     #[n(2)]
     Refused(#[n(0)] String),
     /// It is released when its hold window ends.
@@ -81,7 +82,7 @@ pub enum Status {
 pub struct Entry {
     /// Its number in the queue.
     pub number: QueueNumber,
-    /// Its data.
+    /// The stored metadata.
     pub contribution: Contribution,
 }
 
@@ -91,16 +92,16 @@ pub enum ContributionError {
     /// A quota is exhausted.
     #[error("{0}: publish or delete some of them first")]
     Full(&'static str),
-    /// Its hold window has just ended.
-    #[error("This event is going out at this moment: change it in a minute.")]
+    /// The event's hold window has just ended.
+    #[error("This event is being released: try again in a minute.")]
     BeingReleased,
     /// A held publish can only be cancelled as a whole.
-    #[error("This event is on hold together with others: an operator of this hub can take them back.")]
+    #[error("This event is on hold together with others: an operator of this hub can cancel the hold.")]
     HeldWithOthers,
     /// Held publishes cannot be read.
     #[error("{0}")]
     Hold(String),
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -135,7 +136,7 @@ impl Contribution {
         self.authors.as_deref().unwrap_or_default()
     }
 
-    /// The status as its organisation gets it beside the event.
+    /// The status as JSON, shown to the owning organisation next to the event.
     pub(crate) fn status_json(&self) -> Value {
         let reason = if let Status::Refused(reason) = &self.state { Some(reason) } else { None };
         json!({ "state": self.state.name(), "since": self.since.0.to_string(), "reason": reason })

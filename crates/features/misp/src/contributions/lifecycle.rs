@@ -1,4 +1,4 @@
-//! Keeps contributions in step with what the hub holds back and publishes.
+//! Keeps contributions consistent with the hub's held and published objects.
 
 use std::sync::Arc;
 
@@ -45,13 +45,13 @@ impl Contributions {
         self.locks.try_lock(event)
     }
 
-    /// Brings an entry up to date: what was on hold may have been released or cancelled since. `None` if it is gone.
+    /// Updates an entry whose hold has since been released or cancelled. Returns `None` if the entry no longer exists.
     pub fn refresh(&self, entry: Entry) -> Result<Option<Entry>> {
         let Contribution { event, version, published, ref state, .. } = entry.contribution;
         let awaited = match state {
             Status::Published => None,
             Status::OnHold => Some(version),
-            // The hub stopped between publishing it and recording that. Any other published version was not made from this document.
+            // Recover from a stop between publishing and recording it. Only the claimed version was made from this document.
             _ => published.filter(|published| *published >= version),
         };
         let Some(awaited) = awaited else { return Ok(Some(entry)) };
@@ -66,8 +66,8 @@ impl Contributions {
         Ok(Some(entry))
     }
 
-    /// The same, allowing for a missing document: document keys are in no backup. A published event can then be changed again, and
-    /// anything else is gone.
+    /// Like `refresh`, but also handles a document lost in a restore (document keys are not backed up). The entry falls back to the
+    /// published version, or is removed if there is none.
     pub(crate) fn refresh_with_document(&self, entry: Entry) -> Result<Option<Entry>> {
         let Some(entry) = self.refresh(entry)? else { return Ok(None) };
         if entry.contribution.state == Status::Published || self.queue.document(&entry)?.is_some() {
@@ -82,7 +82,7 @@ impl Contributions {
         }
     }
 
-    /// Whether anybody has published this UUID, whoever may see it.
+    /// Whether anybody has published this UUID, regardless of visibility.
     pub(crate) fn is_taken(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
         Ok(!self.publisher.known_versions(event)?.is_empty())
     }
@@ -104,7 +104,7 @@ impl Contributions {
         Ok(())
     }
 
-    /// Records whose event was published. While it is on hold it keeps its document, so that its organisation still sees it.
+    /// Records a publish. An event on hold keeps its document, so that its organisation can still see it.
     pub(crate) fn record_release(
         &self,
         contribution: Contribution,
@@ -119,7 +119,7 @@ impl Contributions {
         }
     }
 
-    /// [`Self::published`] if the entry's organisation has published the event: what others published under its UUID is not its own.
+    /// Like [`Self::published`], but only if the entry's own organisation published the event.
     pub(crate) fn published_by(&self, entry: &Entry) -> Result<Option<PublishedDocument<PackedEvent>>, StoreError> {
         if entry.contribution.published.is_none() {
             return Ok(None);
@@ -139,11 +139,11 @@ impl Contributions {
         }))
     }
 
-    /// The whole document of an entry, marked as it would be for a release now, so that the same rules decide who sees what of it.
+    /// The entry's whole document, marked as if it were released now, so that policy filters drafts like published events.
     pub(crate) fn view(&self, entry: &Entry) -> Result<Option<VerifiedView>, StoreError> {
         let Some(document) = self.queue.document(entry)? else { return Ok(None) };
         let event = entry.contribution.event.hyphenated();
-        let warn = |error: &_| tracing::warn!(%event, %error, "a draft cannot be read any more: not shown");
+        let warn = |error: &_| tracing::warn!(%event, %error, "hiding a draft that can no longer be parsed");
         Ok(self.publisher.draft_view(&document).inspect_err(warn).ok())
     }
 

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::ObjectUuid;
 
-/// The events that are being changed.
 #[derive(Clone, Default)]
 pub(super) struct EventLocks(Arc<parking_lot::Mutex<BTreeSet<ObjectUuid>>>);
 
-/// The right to change one event, until this is dropped.
+/// An exclusive lock on one event, released on drop.
 pub(crate) struct EventLock {
     locks: EventLocks,
     event: ObjectUuid,

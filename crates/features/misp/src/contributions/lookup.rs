@@ -1,4 +1,4 @@
-//! Lets the review queue ask about contributions, which are built after it.
+//! Gives the review queue access to the contributions, which are constructed later.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -12,7 +12,7 @@ use super::Contributions;
 pub struct DraftLookup(OnceLock<Weak<Contributions>>);
 
 impl DraftLookup {
-    /// Until this is called, every object may have a contribution.
+    /// Connects the lookup. Until then, it assumes that any object may have a contribution.
     pub fn attach(&self, contributions: &Arc<Contributions>) {
         self.0.get_or_init(|| Arc::downgrade(contributions));
     }

@@ -1,4 +1,4 @@
-//! What accounts write: drafts, and events that they submit for this hub to publish.
+//! Contributions: the drafts that accounts write, and the events that they submit for publishing.
 //!
 //! There is one entry for each event and organisation. It outlives publication, because only the organisation that submitted an event
 //! may change it. A draft reserves nothing: the first to publish a UUID owns it.

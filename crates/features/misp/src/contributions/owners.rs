@@ -12,7 +12,6 @@ use super::{Contribution, ContributionError, Contributions, Entry, Result, Statu
 /// Set once the register has the events that were published before it existed.
 const REGISTERED: &str = "owners-registered";
 
-/// An organisation's claim to an event.
 pub(crate) fn claim_of(event: ObjectUuid, organisation: ObjectUuid, version: Option<ObjectVersion>) -> Claim<'static> {
     Claim { organisation, object: event, media_type: MISP_MEDIA_TYPE, version }
 }
@@ -24,7 +23,7 @@ impl Contributions {
         is_of_others.map_err(|error| ContributionError::Hold(error.to_string()))
     }
 
-    /// Records whose event is about to be published. Returns its entry as it was, for [`Self::disclaim`].
+    /// Registers the owner of an event that is about to be published. Returns the previous entry, for [`Self::disclaim`].
     pub fn claim(&self, new: &Contribution) -> Result<Option<Entry>, ServiceError> {
         self.publisher.claim(&claim_of(new.event, new.organisation, Some(new.version)))?;
         Ok(self.queue.claim(new)?)
@@ -36,7 +35,7 @@ impl Contributions {
         self.publisher.disclaim(&claim_of(claimed.event, claimed.organisation, None))
     }
 
-    /// Registers the owners of the events that accounts published with a release up to 0.2.0, which kept them in this queue alone.
+    /// Migrates event owners from this queue, where releases up to 0.2.0 stored them, to the register.
     pub fn register_owners(&self, storage: &Storage) -> Result<(), ServiceError> {
         let marks = storage.key_values(Dataset::MispConnectors);
         if marks.get(REGISTERED)?.is_some() {

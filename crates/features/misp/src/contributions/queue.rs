@@ -10,19 +10,18 @@ use cresset_provenance::StoreError;
 
 use super::{Contribution, ContributionError, Entry, Result, Status};
 
-/// Events whose owner this hub knows. Beyond it, the published ones that changed longest ago are forgotten and become read-only.
+/// Maximum entries. Beyond it, the least recently changed published entries are evicted and their events become read-only.
 const ENTRIES_MAX: usize = 100_000;
-/// Entries with a document: unpublished events, and drafts of next versions.
+/// Quotas for entries with a document: unpublished events, and drafts of next versions.
 const OPEN_MAX: usize = 10_000;
 const OPEN_PER_ACCOUNT_MAX: usize = 1_000;
 const OPEN_BYTES_MAX: u64 = 1 << 30;
 const OPEN_BYTES_PER_ORGANISATION_MAX: u64 = OPEN_BYTES_MAX / 8;
-/// Largest encoded entry.
 const ENTRY_BYTES_MAX: usize = 1 << 20;
 /// Longest title that is kept beside the document.
 const TITLE_CHARS_MAX: usize = 300;
 
-/// By event and organisation: what one organisation writes reserves nothing against others.
+/// Keyed by event and organisation, so that one organisation's draft does not reserve the UUID.
 type Index = BTreeMap<(ObjectUuid, ObjectUuid), Entry>;
 
 /// Every contribution of this hub.
@@ -38,12 +37,11 @@ impl ContributionQueue {
         Self { stored, index: parking_lot::Mutex::default() }
     }
 
-    /// Forgets the entries, after another process has changed them.
+    /// Drops the in-memory index, after another process has changed the entries.
     pub fn unload(&self) {
         *self.index.lock() = None;
     }
 
-    /// The entry that an organisation has for an event.
     pub(crate) fn find(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<Option<Entry>> {
         self.with_index(|index| Ok(index.get(&(*event, *organisation)).cloned()))
     }
@@ -54,14 +52,14 @@ impl ContributionQueue {
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
     }
 
-    /// The entries among which the annotation events about an event are.
+    /// The entries that may be annotation events for `event`. Can include false positives.
     pub(crate) fn about_annotations(&self, event: &ObjectUuid) -> Result<Vec<Entry>> {
         let (first, last) = annotation_events(Some(event)).into_inner();
         let all = (first, ObjectUuid([0; 16]))..=(last, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
     }
 
-    /// The entries that `accepts`, by event.
+    /// The entries that satisfy `accepts`, ordered by event.
     pub(crate) fn list(&self, accepts: impl Fn(&Contribution) -> bool) -> Result<Vec<Entry>> {
         self.with_index(|index| Ok(index.values().filter(|entry| accepts(&entry.contribution)).cloned().collect()))
     }
@@ -85,8 +83,7 @@ impl ContributionQueue {
         })
     }
 
-    /// Changes the status and keeps the document. Like every change that is based on a `copy`, it does nothing if the entry has changed
-    /// since, and returns the current entry.
+    /// Changes the status and keeps the document. If the entry no longer equals `copy`, only returns the current entry.
     pub(crate) fn set_status(&self, copy: &Entry, state: Status, now: UnixSeconds) -> Result<Option<Entry>> {
         self.if_unchanged(copy, |index| {
             let contribution = Contribution { state, since: now, ..copy.contribution.clone() };
@@ -94,7 +91,7 @@ impl ContributionQueue {
         })
     }
 
-    /// [`Self::close`], based on a copy.
+    /// Like [`Self::close`], but only if the entry still equals `copy`.
     pub(super) fn close_if_unchanged(&self, copy: &Entry, closed: Contribution) -> Result<Option<Entry>> {
         self.if_unchanged(copy, |index| self.close_in(index, closed).map(Some))
     }
@@ -113,8 +110,7 @@ impl ContributionQueue {
         self.with_index(|index| self.close_in(index, contribution))
     }
 
-    /// Records whose event is about to be published, so that it has an owner even if the hub stops right then. Returns the previous entry,
-    /// for [`Self::disclaim`].
+    /// Records the owner before an event is published, in case of a crash. Returns the previous entry, for [`Self::disclaim`].
     pub(super) fn claim(&self, new: &Contribution) -> Result<Option<Entry>> {
         self.with_index(|index| {
             let before = index.get(&key(new)).cloned();
@@ -129,7 +125,6 @@ impl ContributionQueue {
         })
     }
 
-    /// Reverts a claim when nothing was published.
     pub(super) fn disclaim(&self, claimed: &Contribution, before: Option<Entry>) -> Result<()> {
         self.with_index(|index| match before {
             Some(before) => self.update(index, before).map(drop),
@@ -155,7 +150,7 @@ impl ContributionQueue {
         }
     }
 
-    /// A damaged entry does not hide the others.
+    /// Loads the index, skipping damaged entries.
     fn load(&self) -> Result<Index> {
         let mut index = Index::new();
         let mut outdated = Vec::new();
@@ -210,7 +205,7 @@ fn key(contribution: &Contribution) -> (ObjectUuid, ObjectUuid) {
 
 fn check_quota(index: &Index, new: &Contribution) -> Result<()> {
     if new.state == Status::OnHold {
-        // It will be released, and without its entry nobody could change it.
+        // Exempt from quotas: the event will be released, and could not be edited without its entry.
         return Ok(());
     }
     let others = index.values().map(|entry| &entry.contribution).filter(|one| key(one) != key(new));
@@ -230,7 +225,7 @@ fn check_quota(index: &Index, new: &Contribution) -> Result<()> {
     Ok(())
 }
 
-/// Among the published ones. By time, not by number: an entry may keep its number when it changes.
+/// The oldest published entry. Compares times, because an entry may keep its number when it changes.
 fn least_recently_changed(index: &Index) -> Option<&Entry> {
     let published = index.values().filter(|entry| entry.contribution.state == Status::Published);
     published.min_by_key(|entry| (entry.contribution.since, entry.number))

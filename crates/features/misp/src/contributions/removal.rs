@@ -1,4 +1,4 @@
-//! What withdrawal and erasure mean for contributions.
+//! Applies withdrawals and erasures to contributions.
 
 use cresset_hub::access::Removal;
 use cresset_hub::error::ServiceError;
@@ -21,7 +21,7 @@ impl Contributions {
         Ok(newest.filter(|_| is_theirs).map(|newest| newest.version()))
     }
 
-    /// Destroys the document and title of an entry, and cancels its hold. A published event keeps its owner. Hold the event's lock.
+    /// Destroys an entry's document and title, and cancels its hold. A published event keeps its owner. Requires the event's lock.
     pub(crate) fn discard(&self, entry: &Entry) -> Result<()> {
         let open = &entry.contribution;
         if open.state == Status::OnHold {
@@ -36,14 +36,14 @@ impl Contributions {
     /// Discards the drafts and titles that are copies of a removed version. Returns the entries as they were.
     pub(crate) fn discard_copies(&self, removal: &Removal) -> Result<Vec<Entry>, ServiceError> {
         let is_copy = |Entry { contribution: one, .. }: &Entry| {
-            // What was saved after the live version arrived is based on that one.
+            // A draft saved after the live version arrived is based on the live version.
             let is_older = removal.live_since.is_none_or(|live| one.since <= live);
             match one.published {
                 Some(published) if one.state == Status::Published => {
                     published <= removal.version && !one.title.is_empty()
                 }
                 Some(published) => is_older && published <= removal.version && one.replaces < Some(published),
-                // A MISP server has pushed back what it got from elsewhere.
+                // A MISP server has pushed back a copy of somebody else's event.
                 None => one.version <= removal.version,
             }
         };
@@ -59,7 +59,6 @@ impl Contributions {
         Ok(())
     }
 
-    /// Discards those entries of an event that `is_chosen` accepts, and returns them.
     pub(crate) fn discard_where(
         &self,
         event: &ObjectUuid,

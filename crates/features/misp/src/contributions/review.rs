@@ -1,4 +1,4 @@
-//! Operators list, inspect, publish and refuse what accounts have submitted. Drafts are not their business.
+//! Lets operators list, inspect, publish and reject submitted events. Drafts are not shown to them.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Contribution, Contributions, Entry, EventLock, Result, Status};
 
-/// `GET /v1/contributions`: what waits for an operator.
+/// `GET /v1/contributions`: the submissions that await an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ContributionList {
     /// Oldest first.
@@ -21,7 +21,7 @@ pub struct ContributionList {
 /// A submitted event.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ContributionSummary {
-    /// Names it in commands. Its author's next change gets another one.
+    /// The contribution's id in commands. It changes whenever the author edits the event.
     pub id: u64,
     /// Hyphenated UUID of the event.
     pub event: String,
@@ -35,7 +35,7 @@ pub struct ContributionSummary {
     pub organisation: String,
     /// When it was submitted, in POSIX seconds.
     pub since: u64,
-    /// Whether somebody else has published an event with its UUID, which its author may not see.
+    /// Whether somebody else has published an event with this UUID. That event may be hidden from the author.
     #[serde(default)]
     pub taken: bool,
     /// Its format, unless it is a MISP event.
@@ -47,13 +47,13 @@ pub struct ContributionSummary {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishContribution {
-    /// Which.
+    /// The contribution's id.
     pub id: u64,
     /// Sharing groups by name or hexadecimal id, comma-separated.
     pub group: Option<String>,
     /// Hubs by country, domain or hexadecimal id, comma-separated.
     pub to: Option<String>,
-    /// Decide and explain, release nothing.
+    /// Only show the plan, without releasing anything.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -62,9 +62,9 @@ pub struct PublishContribution {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RefuseContribution {
-    /// Which.
+    /// The contribution's id.
     pub id: u64,
-    /// Why; its author reads it.
+    /// The reason, which is shown to the author.
     pub reason: String,
 }
 
@@ -78,7 +78,7 @@ impl Contributions {
         Ok(submitted)
     }
 
-    /// Their summaries.
+    /// Summaries of the submitted contributions, oldest first.
     pub fn waiting(&self, accounts: &Accounts) -> Result<ContributionList> {
         let mut waiting = self.submitted()?;
         waiting.sort_by_key(|entry| (entry.contribution.since, entry.number));
@@ -86,7 +86,7 @@ impl Contributions {
         Ok(ContributionList { contributions })
     }
 
-    /// One of them with its document.
+    /// One submitted contribution with its document.
     pub fn inspect(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
         let entry = self.submission(id)?;
         Ok((self.summary(accounts, &entry)?, self.submitted_document(&entry)?))
@@ -103,9 +103,8 @@ impl Contributions {
         self.publish(operator, id, query, plan).await
     }
 
-    /// Publishes one like any other document: policy, second person and hold window apply.
-    /// Also returns the event if it was accepted.
-    /// `plan` precedes the document in the request, and is empty without a plan file.
+    /// Publishes a submission like any other document, subject to policy, approvals and the hold window. Also returns the event's
+    /// UUID if it was accepted. `plan` is prepended to the document, and is empty without a plan file.
     pub async fn publish(
         self: &Arc<Self>,
         operator: Option<u32>,
@@ -122,7 +121,7 @@ impl Contributions {
         let event = contribution.event;
         if self.is_of_others(&event, &contribution.organisation)? {
             return Err(ServiceError::usage("somebody else publishes this event already").hint(format!(
-                "`cresset contribution refuse {id}`; its author may not see the other event, so do not tell of it"
+                "`cresset contribution refuse {id}`; the other event may be hidden from the author, so do not mention it"
             )));
         }
         // If it is put on hold, its author still has to see it.
@@ -143,7 +142,7 @@ impl Contributions {
         Ok((report?, Some(event)))
     }
 
-    /// Refuses one; its author reads the reason.
+    /// Rejects a submission. The reason is shown to its author.
     pub fn refuse(&self, accounts: &Accounts, id: u64, reason: String) -> Result<ContributionSummary, ServiceError> {
         let (entry, _lock) = self.locked_submission(id)?;
         let summary = self.summary(accounts, &entry)?;
@@ -153,8 +152,8 @@ impl Contributions {
 
     fn submission(&self, id: u64) -> Result<Entry, ServiceError> {
         self.submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
-            ServiceError::not_found_text(format!("no contribution {id} waits"))
-                .hint("`cresset contribution list` shows what does; what its author changed has a new number")
+            ServiceError::not_found_text(format!("no pending contribution {id}"))
+                .hint("`cresset contribution list` shows the pending ones; a contribution gets a new number when it is edited")
         })
     }
 
@@ -162,7 +161,7 @@ impl Contributions {
         let lock = self.try_lock(self.submission(id)?.contribution.event).ok_or_else(|| {
             ServiceError::not_yet("its author is changing it").hint("look at `cresset contribution list` in a moment")
         })?;
-        // Its author may have changed it until now, and then nothing has this number.
+        // Look it up again under the lock, since an edit in the meantime changes the id.
         Ok((self.submission(id)?, lock))
     }
 

@@ -171,7 +171,7 @@ async fn unpublish_and_delete_withdraw_and_a_pulling_server_follows() {
     assert_ne!(hub.hub.get(reader, "/feed/manifest.json").await.header("etag"), etag);
     let emptied = hub.pull(reader, &mut held).await;
     assert!(!emptied.contains("example.org") && !emptied.contains(CANARY), "{emptied}");
-    // Whoever never had it hears nothing of it.
+    // An account that never fetched the event gets no tombstone.
     let newcomer = hub.hub.account(AccountKind::Constituent, &[]);
     assert_eq!(hub.hub.get(&newcomer, "/feed/manifest.json").await.text(), "{}");
     assert_eq!(hub.hub.get(&newcomer, &format!("/feed/{}.json", uuid(10))).await.status, StatusCode::NOT_FOUND);
@@ -229,7 +229,7 @@ async fn nothing_of_a_destroyed_event_is_left() {
     until(|| is_gone(find(&subjects, &Rest::Withdraw)) && hub.hub.files_containing("Canary").is_empty()).await;
     assert!(!hub.responses().await.contains("Canary"));
     assert!(review::cases(&hub.hub.hub.services.review).unwrap().is_empty());
-    // The server is told from the outline.
+    // The server's tombstones are built from the stored outline.
     let emptied = hub.pull(reader, &mut held).await;
     assert!(!emptied.contains("example.org") && !emptied.contains(CANARY), "{emptied}");
 }

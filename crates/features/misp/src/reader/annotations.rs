@@ -1,5 +1,5 @@
-//! Notes, opinions, relationships and proposals as one caller sees them: those in an event, and those that other organisations have
-//! written about it. The latter are shown only while the caller sees what they are about.
+//! Reads the notes, opinions, relationships and proposals that a caller may see. Annotations by other organisations are stored
+//! outside the event, and are shown only while their subject is visible.
 
 use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
@@ -11,11 +11,11 @@ use cresset_protocol::ids::ObjectUuid;
 use super::{EventReader, EventView, Listing};
 use crate::contributions::ContributionError;
 
-/// Replies to replies that are followed from one annotation event into another.
+/// Maximum depth of reply chains across annotation events.
 const REPLY_DEPTH_MAX: usize = 16;
 
 impl EventReader<'_> {
-    /// Visits the annotations that `is_wanted` accepts by kind and identity, of whichever event.
+    /// Visits the annotations, across all events, whose kind and UUID satisfy `is_wanted`.
     pub(crate) fn each_annotation(
         &self,
         listing: Listing,
@@ -91,7 +91,7 @@ impl EventReader<'_> {
         Ok(all)
     }
 
-    /// Annotations that are stored outside the event. If it has one with the same identity, that one wins: nobody overwrites the owner.
+    /// Annotations stored outside the event. If the event has one with the same UUID, the owner's annotation wins.
     pub(crate) fn annotations_of_others(
         &self,
         listing: Listing,

@@ -1,4 +1,4 @@
-//! What event readers remember between requests.
+//! State that event readers keep between requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use cresset_provenance::StoreError;
 
 use crate::local_tags::OwnTags;
 
-/// Lists whose entity tag is remembered, of all accounts together.
+/// Maximum cached entity tags across all accounts.
 const LISTS_MAX: u64 = 4_096;
 
-/// By account and digest of the request.
+/// Entity tags of lists, keyed by account and request digest.
 pub(super) struct EtagCache(pub(super) moka::sync::Cache<(AccountId, [u8; 32]), KnownList>);
 
 #[derive(Clone)]
@@ -29,7 +29,7 @@ impl Default for EtagCache {
     }
 }
 
-/// UUIDs in the [`RetiredCache`], of all accounts together.
+/// Maximum UUIDs in the [`RetiredCache`] across all accounts.
 const CACHED_MAX: u64 = 200_000;
 
 /// For each account that pulls, the events that it has fetched and may no longer see.
@@ -42,10 +42,11 @@ impl Default for RetiredCache {
     }
 }
 
-/// A version, and a digest of what was shown of it.
+/// Identifies a served copy: the version, and a digest of its visible parts.
 pub(super) type Held = (u64, u64);
 
-/// `EVENT/account/ACCOUNT` lists the copies that an account may hold, and `EVENT/copy/VERSION-DIGEST` is the outline of one.
+/// Stores outlines (the element UUIDs of served copies). `EVENT/account/ACCOUNT` lists the copies that an account may hold, and
+/// `EVENT/copy/VERSION-DIGEST` is one copy's outline.
 pub(super) struct Outlines {
     pub(super) stored: KeyValues,
     /// Held while outlines are added or removed.
@@ -63,7 +64,7 @@ impl Outlines {
         Ok(pairs.map(|[version, digest]| (u64::from_be_bytes(*version), u64::from_be_bytes(*digest))).collect())
     }
 
-    /// Removes those of an event's outlines that no account holds any more.
+    /// Removes the outlines in `unused` that no account still holds.
     pub(super) fn release(&self, event: &ObjectUuid, mut unused: BTreeSet<Held>) -> Result<(), StoreError> {
         let accounts = format!("{}/account/", event.hyphenated());
         for account in self.stored.names(&accounts)? {

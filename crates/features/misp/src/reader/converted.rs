@@ -1,7 +1,7 @@
 //! Objects of other formats as read-only events, converted from what policy shows of them.
 //!
-//! People and tools find them by search, view and index. Servers that pull, the feed and the connectors get the formats that the operator
-//! has chosen, because feeds can bring more objects than a MISP server takes.
+//! Search, view and index include all formats. Pulling servers, the feed and connectors get only the formats that the operator has
+//! chosen, because the volume could overload a MISP server.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use cresset_provenance::StoreError;
 use super::view::log_rebuild_error;
 use super::{EventReader, EventView};
 
-/// Whether the visible part of an object makes an event. Cached, so that an object without indicators is opened once.
+/// Whether an object has visible indicators, and so is served as an event. Cached to avoid reopening objects without any.
 struct HasIndicators(bool);
 
 impl Memo for HasIndicators {
@@ -25,7 +25,6 @@ impl Memo for HasIndicators {
     }
 }
 
-/// Whether an object is of another format than MISP.
 pub(super) fn is_converted(handle: &ObjectHandle) -> bool {
     handle.media_type().is_some_and(|media_type| media_type != MISP_MEDIA_TYPE)
 }
@@ -36,18 +35,17 @@ impl EventReader<'_> {
         Self { objects: self.objects.of_all_formats(), ..self.clone() }
     }
 
-    /// Reads what a MISP server gets: MISP events and objects of these formats, without what is under embargo.
+    /// A reader for a MISP server: MISP events and objects of `formats`, excluding embargoed units.
     pub(crate) fn for_server(&self, formats: Arc<[EventFormat]>) -> Self {
-        // It reads every format, so that what a server got is taken back even after the operator has dropped its format.
+        // Read every format, so that served objects are still retracted after the operator has removed their format.
         Self { server_formats: Some(formats), ..self.passed_on().with_other_formats() }
     }
 
-    /// The same for a server that pulls or reads the feed.
+    /// Like `for_server`, with the formats configured for pulling servers and the feed.
     pub(crate) fn for_pull(&self) -> Self {
         self.for_server(self.events.pull_formats.read().clone())
     }
 
-    /// Whether objects of this one's format are served as events.
     pub(super) fn serves_format(&self, handle: &ObjectHandle) -> bool {
         let Some((chosen, media_type)) = self.server_formats.as_ref().zip(handle.media_type()) else { return true };
         let name = self.events.access.formats().get(media_type).map(|format| format.name());

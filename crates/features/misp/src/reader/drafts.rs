@@ -1,7 +1,7 @@
 //! Drafts and submissions of the account's own organisation. Policy filters them like published events; only authors see more.
 //!
-//! A draft is *overtaken* when somebody else publishes its UUID. An account that sees that event is told so. For any other account there
-//! is no such event: its draft looks as before, and an operator decides about it.
+//! A draft is *overtaken* when somebody else publishes its UUID. Only accounts that can see the published event are told. For other
+//! accounts the draft looks unchanged, and publishing it needs an operator's review.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
@@ -16,16 +16,15 @@ use serde_json::{Value, json};
 use super::{EventReader, EventView};
 use crate::contributions::{Contribution, ContributionError, Entry, Status};
 
-/// The reason given for an overtaken draft.
-pub(crate) const OVERTAKEN: &str = "Somebody else published an event with this UUID, so that yours cannot be shared. Delete yours here, and hand \
-                                    in what is new in it under another UUID.";
+pub(crate) const OVERTAKEN: &str = "Somebody else published an event with this UUID, so yours cannot be shared. Delete \
+                                    yours, and submit its new content under another UUID.";
 
 /// The visible drafts of the account's organisation, by event.
 #[derive(Default)]
 pub(crate) struct Drafts {
-    /// Index lines of those that are listed.
+    /// Index entries of the listed drafts.
     pub(crate) lines: BTreeMap<ObjectUuid, IndexEntry>,
-    /// Status of those that are overtaken: the other event is listed in their place.
+    /// The status of drafts whose UUID somebody else has published. The published event is listed instead.
     pub(crate) overtaken: BTreeMap<ObjectUuid, Value>,
 }
 
@@ -58,7 +57,7 @@ impl EventReader<'_> {
         Ok(drafts)
     }
 
-    /// The version of those of `events` that are of the account's organisation, as its source server has it.
+    /// The source server's version of each of `events` that the account's organisation owns.
     pub(crate) fn own_versions(
         &self,
         events: &BTreeSet<ObjectUuid>,
@@ -112,8 +111,7 @@ impl EventReader<'_> {
         handle.map_or(Ok(None), |handle| self.for_version(entry, &handle).content(&handle))
     }
 
-    /// Whether the account, which has just been shown a contribution, saw all of it. A clearance for TLP:RED makes nobody an author,
-    /// because it can be revoked.
+    /// Whether the account saw the whole contribution. Access through a TLP:RED clearance does not count, as it can be revoked.
     pub(crate) fn saw_all(&self, entry: &Entry) -> Result<bool, StoreError> {
         let grant = match entry.contribution.state {
             Status::Published => match self.handle(&entry.contribution.event)? {
@@ -168,12 +166,12 @@ impl EventReader<'_> {
         self.events.access.draft(event, version, entry.number.0, since)
     }
 
-    /// The reader for one stored version of a contribution, and for nothing else: it shows an author all of it.
+    /// A reader that gives authors full access. Use it only for this stored version of the contribution.
     pub(super) fn for_version(&self, entry: &Entry, handle: &ObjectHandle) -> Self {
         Self { objects: self.objects.as_author(self.is_author_of_version(entry, handle)), ..self.clone() }
     }
 
-    /// The same for its unpublished document.
+    /// Like `for_version`, for the contribution's unpublished document.
     fn for_document(&self, entry: &Entry) -> Self {
         Self { objects: self.objects.as_author(self.is_author(entry)), ..self.clone() }
     }
@@ -183,7 +181,7 @@ impl EventReader<'_> {
         self.objects.surface() == Surface::Misp && entry.contribution.authors().contains(&self.account.id)
     }
 
-    /// A version that an operator published later is not the author's.
+    /// Authorship does not extend to a later version that an operator published.
     fn is_author_of_version(&self, entry: &Entry, handle: &ObjectHandle) -> bool {
         handle.origin == self.events.hub.id()
             && entry.contribution.published == Some(handle.object.version)

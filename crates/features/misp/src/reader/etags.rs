@@ -1,4 +1,4 @@
-//! The entity tags of whole lists, so that a poll that finds nothing new does not build the list again.
+//! Caches the entity tags of lists, so that polling an unchanged list does not rebuild it.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use data_encoding::HEXLOWER;
 use super::EventReader;
 use super::caches::KnownList;
 
-/// Length of an entity tag: that of MISP's, a SHA-1.
+/// The same length as MISP's entity tags, which are SHA-1 hashes.
 const ETAG_BYTES: usize = 20;
 
 /// A list with its entity tag, which is computed from the body so that hidden events cannot change it.
@@ -24,7 +24,7 @@ pub(crate) struct Tagged<T> {
 impl EventReader<'_> {
     /// Builds a list, unless `is_known` accepts its entity tag.
     ///
-    /// `request` names a list that depends only on published events, their sightings and local tags; it is `None` for any other.
+    /// `request` is the cache key. Pass `None` if the list depends on more than published events, sightings and local tags.
     pub(crate) fn tagged<T: AsRef<str>, E: From<StoreError>>(
         &self,
         request: Option<&str>,
@@ -53,7 +53,7 @@ impl EventReader<'_> {
         Ok(tagged)
     }
 
-    /// Whether a change to these events can show in a list. That of a hidden event without earlier versions cannot.
+    /// Whether changes to these events can affect a list. A hidden event without earlier versions cannot.
     fn may_notice(&self, changed: &BTreeSet<ObjectUuid>) -> Result<bool, StoreError> {
         for event in changed.iter().filter(|event| self.covers(event)) {
             match self.objects.versions(event)?.as_slice() {

@@ -1,4 +1,4 @@
-//! The state that event readers share, and how one is started.
+//! Creates event readers and holds their shared state.
 
 use std::sync::{Arc, Weak};
 
@@ -23,7 +23,7 @@ use crate::ids::NumericIds;
 use crate::local_tags::{LocalTags, OwnTags};
 use crate::pushed_clusters::PushedClusters;
 
-/// Makes [`EventReader`]s.
+/// The shared state from which [`EventReader`]s are created.
 pub struct Events {
     pub(crate) hub: HubInfo,
     pub(super) access: Arc<Access>,
@@ -38,7 +38,7 @@ pub struct Events {
     pub(super) pulled: KeyValues,
     /// What each account got with its last fetch of each event.
     pub(super) served: KeyValues,
-    /// The other formats that servers which pull get as events.
+    /// The other formats that are served as events to pulling servers.
     pub(crate) pull_formats: parking_lot::RwLock<Arc<[EventFormat]>>,
     pub(super) outlines: Outlines,
     pub(crate) withdrawals: Arc<Withdrawals>,
@@ -49,19 +49,17 @@ pub struct Events {
 /// Reads for one account, under one state of the policy. Every call blocks.
 #[derive(Clone)]
 pub struct EventReader<'a> {
-    /// The shared state.
     pub(crate) events: &'a Events,
-    /// Who reads.
     pub(crate) account: &'a Account,
     pub(super) objects: Reader<'a>,
     pub(super) local_tags: Arc<OwnTags>,
     /// Reads annotation events in place of ordinary ones: see [`Self::for_event`].
     pub(super) of_annotations: bool,
-    /// If it reads for a MISP server, the other formats which that gets as events.
+    /// When reading for a MISP server, the other formats that it receives as events.
     pub(super) server_formats: Option<Arc<[EventFormat]>>,
-    /// Whether its caller serves no attributes or objects.
+    /// Whether the response omits attributes and objects.
     pub(super) is_brief: bool,
-    /// Whether published events get their `RelatedEvent` while they are open.
+    /// Whether to add `RelatedEvent` when a published event is opened.
     pub(super) adds_related: bool,
 }
 
@@ -106,7 +104,7 @@ impl Events {
         tokio::task::spawn_blocking(work).await.ok()
     }
 
-    /// Waits for a turn among the hub's readers.
+    /// Waits for one of the hub's reader permits.
     pub(crate) async fn permit(&self) -> Option<OwnedSemaphorePermit> {
         self.access.permit().await.ok()
     }
@@ -125,9 +123,9 @@ impl Events {
         }
     }
 
-    /// The UUID under which an event is stored that MISP servers know as `uuid`: the same, unless MISP rejects the stored one.
+    /// Maps a UUID known to MISP servers back to the stored one. They differ only if MISP would reject the stored UUID.
     pub(crate) fn stored_uuid(&self, uuid: &ObjectUuid) -> Result<ObjectUuid, StoreError> {
-        /// Records with the same first bytes that are searched.
+        /// Maximum records searched that share the UUID prefix.
         const SAME_PREFIX_MAX: usize = 4_096;
         let mut first = [0; 16];
         first.iter_mut().zip(uuid.0).take(PORTABLE_PREFIX_BYTES).for_each(|(byte, own)| *byte = own);
@@ -147,7 +145,7 @@ impl Events {
 }
 
 impl<'a> EventReader<'a> {
-    /// The same under the policy that is in force now.
+    /// A copy of this reader that uses the current policy.
     pub(crate) fn refreshed(&self) -> Self {
         let local_tags = self.events.local_tags.of(&self.account.organisation.uuid);
         Self { objects: self.objects.refreshed(), local_tags, ..self.clone() }
@@ -158,12 +156,12 @@ impl<'a> EventReader<'a> {
         Self { objects: self.objects.without_pap(), ..self.clone() }
     }
 
-    /// The same for a MISP server, which passes on what it gets.
+    /// A copy of this reader for a MISP server, which redistributes what it receives.
     pub(crate) fn passed_on(&self) -> Self {
         Self { objects: self.objects.passed_on(), ..self.clone() }
     }
 
-    /// The same for rows that lack the tags of their event: see [`Reader::unmarked`].
+    /// A copy of this reader for output rows that lack their event's tags; see [`Reader::unmarked`].
     pub(crate) fn unmarked(&self) -> Self {
         Self { objects: self.objects.unmarked(), ..self.clone() }
     }
@@ -175,17 +173,16 @@ impl<'a> EventReader<'a> {
         Ok(objects.visibility(&handle)?.grant().is_some_and(|grant| grant.shows_exercise()))
     }
 
-    /// A reader of annotation events if this is one, else of ordinary events.
+    /// A reader of annotation events if `event` is an annotation event, otherwise of ordinary events.
     pub(crate) fn for_event(&self, event: &ObjectUuid) -> Self {
         Self { of_annotations: is_annotation_event(event), ..self.clone() }
     }
 
-    /// For a caller that serves no attributes or objects: those of a large event get their numeric ids when they are first served.
+    /// A reader for responses without attributes or objects. Defers registering their numeric ids in large events.
     pub(crate) fn brief(&self) -> Self {
         Self { is_brief: true, ..self.clone() }
     }
 
-    /// Drafts and submissions, of all organisations.
     pub(crate) fn contributions(&self) -> &'a Contributions {
         &self.events.contributions
     }
@@ -194,7 +191,6 @@ impl<'a> EventReader<'a> {
         self.events.hub.now()
     }
 
-    /// Whether nobody waits for the result any more.
     pub(crate) fn is_cancelled(&self) -> bool {
         self.objects.is_cancelled()
     }
@@ -204,7 +200,7 @@ impl<'a> EventReader<'a> {
         self.objects.record(action, event)
     }
 
-    /// Whether an event is of the sort that this reader reads.
+    /// Whether the event is of the kind (annotation or ordinary) that this reader handles.
     pub(super) fn covers(&self, event: &ObjectUuid) -> bool {
         is_annotation_event(event) == self.of_annotations
     }

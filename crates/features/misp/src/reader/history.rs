@@ -1,4 +1,4 @@
-//! Tombstones for what an account could see in earlier versions: a MISP server that pulls keeps what it fetched until it is told otherwise.
+//! Builds tombstones for elements of earlier versions, because a pulling MISP server keeps elements until told to delete them.
 
 use std::collections::BTreeSet;
 
@@ -16,12 +16,11 @@ use super::timestamps::Served;
 use super::{EventReader, EventView, Events};
 use crate::organisations::host;
 
-/// Units of earlier versions that are replayed for one response, newest first: ten versions of the largest event, or thousands of a usual one.
+/// Maximum units of earlier versions replayed per response: ten versions of the largest event, or thousands of a typical one.
 const REPLAYED_UNITS_MAX: u64 = 4_000_000;
-/// Fetched versions that are remembered for each account and event.
+/// Maximum fetched versions remembered per account and event.
 const FETCHED_MAX: usize = 256;
 
-/// An event for a MISP server.
 pub(crate) struct Pulled {
     /// The current version, or an empty stand-in if that is hidden.
     event: EventView,
@@ -32,7 +31,7 @@ pub(crate) struct Pulled {
     timestamp: u64,
     /// How it differs from earlier versions.
     pub(crate) history: History,
-    /// For the feed: a server that pulls asks for them separately.
+    /// Only set for the feed. Pulling servers request sightings separately.
     pub(crate) sightings: Vec<ServedSighting>,
 }
 
@@ -92,7 +91,7 @@ impl EventReader<'_> {
             },
         };
         versions.retain(|handle| newest.is_withdrawn || handle.object != newest.object);
-        // Tombstones of tags would repeat their names.
+        // Omit tag tombstones for a withdrawn event, because they would repeat the tag names.
         let mut history = self.replay(&uuid, &versions, &fetched, !newest.is_withdrawn)?;
         let event = match grant {
             Some(_) => self.content(&newest)?,
@@ -154,7 +153,8 @@ impl EventReader<'_> {
             if let Some((_, outline)) = outlines.iter().find(|(of, _)| handle.is_withdrawn && *of == version) {
                 history.add_outline(seconds, outline);
             } else if was_fetched || !is_converted(handle) {
-                // The UUID of a converted attribute confirms a guess of its value, so only who had the value gets its tombstone.
+                // A converted attribute's UUID can confirm a guess of its value, so only accounts that fetched it get the
+                // tombstone.
                 let earlier = self.earlier(handle)?;
                 let portions = earlier.iter().flat_map(|(event, has_groups)| prepared(event, *has_groups, is_feed));
                 history.add(seconds, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());
@@ -166,8 +166,7 @@ impl EventReader<'_> {
         Ok(history)
     }
 
-    /// An empty stand-in for an event that the account could see in an earlier version and cannot now, or has fetched before it was
-    /// withdrawn.
+    /// An empty placeholder for an event that is no longer visible to the account, or that it fetched before a withdrawal.
     pub(crate) fn tombstone(&self, event: &ObjectUuid) -> Result<Option<ServedEvent>, StoreError> {
         let Some(handle) = self.handle(event)? else {
             let is_held = self.covers(event) && self.has_fetched(event)?;
@@ -192,7 +191,7 @@ impl EventReader<'_> {
             }
         };
         let mut retired = BTreeSet::new();
-        // Not cancelled with the request: the next one would have to start again.
+        // Finish even if the request is cancelled, so that the next request can use the cached result.
         for event in candidates {
             if self.tombstone(&event)?.is_some() && self.has_fetched(&event)? {
                 retired.insert(event);
@@ -202,7 +201,6 @@ impl EventReader<'_> {
         Ok(retired)
     }
 
-    /// Whether the account is known to have fetched a version of an event.
     pub(crate) fn has_fetched(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
         Ok(!self.fetched(event)?.is_empty())
     }
@@ -221,7 +219,7 @@ impl EventReader<'_> {
         let mut versions = self.objects.versions(&newest.object.uuid)?;
         versions.retain(|handle| handle.object.version < newest.object.version);
         for handle in replayed(&versions).iter().rev() {
-            // Nothing says who could see an erased version.
+            // Visibility cannot be evaluated for an erased version, so use the fetch record.
             if self.objects.superseded_grant(handle)?.is_some()
                 || (handle.is_withdrawn && self.fetched(&handle.object.uuid)?.contains(&handle.object.version))
             {
@@ -239,9 +237,10 @@ impl EventReader<'_> {
         }))
     }
 
-    /// A sharing group's description names its creator and members. A feed is read under a distribution of the reader's choice.
+    /// Whether to include sharing group descriptions, which name the creator and members. Feeds omit them, because a feed's reader
+    /// chooses the distribution.
     ///
-    /// MISP also updates a group of the same UUID from the description, members included. So only a member of a group may describe it.
+    /// MISP overwrites a group of the same UUID from the description, so only events from a group member may include it.
     fn gets_groups(&self, handle: &ObjectHandle, grant: &Grant) -> bool {
         self.account.kind.is_own()
             && self.objects.surface() == Surface::Misp
@@ -249,7 +248,6 @@ impl EventReader<'_> {
             && self.objects.is_from_group_member(handle, grant)
     }
 
-    /// The versions of an event that this account has fetched.
     fn fetched(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
         let bytes = self.events.pulled.get(&fetched_key(&self.account.id, event))?.unwrap_or_default();
         Ok(bytes.as_chunks().0.iter().map(|version| ObjectVersion(u64::from_be_bytes(*version))).collect())
@@ -277,13 +275,13 @@ impl Events {
         let accounts = self.accounts.snapshot();
         let mut names = Vec::new();
         let mut from = String::new();
-        // Few of a hub's accounts ever pull, so it goes from the rows of one to those of the next.
+        // Few accounts ever pull, so seek from one account's rows to the next instead of checking every account.
         while let Some((row, _)) = self.pulled.range("", &from, 1)?.pop() {
             let id = row.split('/').next().unwrap_or_default();
             if let Some(account) = AccountId::parse(id).and_then(|id| accounts.get(&id)) {
                 names.extend(self.pulled.get(&fetched_key(&account.id, event))?.map(|_| account.name.clone()));
             }
-            // `0` follows `/`.
+            // `0` sorts directly after `/`.
             from = format!("{id}0");
         }
         Ok(names)
@@ -294,7 +292,7 @@ fn fetched_key(account: &AccountId, event: &ObjectUuid) -> String {
     format!("{account}/{}", event.hyphenated())
 }
 
-/// A server takes the tombstone of a withdrawn version only if that is newer.
+/// The version to serve. A withdrawn version is incremented, because a server accepts its tombstone only if it is newer.
 fn served_version(handle: &ObjectHandle) -> ObjectVersion {
     ObjectVersion(in_seconds(handle.object.version.0).saturating_add(handle.is_withdrawn.into()))
 }

@@ -14,25 +14,24 @@ use cresset_provenance::StoreError;
 use super::{EventReader, EventView};
 use crate::contributions::{ContributionError, Entry};
 
-/// Which events a list has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Listing {
     /// Published events as policy serves them: for servers that pull, and for exports.
     Published,
-    /// The same with drafts in place of their published versions.
+    /// Like `Published`, with drafts in place of their published versions.
     WithDrafts,
-    /// The same, and published events whole where the account is their author.
+    /// Like `WithDrafts`, with full access to published events that the account authored.
     AsAuthor,
-    /// Of these, the events of the account's organisation.
+    /// Like `AsAuthor`, limited to events of the account's organisation.
     Own,
 }
 
-/// An event that may be in a list. If it is hidden, it has no line, sort key or content.
+/// A candidate for a list. A hidden event has no index entry, sort key or content.
 pub(crate) struct Listed<'l, 'a> {
     reader: &'l EventReader<'a>,
     handle: &'l ObjectHandle,
     draft: Option<(&'l Entry, &'l IndexEntry)>,
-    /// Its content, if that was read ahead.
+    /// The event's content, if it was prefetched.
     content: Cell<Option<EventView>>,
 }
 
@@ -50,7 +49,6 @@ impl Listed<'_, '_> {
         &self.handle.object.uuid
     }
 
-    /// Its content.
     pub(crate) fn open(&self) -> Result<Option<EventView>, StoreError> {
         match (self.content.take(), self.draft) {
             (Some(event), _) => Ok(Some(event)),
@@ -64,12 +62,11 @@ impl Listed<'_, '_> {
         self.draft.is_none().then_some(self.handle)
     }
 
-    /// Its index line.
     pub(crate) fn line(&self) -> Result<Option<IndexEntry>, StoreError> {
         self.draft.map_or_else(|| self.reader.index_line(self.handle), |(_, line)| Ok(Some(line.clone())))
     }
 
-    /// Its place in an order by the fields of events.
+    /// The event's sort key, for an order based on event fields.
     pub(crate) fn sort_key(&self, order: &Order) -> Result<Option<SortKey>, StoreError> {
         match self.published().and_then(|it| order.key_of_published(&it.object.uuid, it.object.version, it.stored)) {
             Some(key) => Ok(self.reader.visibility(self.handle)?.grant().map(|_| key)),
@@ -83,7 +80,6 @@ impl Located {
         self.event.find(self.kind, EventName::Uuid(self.uuid))
     }
 
-    /// The element as something to annotate.
     pub(crate) fn target(&self) -> Option<Target> {
         Some(self.event.target(&self.element()?))
     }
@@ -127,8 +123,8 @@ impl<'a> EventReader<'a> {
         Ok(())
     }
 
-    /// [`Self::each_listed`] for a caller that opens about `expected` events, which are read ahead. It leaves out the published events that
-    /// `accept` refuses, and shows none to its author whole.
+    /// Like [`Self::each_listed`], but prefetches about `expected` events. Skips published events that `accept` rejects, and gives
+    /// authors no extra access to published events.
     pub(crate) fn each_to_open(
         &self,
         listing: Listing,
@@ -145,7 +141,7 @@ impl<'a> EventReader<'a> {
         })
     }
 
-    /// Visits the drafts that a list has and returns their UUIDs; `None` if the visitor has had enough.
+    /// Visits a list's drafts and returns their UUIDs; `None` if the visitor stopped early.
     fn visit_drafts(
         &self,
         listing: Listing,
@@ -163,7 +159,6 @@ impl<'a> EventReader<'a> {
         Ok((!is_done).then_some(drafted))
     }
 
-    /// One event as a list has it.
     pub(crate) fn listed(&self, listing: Listing, event: ObjectUuid) -> Result<Option<EventView>, ContributionError> {
         let mut found = None;
         self.each_listed(listing, &Query { uuids: event..=event, ..Query::default() }, &mut |listed| {
@@ -173,7 +168,6 @@ impl<'a> EventReader<'a> {
         Ok(found)
     }
 
-    /// Visits the drafts only.
     pub(super) fn each_draft(
         &self,
         range: &RangeInclusive<ObjectUuid>,

@@ -1,6 +1,6 @@
 //! Remembers which elements each MISP server was given, so that it can be told to delete them after their event is destroyed.
 //!
-//! Rows hold UUIDs and timestamps only. Accounts that saw the same of a version share one outline.
+//! An outline holds only element UUIDs and timestamps. Accounts with the same view of a version share one outline.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::caches::{Held, copy_row};
 use super::{EventReader, Events};
 
 impl Events {
-    /// The names of the accounts whose server has fetched an event, each with the newest version that it has been told of.
+    /// The names of the accounts whose server has fetched an event, each with the newest version served to it.
     pub(crate) fn holders(&self, event: &ObjectUuid) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
         let ids = BTreeSet::from_iter(self.outlines.stored.names(&format!("{}/account/", event.hyphenated()))?);
         let accounts = self.accounts.snapshot();
@@ -28,7 +28,7 @@ impl Events {
 }
 
 impl EventReader<'_> {
-    /// Records that the account's server gets this version. `outline` is called only if nobody got the same before.
+    /// Records that this version is served to the account. Calls `outline` only if no identical copy is stored yet.
     pub(super) fn record_outline(&self, handle: &ObjectHandle, grant: &Grant, outline: impl FnOnce() -> Outline) {
         // A feed leaves out deleted elements.
         let copy = (handle.object.version.0, grant.digest() ^ u64::from(self.objects.surface() == Surface::Feed));
@@ -48,7 +48,7 @@ impl EventReader<'_> {
         }
         let new = outlines.stored.get(&copy_row(event, &copy))?.is_none().then(outline);
         let versions = self.objects.versions(event)?;
-        // A new version comes with tombstones for earlier ones. Those of a withdrawn version have no other source, if that pull fails.
+        // A new version carries tombstones for earlier ones, so keep only outlines of withdrawn versions, in case this pull fails.
         let is_needed = |(version, _): &Held| {
             *version == copy.0 || versions.iter().any(|one| one.is_withdrawn && one.object.version.0 == *version)
         };

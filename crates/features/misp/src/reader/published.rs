@@ -18,10 +18,10 @@ use super::view::log_rebuild_error;
 use super::{EventReader, EventView, Events};
 use crate::organisations::{host, member};
 
-/// From this many units on, a brief response registers only the ids that it may show.
+/// For events with at least this many units, a brief response registers only the ids that it may show.
 const LAZY_IDS_UNITS_MIN: usize = 10_000;
 
-/// The cached index line of an event, without local tags: other organisations share it.
+/// An event's cached index entry. It has no local tags, because the cache is shared between organisations.
 pub(super) struct Line(pub(super) PackedEntry);
 
 impl Memo for Line {
@@ -100,7 +100,6 @@ impl<'a> EventReader<'a> {
         Ok(event.map(|event| event.with_local_tags(self.local_tags_of(&handle.object.uuid))))
     }
 
-    /// How firmly an event is anchored.
     pub(crate) fn anchoring(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
         self.events.access.anchoring(handle)
     }
@@ -152,13 +151,13 @@ impl<'a> EventReader<'a> {
         }))
     }
 
-    /// At least what [`IndexEntry::minimal`] needs. The event is opened only if its summary leaves open which creator is served.
+    /// An index entry sufficient for [`IndexEntry::minimal`]. Opens the event only if its summary does not determine the creator.
     pub(crate) fn minimal_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
         let creator = match self.objects.describe(handle, &grant)?.creator {
             _ if is_converted(handle) => None,
             Some(("", None)) => member(&self.events.hub, &handle.origin).map(|hub| hub.uuid),
-            // A name that is not a JSON string counts as none, and a summary has the digits of a number.
+            // A numeric name may have been a JSON number, which counts as no name, so the summary cannot decide.
             Some((name, Some(uuid))) if !name.is_empty() && name.parse::<f64>().is_err() => {
                 ObjectUuid::parse_hyphenated(uuid).ok().map(|uuid| portable_uuid(&uuid))
             }
@@ -170,12 +169,12 @@ impl<'a> EventReader<'a> {
     }
 
     pub(super) fn line(&self, authorised: AuthorisedView) -> Option<Line> {
-        // Lines are cached for all readers alike.
+        // Index entries are cached across readers, so render them without server-specific options.
         let reader = Self { server_formats: None, ..self.clone() };
         Some(Line(reader.render(authorised)?.index_line()?.pack()))
     }
 
-    /// Makes a MISP event of what policy shows.
+    /// Renders an authorised view as a MISP event.
     pub(super) fn render(&self, authorised: AuthorisedView) -> Option<EventView> {
         let units = authorised.view().units();
         if self.is_brief && units.len() >= LAZY_IDS_UNITS_MIN {
@@ -188,7 +187,7 @@ impl<'a> EventReader<'a> {
         self.render_unregistered(authorised)
     }
 
-    /// The same without assigning numeric ids: for superseded versions, which are only compared.
+    /// Like `render`, without assigning numeric ids. Used for superseded versions, which are only compared.
     pub(super) fn render_unregistered(&self, authorised: AuthorisedView) -> Option<EventView> {
         if is_converted(authorised.handle()) {
             return self.render_converted(&authorised);
@@ -198,7 +197,7 @@ impl<'a> EventReader<'a> {
         self.render_view(&handle, is_anonymous, authorised.into_view())
     }
 
-    /// `view` is what policy shows of an event, or what that was converted to.
+    /// Renders `view`, which is the visible part of an event or of a converted object.
     pub(super) fn render_view(
         &self,
         handle: &ObjectHandle,

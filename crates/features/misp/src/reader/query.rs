@@ -8,7 +8,7 @@ use cresset_provenance::StoreError;
 use super::EventReader;
 
 impl EventReader<'_> {
-    /// A query whose results include every published event that meets a selection, as this account is served it.
+    /// Builds a query that returns at least every published event whose visible parts match `selection`.
     pub(crate) fn query(&self, selection: &Selection) -> Result<Query, StoreError> {
         let mut terms = Vec::new();
         for features in &selection.required {
@@ -16,7 +16,7 @@ impl EventReader<'_> {
             for feature in features {
                 self.add_terms(feature, &mut group)?;
             }
-            // Local tags are in no index.
+            // Local tags are not indexed, so add their events by UUID.
             let is_wanted = |tag: &String| features.contains(&Feature::Tag(tag.to_lowercase()));
             if features.iter().any(|feature| matches!(feature, Feature::Tag(_))) {
                 let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
@@ -32,11 +32,11 @@ impl EventReader<'_> {
         })
     }
 
-    /// The same for all filters of a search, of which those on texts can use the index of words.
+    /// Like `query`, for all filters of a search. Text filters use the word index.
     pub(crate) fn query_for(&self, criteria: &Criteria) -> Result<Query, StoreError> {
         let mut query = self.query(&criteria.selection())?;
         for phrases in criteria.required_words() {
-            // Local tags are in no index.
+            // Local tags are not indexed, so add their events by UUID.
             let is_wanted = |tag: &String| phrases.iter().any(|phrase| Words::of(tag).contain(phrase));
             let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
             let tagged = tagged.map(|(event, _)| Term::Element(*event));

@@ -13,11 +13,11 @@ use super::converted::is_converted;
 use super::{EventReader, EventView};
 use crate::contributions::ContributionError;
 
-/// Events of the first batch, which gets no thread: one event may fill a page with its attributes.
+/// Size of the first batch, which runs on the calling thread because one event's attributes may already fill the page.
 const FIRST_BATCH: usize = 8;
 const BATCH_MAX: usize = 64;
 
-/// Batches of one request that are rendered at a time.
+/// Maximum batches rendered concurrently per request.
 static THREADS: LazyLock<usize> =
     LazyLock::new(|| available_parallelism().map_or(1, NonZeroUsize::get).min(READERS_MAX));
 
@@ -33,7 +33,7 @@ impl EventReader<'_> {
         let mut handles = handles.fuse();
         let mut taken = 0_usize;
         let mut end = expected.max(1);
-        // Empty at the end of the handles, and while others are pending that may be enough.
+        // Returns an empty batch when the handles are exhausted, or while pending batches may already suffice.
         let mut next_batch = |is_idle: bool| {
             if is_idle && taken >= end {
                 end = 2 * taken;

@@ -7,9 +7,9 @@ use serde_json::{Map, Value, json};
 
 use super::{EventReader, EventView};
 
-/// An event with more units comes in portions, so correlating it would be wasted.
+/// Larger events are served in portions, without `RelatedEvent`, so they are not correlated.
 const UNITS_MAX: usize = 10_000;
-/// What MISP tells of a related event.
+/// The fields that MISP includes for a related event.
 const FIELDS: [&str; 13] = [
     "id",
     "date",
@@ -31,17 +31,16 @@ const FIELDS: [&str; 13] = [
 pub(crate) struct RelatedEvents(Vec<Value>);
 
 impl EventReader<'_> {
-    /// The same reader, whose published events come with their `RelatedEvent` if `adds_related`. That needs no second opening.
+    /// A copy of this reader that, if `adds_related`, fills in `RelatedEvent` while opening a published event.
     pub(crate) fn with_related(&self, adds_related: bool) -> Self {
         Self { adds_related, ..self.clone() }
     }
 
-    /// The events that are related to the published version of one that is rendered already. A large event gets none: its lists are
-    /// written in portions.
+    /// Finds the events related to an already rendered event's published version. Large events, written in portions, get none.
     pub(crate) fn related(&self, event: &EventView) -> Result<RelatedEvents, StoreError> {
         let reader = self.with_other_formats();
         let handle = if matches!(event, EventView::Small(_)) { reader.handle(event.uuid())? } else { None };
-        // Without TLP:RED, so that one request is one entry in the reading log.
+        // Exclude TLP:RED, so that reopening the event does not add a second access log entry.
         let shown = handle.map_or(Ok(None), |handle| reader.objects.without_red().open(&handle))?;
         shown.map_or_else(|| Ok(RelatedEvents::default()), |shown| self.related_to(&shown))
     }
@@ -51,7 +50,7 @@ impl EventReader<'_> {
         if shown.view().units().len() > UNITS_MAX {
             return Ok(related);
         }
-        // Being the author of this event shows nothing more of others.
+        // Authorship of this event must not grant extra access to related events.
         let objects = self.objects.as_author(false).of_all_formats().without_red();
         let reader = Self { objects, adds_related: false, ..self.clone() };
         for hit in reader.objects.related(shown, &self.events.benign.guard())?.hits {
@@ -68,7 +67,7 @@ impl EventReader<'_> {
 }
 
 impl RelatedEvents {
-    /// Puts them behind those that the author's own server has listed.
+    /// Appends these events to any that the author's server listed in `RelatedEvent`.
     pub(crate) fn add_to(&mut self, event: &mut ServedEvent) {
         if self.0.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! Sightings in MISP's form, each with the reporter that the account may know of.
+//! Sightings in MISP's format, naming the reporter only if the account is allowed to know it.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -21,27 +21,26 @@ use crate::contributions::ContributionError;
 use crate::ids::lowest_uuid;
 use crate::organisations::{host, hub_uuid, member};
 
-/// Attributes with one value that get a sighting.
+/// Maximum attributes sighted per reported value.
 const ATTRIBUTES_MAX: usize = 1_000;
 
-/// An attribute in its event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AttributeRef {
     pub(crate) event: ObjectUuid,
     pub(crate) attribute: ObjectUuid,
 }
 
-/// Whose sightings a MISP server hands over.
+/// Whose sightings a MISP server submits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reporters {
-    /// Only those of its local organisations, which count as the account's own.
+    /// Only sightings of the server's local organisations, which count as the account's own.
     Local,
-    /// Also those that it got from other servers. Their false positives take nothing out of detection.
+    /// Also sightings relayed from other servers. Relayed false positives do not remove indicators from detection.
     Any,
 }
 
 impl EventReader<'_> {
-    /// Decides which indicators are fit for detection, by all that the account sees.
+    /// A detector that decides which indicators are fit for detection, based on everything visible to the account.
     pub(crate) fn detector(&self) -> Result<Detector<'_>, StoreError> {
         Detector::new(&self.objects, &self.events.sightings)
     }
@@ -58,13 +57,13 @@ impl EventReader<'_> {
         Ok(self.serve(self.events.sightings.visible(&self.objects, &handle)?))
     }
 
-    /// The same, and those that the account's organisation has reported on attributes of its draft.
+    /// Like `sightings`, plus those that the account's organisation reported on attributes of its draft.
     pub(crate) fn current_sightings(&self, event: &EventView) -> Result<Vec<ServedSighting>, ContributionError> {
         let mut served = self.sightings(event.uuid())?;
         if self.contributions().queue.find(event.uuid(), &self.account.organisation.uuid)?.is_none() {
             return Ok(served);
         }
-        // Only its own: those of others may be about a hidden event with the same UUID.
+        // Add only the organisation's own sightings. Others may refer to a hidden event with the same UUID.
         let known: HashSet<ObjectUuid> = served.iter().map(|served| served.sighting.uuid).collect();
         let mut own = self.events.sightings.own(self.objects.principal(), event.uuid())?;
         own.retain(|one| !known.contains(&one.sighting.uuid));
@@ -76,7 +75,7 @@ impl EventReader<'_> {
         Ok(served)
     }
 
-    /// The events that are worth opening in search of sightings, visible or not: those with a draft first, as in every list.
+    /// The events that have sightings, including hidden ones. Events with a draft come first, as in every list.
     pub(crate) fn sighted_events(&self) -> Result<Vec<ObjectUuid>, ContributionError> {
         let mut sighted = BTreeSet::from_iter(self.events.sightings.sighted_objects()?);
         let drafts = self.open_contributions(&ALL_OBJECTS)?.into_iter().map(|entry| entry.contribution.event);
@@ -89,10 +88,10 @@ impl EventReader<'_> {
         Ok(self.events.sightings.visible(&self.objects, handle)?.iter().map(|one| one.reported.stored).max())
     }
 
-    /// The sightings of an event for a server that others read, too: without sources, and with hubs as the only reporters.
+    /// An event's sightings, anonymised for a shared server: no sources, and only hubs as reporters.
     pub(crate) fn sightings_for_others(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
         if self.handle(event)?.as_ref().is_some_and(is_converted) {
-            // Its attributes have other UUIDs on servers.
+            // A converted event's attributes have different UUIDs on servers.
             return Ok(Vec::new());
         }
         let host = host(&self.events.hub);
@@ -179,7 +178,7 @@ impl EventReader<'_> {
         reporters: Reporters,
     ) -> Result<usize, StoreError> {
         if self.handle(event.uuid())?.as_ref().is_some_and(is_converted) {
-            // Its attributes exist on servers only.
+            // A converted event's attribute UUIDs exist only on servers.
             return Ok(0);
         }
         // Servers may know an attribute by a mapped UUID.
@@ -203,7 +202,7 @@ impl EventReader<'_> {
         self.events.sightings.remove_own(self.objects.principal(), &from, |uuid| name.is_of(uuid))
     }
 
-    /// Gives sightings their ids and reporters. This hub stands in for a reporter that the account may not know of.
+    /// Assigns ids and reporters to sightings. An undisclosed reporter is replaced by this hub.
     fn serve(&self, visible: Vec<VisibleSighting>) -> Vec<ServedSighting> {
         self.events.ids.register(&visible.iter().map(|one| one.reported.sighting.uuid).collect::<Vec<_>>());
         let host = host(&self.events.hub);
@@ -225,7 +224,7 @@ impl EventReader<'_> {
         visible.into_iter().map(serve).collect()
     }
 
-    /// A constituent learns only its own name; the hub's own organisation knows whom it serves.
+    /// A constituent sees only its own name as reporter. The hub's own organisation sees all names.
     fn reporter_name(&self, organisation: &ObjectUuid) -> Option<String> {
         if self.account.organisation.uuid == *organisation {
             return Some(self.account.organisation.name.clone());

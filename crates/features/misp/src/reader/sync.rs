@@ -15,12 +15,11 @@ use super::converted::is_converted;
 use super::{EventReader, Listing};
 use crate::contributions::ContributionError;
 
-/// Changes when what an account sees of an event changes.
+/// Digests that detect changes in an account's view of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fingerprint {
-    /// The current version.
     pub(crate) version: u64,
-    /// Digest of what policy shows of it.
+    /// Digest of the event's visible parts.
     pub(crate) view: u64,
     /// Digest of its visible sightings; 0 for none.
     pub(crate) sightings: u64,
@@ -28,22 +27,22 @@ pub(crate) struct Fingerprint {
     pub(crate) annotations: u64,
 }
 
-/// What MISP servers exchange apart from an event.
+/// The clusters and annotations that MISP servers sync separately from their event.
 #[derive(Default)]
 pub(crate) struct EventContext {
     pub(crate) clusters: Vec<CustomCluster>,
     pub(crate) annotations: Vec<Annotation>,
 }
 
-/// Everything that any stored version of an event holds, by the UUIDs that MISP servers know.
+/// The elements of all stored versions of an event, by the UUIDs that MISP servers use.
 #[derive(Debug, Default)]
 pub(crate) struct KnownElements {
     pub(crate) elements: BTreeSet<ObjectUuid>,
     /// Tags in lower case, by the event or attribute that had them.
     pub(crate) tags: BTreeSet<(ObjectUuid, String)>,
-    /// A version is erased or damaged, so there may have been more.
+    /// Whether a version is erased or damaged, so that `elements` may be incomplete.
     pub(crate) has_gaps: bool,
-    /// The event, if it is converted: the UUIDs of its elements say so themselves.
+    /// The event's UUID if it was converted from another format. Its elements are then recognisable by their UUIDs.
     pub(crate) converted: Option<ObjectUuid>,
 }
 
@@ -97,13 +96,13 @@ impl EventReader<'_> {
         Ok(all)
     }
 
-    /// What a visible annotation event is about.
+    /// The event that a visible annotation event refers to, and the annotation event's grant.
     fn annotated_event(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, Grant)>, StoreError> {
         let about = self.index_line(handle)?.and_then(|line| line.annotated_event());
         Ok(about.zip(self.visibility(handle)?.grant()))
     }
 
-    /// The custom clusters, notes and proposals of an event: only those that others have added, or `with_own` all.
+    /// An event's custom clusters, notes and proposals. Unless `with_own`, only those added by other organisations.
     pub(crate) fn context(&self, event: &ObjectUuid, with_own: bool) -> Result<EventContext, ContributionError> {
         let handle = self.handle(event)?.filter(|handle| !is_converted(handle));
         let Some(event) = handle.map_or(Ok(None), |handle| self.content(&handle))? else {

@@ -1,8 +1,8 @@
 //! The timestamps under which a MISP server that pulls, or reads the feed, gets each event.
 //!
-//! A server ignores an event that is not newer than its own copy, and tagging that copy stamps it with the present. So the hub remembers
-//! what each account fetched last, and serves what takes something back under the time of the fetch. An ordinary update keeps its author's
-//! timestamp: a later one could override what the server has learnt from the author directly.
+//! A server ignores an event that is not newer than its copy, and tagging the copy sets its timestamp to now. So the hub records
+//! each account's last fetch, and serves retractions with the current time. An ordinary update keeps the author's timestamp,
+//! because a later one could override a version that the server received directly from the author.
 
 use std::collections::HashMap;
 
@@ -16,28 +16,27 @@ use minicbor::{Decode, Encode};
 
 use super::{EventReader, Events};
 
-/// Rows that are read at a time.
 const PAGE: usize = 4_096;
 const ROW_BYTES_MAX: usize = 128;
-/// The view of a fetch that release 0.2.0 recorded, by its version alone.
+/// Placeholder view digest for fetches recorded by release 0.2.0, which stored only the version.
 const UNKNOWN_VIEW: u64 = 0;
 
-/// What an account gets of an event.
+/// Identifies the content of an event as served to an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct State {
-    /// The newest version; one more if that is withdrawn.
+    /// The newest version, plus one if it is withdrawn.
     #[n(0)]
     pub(super) version: u64,
-    /// Digest of what policy shows of it; `None` for an empty stand-in.
+    /// Digest of the visible parts; `None` for an empty placeholder.
     #[n(1)]
     view: Option<u64>,
-    /// Digest of its sightings, which only the feed has inside events.
+    /// Digest of the sightings. Only the feed embeds them in events.
     #[n(2)]
     sightings: u64,
 }
 
-/// What an account has fetched last of an event.
+/// An account's last fetch of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Served {
@@ -46,12 +45,12 @@ pub(super) struct Served {
     /// The event's timestamp.
     #[n(1)]
     pub(super) timestamp: u64,
-    /// The elements that changed in this version or later get this timestamp.
+    /// `(version, timestamp)`: elements changed in that version or later are served with that timestamp.
     #[n(2)]
     pub(super) restamp: Option<(u64, u64)>,
 }
 
-/// What an account has fetched last of each event, for one list.
+/// An account's last fetch of every event, loaded to build one list.
 #[derive(Default)]
 pub(crate) struct Fetches(HashMap<ObjectUuid, Served>);
 
@@ -64,7 +63,7 @@ impl Served {
         Self::first(State { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
     }
 
-    /// The fetch after `previous`. `restricts_after` tells whether a version after the given one takes something back.
+    /// Computes the fetch after `previous`. `restricts_after` reports whether any version after the given one retracts something.
     pub(super) fn next(
         previous: Option<Self>,
         state: State,
@@ -83,18 +82,16 @@ impl Served {
         let fetched = in_seconds(before.version);
         let overrides = state.view.is_none() || version < after || restricts_after(ObjectVersion(fetched));
         let timestamp = if overrides { version.max(after).max(now) } else { version };
-        // No version tells which elements the server has emptied, or lacks, because policy hid them.
+        // Versions do not show which elements the server emptied or missed because of policy, so restamp them all.
         let from = if before.view.is_none() || before.version == state.version { 0 } else { fetched };
-        // Elements that were restamped once are ahead of their author's timestamps.
+        // Once restamped, elements are ahead of the author's timestamps, so later updates must be restamped too.
         Self { state, timestamp, restamp: (overrides || previous.restamp.is_some()).then_some((from, timestamp)) }
     }
 }
 
-/// Reads a row of a table of fetches.
 type Decoder = fn(&[u8]) -> Option<Served>;
 
 impl EventReader<'_> {
-    /// What the account has fetched of all events.
     pub(crate) fn fetches(&self) -> Result<Fetches, StoreError> {
         let mut all = HashMap::new();
         let by_version = |bytes: &[u8]| Some(Served::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
@@ -118,8 +115,8 @@ impl EventReader<'_> {
         Ok(Fetches(all))
     }
 
-    /// The timestamp for an event's line in a list; `None` if the account has never fetched it. Whether a change takes something back
-    /// shows only in the event itself, so any change makes the server fetch it.
+    /// The timestamp to list for an event; `None` if the account never fetched it. Detecting a retraction would require opening the
+    /// event, so every change is listed as newer.
     pub(crate) fn listed_timestamp(&self, fetches: &Fetches, event: &ObjectUuid) -> Result<Option<u64>, StoreError> {
         let Some(previous) = fetches.0.get(event) else { return Ok(None) };
         let Some(newest) = self.objects.versions(event)?.pop() else { return Ok(None) };
@@ -128,7 +125,7 @@ impl EventReader<'_> {
         Ok(Some(Served::next(Some(*previous), state, self.now().0, |_| true).timestamp))
     }
 
-    /// The latest timestamp under which the account has got an event.
+    /// The latest timestamp with which an event was served to the account.
     pub(crate) fn served_timestamp(&self, event: &ObjectUuid) -> Result<Option<u64>, StoreError> {
         Ok(self.events.last_served(&self.account.id, event)?.iter().map(|served| served.timestamp).max())
     }
@@ -147,7 +144,7 @@ impl EventReader<'_> {
         })
     }
 
-    /// The account's last fetch of an event, of which it has `fetched` these versions.
+    /// The account's last fetch of an event. Falls back to the `fetched` versions if there is no record.
     pub(super) fn previous_fetch(
         &self,
         event: &ObjectUuid,

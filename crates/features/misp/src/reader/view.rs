@@ -18,13 +18,11 @@ pub(crate) enum EventView {
 
 pub(crate) struct Large {
     portions: Portions,
-    /// Tags of the caller's organisation.
     local_tags: Vec<String>,
     /// Its status, if it is a draft.
     status: Option<Value>,
-    /// The organisation's overtaken draft with the same UUID, and its status.
+    /// The organisation's own draft with the same UUID, which this event displaced, and the draft's status.
     own: Option<(ServedEvent, Value)>,
-    /// Whether its elements are left out.
     is_brief: bool,
 }
 
@@ -64,12 +62,12 @@ impl EventView {
         }
     }
 
-    /// This event, shown in place of the organisation's overtaken draft.
+    /// Attaches the organisation's draft that this event displaced by using its UUID.
     pub(crate) fn in_place_of(self, own: &Self, status: Value) -> Self {
         let are_small = matches!((&self, own), (Self::Small(_), Self::Small(_)));
         let Some(mut own) = own.readable().next().map(Cow::into_owned) else { return self };
         if !are_small {
-            // It is attached to every portion.
+            // Keep the draft small, because it is attached to every portion.
             own.retain_metadata();
         }
         match self {
@@ -78,7 +76,6 @@ impl EventView {
         }
     }
 
-    /// Its UUID.
     pub(crate) fn uuid(&self) -> &ObjectUuid {
         match self {
             Self::Small(event) => event.uuid(),
@@ -100,12 +97,11 @@ impl EventView {
         self.portions().map_while(Result::ok)
     }
 
-    /// All of it at once, which takes much memory for a large event.
+    /// Joins all portions, which needs a lot of memory for a large event.
     pub(crate) fn whole(&self) -> Option<ServedEvent> {
         ServedEvent::joined(self.portions().map(|portion| portion.map(Cow::into_owned))).ok().flatten()
     }
 
-    /// Its line in the index.
     pub(crate) fn index_line(&self) -> Option<IndexEntry> {
         IndexEntry::of(self.portions()).ok()
     }
@@ -137,6 +133,6 @@ impl Large {
 
 /// One event that cannot be rebuilt must not fail a whole list: it is logged and skipped.
 pub(super) fn log_rebuild_error(event: &ObjectUuid, error: RebuildError) -> RebuildError {
-    tracing::warn!(object = %event.hyphenated(), %error, "an object makes no MISP event: not served");
+    tracing::warn!(object = %event.hyphenated(), %error, "not serving an object that cannot be rendered as a MISP event");
     error
 }

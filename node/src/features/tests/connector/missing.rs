@@ -111,7 +111,7 @@ async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
     bench.list(1, 1_790_000_009, &with_attribute(1).to_string().replace("tlp:green", "tlp:red"));
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "refused".to_owned())].into());
-    assert!(bench.connector.status().unwrap().events[0].detail.contains("told to stop serving the version before"));
+    assert!(bench.connector.status().unwrap().events[0].detail.contains("told to stop serving the previous version"));
     bench.alone.pass(5);
     let answer = bench.connector.withdraw(&uuid(1)).await.unwrap();
     assert!(answer.objects[0].earlier.iter().all(|version| version.notified), "{answer:?}");

@@ -138,7 +138,7 @@ async fn an_event_goes_from_draft_to_draft_and_others_see_what_is_published() {
     assert_eq!(values(&bench.view(&writer).await.unwrap()), ["https://b.example/"]);
     assert_eq!(values(&bench.view(&reader).await.unwrap()).len(), 2);
     let deleted = bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
-    assert!(deleted["message"].as_str().unwrap().contains("What is out stays out"), "{deleted}");
+    assert!(deleted["message"].as_str().unwrap().contains("The published version remains"), "{deleted}");
     let third =
         bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Third", "published": true })).await;
     assert_eq!((&third["Event"]["published"], &third["Event"]["info"]), (&json!(true), &json!("Third")));
@@ -597,7 +597,7 @@ mod slow {
         let (status, refused) =
             bench.call(&stranger, "POST", &format!("/events/edit/{LAYERED}"), json!({ "info": "mine" })).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "{refused}");
-        assert!(refused["message"].as_str().unwrap().contains("handed this event in"), "{refused}");
+        assert!(refused["message"].as_str().unwrap().contains("submitted this event"), "{refused}");
         assert_eq!(values(&bench.view(&writer).await.unwrap()).len(), 4);
     }
 }

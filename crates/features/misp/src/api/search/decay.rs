@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use crate::api::params::one_or_many;
 
-/// The parameters of [`Decay`].
 pub(super) const PARAMETERS: [&str; 6] =
     ["includeDecayScore", "excludeDecayed", "decayingModel", "modelOverrides", "score", "includeFullModel"];
 
@@ -15,7 +14,6 @@ const MODEL_ID: u64 = 1;
 
 const MODEL_NAME: &str = "Cresset detection score";
 
-/// What a search asks about scores.
 pub(super) struct Decay {
     /// Whether attributes get a `decay_score`.
     pub(super) is_shown: bool,

@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use crate::api::params::pick;
 
-/// The parameters of [`Detail`].
 pub(super) const PARAMETERS: [&str; 13] = [
     "excludeGalaxy",
     "excludeLocalTags",
@@ -37,7 +36,6 @@ const CONTEXT_FIELDS: [&str; 9] = [
     "Orgc",
 ];
 
-/// The detail that a search asks for.
 pub(super) struct Detail {
     with_context: bool,
     with_event_tags: bool,
@@ -72,19 +70,16 @@ impl Detail {
         }
     }
 
-    /// Applies it to a whole event.
     pub(super) fn event(&self, event: &mut ServedEvent, lists: &WarningLists) {
         self.element(event.fields_mut(), lists);
     }
 
-    /// An object as a result.
     pub(super) fn object(&self, event: &Fields, mut object: Fields, lists: &WarningLists) -> Value {
         self.add_event(&mut object, event);
         self.element(&mut object, lists);
         json!({ "Object": object })
     }
 
-    /// An attribute as a result.
     pub(super) fn attribute(
         &self,
         event: &Fields,

@@ -1,4 +1,4 @@
-//! Applies the hub's decision on detection to the attributes of a search, and MISP's parameters for decaying scores.
+//! Filters and scores search results by the hub's detection rules and MISP's decay parameters.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::form::{Form, Format};
 use crate::reader::EventReader;
 
-/// Takes out of events what a search for detection must not find, and adds scores.
+/// Removes attributes that are unfit for detection from search results, and adds decay scores.
 pub(super) struct Screen<'a> {
     reader: &'a EventReader<'a>,
     detector: Detector<'a>,
@@ -22,7 +22,7 @@ pub(super) struct Screen<'a> {
 }
 
 impl<'a> Screen<'a> {
-    /// `None` if the search has no use for one.
+    /// Returns `None` if the search needs neither filtering nor scores.
     pub(super) fn new(
         reader: &'a EventReader<'a>,
         criteria: &'a Criteria,
@@ -36,13 +36,13 @@ impl<'a> Screen<'a> {
         Ok(Some(Self { reader, detector, criteria, form, feeds_detection }))
     }
 
-    /// Changes a portion of an event.
+    /// Filters and scores a portion of an event in place.
     pub(super) fn apply(&self, portion: &mut ServedEvent) -> Result<(), StoreError> {
         self.change(&self.decisions(portion)?, portion);
         Ok(())
     }
 
-    /// The same, which copies a portion only if it changes.
+    /// Like `apply`, but clones the portion only if it changes.
     pub(super) fn applied<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Result<Cow<'e, ServedEvent>, StoreError> {
         let decisions = self.decisions(&portion)?;
         if decisions.values().any(|decision| self.has_scores() || self.leaves_out(decision)) {
@@ -64,7 +64,7 @@ impl<'a> Screen<'a> {
 
     /// The decisions on the attributes that may be in the result, by UUID.
     fn decisions(&self, portion: &ServedEvent) -> Result<HashMap<String, Decision>, StoreError> {
-        // An event or an object is returned with attributes that do not match.
+        // Event and object results also include their non-matching attributes.
         let is_whole = self.form.scope != Scope::Attributes;
         let relevant = portion
             .attributes()
@@ -83,7 +83,7 @@ impl<'a> Screen<'a> {
 
     fn leaves_out(&self, decision: &Decision) -> bool {
         let is_unfit = match decision.exclusion {
-            // Context is in a result only if the request asks for it.
+            // Attributes without `to_ids` are only in a result if the request asked for them, so keep them.
             None | Some(Exclusion::NotForDetection) => false,
             Some(Exclusion::Benign) => self.feeds_detection || self.form.without_listed,
             Some(_) => self.feeds_detection,

@@ -13,7 +13,7 @@ use crate::api::params::Params;
 fn in_format(params: Params, positions: &str, format: &str) -> Result<Fields> {
     let mut fields = parameters(params, positions)?;
     if *fields.entry("returnFormat").or_insert_with(|| format.into()) != format {
-        return Err(ApiError::bad_request("A download URL has one format. Use `restSearch` for another."));
+        return Err(ApiError::bad_request("A download URL has a fixed format. Use `restSearch` for other formats."));
     }
     Ok(fields)
 }

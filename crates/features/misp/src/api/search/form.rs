@@ -20,11 +20,10 @@ const FORMAT: HeaderName = HeaderName::from_static("x-response-format");
 
 const WITHHELD: HeaderName = HeaderName::from_static("x-withheld-by");
 
-/// The end of a block list or of rules that PAP emptied. Firewalls and sensors read it as a comment.
+/// Appended to a block list or rule set that is empty because of PAP. Firewalls and sensors treat it as a comment.
 const EMPTIED_BY_PAP: &str = "# Empty because of PAP: the matching attributes are PAP:AMBER or PAP:RED, or have no PAP label and count as PAP:AMBER.\n\
     # The hub's operator can set a default for unlabelled events by source, in [national.default_pap].\n";
 
-/// The parameters of [`Form`].
 const PARAMETERS: [&str; 6] = [
     "returnFormat",
     "requested_attributes",
@@ -33,10 +32,9 @@ const PARAMETERS: [&str; 6] = [
     "includeSightings",
     "enforceWarninglist",
 ];
-/// MISP's parameters that ask for what this server always does.
+/// MISP parameters that are accepted and ignored, because this server always behaves that way.
 const ALWAYS: [&str; 4] = ["includeAllTags", "includeAnalystData", "sgReferenceOnly", "disableSiteAdmin"];
 
-/// `returnFormat`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Format {
     #[default]
@@ -59,16 +57,15 @@ impl Format {
             "text" => Ok(Self::Text),
             "suricata" => Ok(Self::Suricata),
             "stix2" => Ok(Self::Stix),
-            _ => Err(ApiError::bad_request("This server answers in the formats json, csv, text, suricata and stix2.")),
+            _ => Err(ApiError::bad_request("Unsupported `returnFormat`: expected json, csv, text, suricata or stix2.")),
         }
     }
 
-    /// Whether machines act on it: PAP and `to_ids` apply.
+    /// Whether the format feeds automated detection, so that PAP and `to_ids` apply.
     pub(super) fn is_for_detection(self) -> bool {
         matches!(self, Self::Text | Self::Suricata)
     }
 
-    /// MISP's name for it.
     fn name(self) -> &'static str {
         match self {
             Self::Json => "json",
@@ -80,7 +77,7 @@ impl Format {
     }
 }
 
-/// How a response is written.
+/// The output options of a search.
 pub(super) struct Form {
     pub(super) scope: Scope,
     pub(super) format: Format,
@@ -114,7 +111,7 @@ impl Form {
         })
     }
 
-    /// Where the results go. Only whole events have the tag that marks an exercise.
+    /// The output channel that policy evaluates. Only whole events can carry the exercise tag.
     pub(super) fn output(&self) -> Output {
         match self.format {
             Format::Json if self.scope == Scope::Events => Output::INTERACTIVE,
@@ -149,7 +146,6 @@ impl Form {
         }
     }
 
-    /// The response headers.
     pub(super) fn headers(&self, count: usize, skipped: usize, is_emptied_by_pap: bool) -> HeaderMap {
         let (content_type, extension) = match self.format {
             Format::Json | Format::Stix => ("application/json; charset=UTF-8", "json"),

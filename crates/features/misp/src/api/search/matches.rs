@@ -1,4 +1,4 @@
-//! The attributes or objects that a search finds in one portion of an event, in the format that it asks for.
+//! Finds and renders the matching attributes or objects in one portion of an event.
 
 use cresset_interop::misp::server::{Criteria, Fields, Scope, ServedEvent, SortKey, suricata_rules};
 use cresset_interop::misp::warninglist::WarningLists;
@@ -8,18 +8,16 @@ use serde_json::Value;
 
 use super::form::{Form, Format};
 
-/// What a search finds in one portion.
 pub(super) struct Found<'e> {
-    /// Each with its sort key, and its text unless the format has none for it. Lazy, because each may repeat a long title.
+    /// Sort key and rendered text of each match (`None` if the format cannot express it). Lazy, as each may repeat a long title.
     pub(super) results: Box<dyn Iterator<Item = (SortKey, Option<String>)> + 'e>,
     /// STIX objects that results of other events may refer to as well.
     pub(super) shared: Vec<Value>,
 }
 
-/// An attribute with its enclosing object, or an object twice.
+/// An attribute with its enclosing object. For an object match, both fields are the object.
 type Match<'e> = (Option<&'e Fields>, &'e Fields);
 
-/// Searches a portion of an event.
 pub(super) fn find<'e>(
     event: &'e ServedEvent,
     criteria: &'e Criteria,
@@ -62,7 +60,7 @@ pub(super) fn find<'e>(
     Found { results: Box::new(keys.into_iter().zip(texts)), shared }
 }
 
-/// The text of each result, and what they share.
+/// The rendered results, and the STIX objects that they share.
 type Texts<'e> = (Box<dyn Iterator<Item = Option<String>> + 'e>, Vec<Value>);
 
 fn each<'e>(found: Vec<Match<'e>>, text: impl Fn(Match<'e>) -> Option<String> + 'e) -> Texts<'e> {
@@ -78,7 +76,6 @@ fn attributes_of(object: &Fields) -> impl Iterator<Item = &Fields> {
     object.get("Attribute").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
 }
 
-/// An object with the attributes that stay in it.
 fn narrowed(object: &Fields, criteria: &Criteria) -> Fields {
     let mut object = object.clone();
     if criteria.metadata {

@@ -11,40 +11,38 @@ use super::form::Format;
 use super::matches::Found;
 use crate::api::read::RESPONSE_BYTES_MAX;
 
-/// Memory that a result takes beside its text while it waits to be sorted.
+/// Estimated memory overhead per result while it is buffered for sorting.
 const SORTED_OVERHEAD_BYTES: usize = 256;
 
-/// The results of the page that was asked for.
 #[derive(Default)]
 pub(super) struct Results {
     page: Page,
     format: Format,
     passed_over: usize,
     pub(super) count: usize,
-    /// Matches that the format has no text for, such as an invalid address in a block list.
+    /// Matches that the format cannot express, such as an invalid address in a block list.
     pub(super) skipped: usize,
     /// Large events, each with the text before it.
     pub(super) large: Vec<(Vec<u8>, ObjectUuid)>,
-    /// The text after the last of them.
+    /// The output after the last large event.
     pub(super) text: Vec<u8>,
-    /// What the results of a STIX bundle refer to together.
+    /// STIX objects that several results refer to.
     pub(super) shared: Shared,
-    /// Hashes of the lines of a block list, which has each value once.
+    /// Hashes of a block list's lines, for deduplication.
     lines: HashSet<u64>,
-    /// Present if results do not arrive in their order.
+    /// Present if the results need sorting.
     sorted: Option<Sorted>,
 }
 
-/// The first results of an order so far, up to the end of the page.
+/// The top results so far in the requested order, up to the end of the page.
 #[derive(Default)]
 struct Sorted {
-    /// By key and arrival.
+    /// Keyed by sort key and arrival order.
     results: BTreeMap<(SortKey, usize), String>,
     arrived: usize,
     bytes: usize,
 }
 
-/// Where a result is, relative to the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Position {
     Before,
@@ -58,7 +56,7 @@ impl Results {
         Self { page: criteria.page, format, sorted, ..Self::default() }
     }
 
-    /// Counts the next result; one that is on the page has to be added.
+    /// Counts the next result. If it falls on the page, the caller must append it.
     pub(super) fn next_position(&mut self) -> Position {
         if self.passed_over < self.page.skipped() {
             self.passed_over += 1;
@@ -113,7 +111,6 @@ impl Results {
         position != Position::After && self.text.len() <= RESPONSE_BYTES_MAX
     }
 
-    /// Puts the sorted results on the page.
     pub(super) fn finish_sorting(&mut self) {
         for text in self.sorted.take().into_iter().flat_map(|sorted| sorted.results.into_values()) {
             self.append(&text);
@@ -125,7 +122,7 @@ impl Results {
         self.count == 0 && self.passed_over == 0
     }
 
-    /// Whether more is in memory than a response may have.
+    /// Whether the buffered results exceed the response size limit.
     pub(super) fn is_too_long(&self) -> bool {
         let large: usize = self.large.iter().map(|(before, _)| before.len()).sum();
         let sorted = self.sorted.as_ref().map_or(0, |sorted| sorted.bytes);

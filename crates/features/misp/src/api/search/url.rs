@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::api::error::{ApiError, Result};
 use crate::api::params::Params;
 
-/// MISP's order of the parameters behind `restSearch`.
+/// The order of MISP's positional parameters after `restSearch`.
 pub(super) fn positions(scope: Scope) -> &'static str {
     match scope {
         Scope::Events => {
@@ -24,7 +24,7 @@ pub(super) fn positions(scope: Scope) -> &'static str {
     }
 }
 
-/// All parameters of a request by name; `positions` names those that have no name, with spaces between them.
+/// Collects all request parameters by name. `positions` is the space-separated list of names for positional parameters.
 pub(super) fn parameters(params: Params, positions: &str) -> Result<Fields> {
     let mut fields = params.fields;
     let mut names = positions.split_whitespace();

@@ -42,7 +42,7 @@ async fn indicators_of_other_formats_are_found_and_read_until_they_are_withdrawn
     let key = hub.account(AccountKind::Constituent, &[]);
     hub.publish(STIX_MEDIA_TYPE, BUNDLE).await;
     hub.publish(INTELMQ_MEDIA_TYPE, EVENTS).await;
-    // Its only indicators are hidden, so it is no event.
+    // All its indicators are hidden, so the bundle is not served as an event.
     let mut hidden: Value = serde_json::from_str(&BUNDLE.replace("8b4c0000", "8b4c1000")).unwrap();
     hidden["objects"].as_array_mut().unwrap().drain(2..4);
     hub.publish(STIX_MEDIA_TYPE, hidden.to_string()).await;

@@ -18,7 +18,7 @@ const NONE: [&str; 0] = [];
 
 struct Hub {
     test: TestGateway,
-    /// Of the hub's own organisation.
+    /// An API key of the hub's own organisation.
     key: String,
 }
 
