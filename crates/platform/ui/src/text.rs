@@ -1,4 +1,4 @@
-//! Values as people read them. The macros of `ui.html` call these; templates may, too.
+//! Formats values for display. Used by templates and the macros of `ui.html`.
 
 use std::fmt::Display;
 
@@ -9,7 +9,7 @@ use cresset_protocol::ids::UnixSeconds;
 /// Outlines of icons, one a line after its name.
 const ICONS: &str = include_str!("../assets/icons.txt");
 
-/// A whole number. Templates pass values by reference or by value, as they see fit.
+/// An unsigned integer or a reference to one, because templates may pass either.
 pub trait Whole {
     /// Its value.
     fn whole(&self) -> u64;
@@ -45,7 +45,7 @@ impl<T: Whole> Whole for &T {
     }
 }
 
-/// `12,345`.
+/// Formats a number with thousands separators: `12,345`.
 pub fn number(value: impl Whole) -> String {
     let digits = value.whole().to_string();
     let mut grouped = String::new();
@@ -81,7 +81,7 @@ pub fn formatted(seconds: impl Whole, format: &str) -> String {
     time.map_or_else(|| "never".to_owned(), |time| time.strftime(format).to_string())
 }
 
-/// An indicator that neither a browser nor a chat program turns into a link. Search reads it back.
+/// Defangs an indicator, so that browsers and chat clients do not turn it into a link. Search accepts this form.
 pub fn defang(value: impl Display) -> String {
     let value = clean(&value.to_string());
     let (scheme, rest) = match value.split_once("://") {
@@ -92,7 +92,7 @@ pub fn defang(value: impl Display) -> String {
     format!("{scheme}{}{path}", host.replace("[.]", ".").replace('.', "[.]"))
 }
 
-/// Its colour: `amber`.
+/// The colour name of a TLP label, such as `amber`.
 pub fn tlp_colour(tlp: impl Display) -> &'static str {
     let label = tlp.to_string().to_lowercase();
     ["red", "amber", "green"].into_iter().find(|colour| label.contains(colour)).unwrap_or("clear")
@@ -177,7 +177,7 @@ pub fn tlp_label(tlp: impl Display) -> String {
     format!("TLP:{}", tlp.to_string().to_uppercase().trim_start_matches("TLP:").replace(['-', '_'], "+"))
 }
 
-/// The words of a rule without the options of the command line, for which the console has fields.
+/// Removes command-line options from a rule's description, because the console uses form fields instead.
 pub fn without_options(words: impl Display) -> String {
     let plain = [
         ("addressed with --to or --group", "that you name, alone or as a group,"),
@@ -188,7 +188,7 @@ pub fn without_options(words: impl Display) -> String {
     words.trim_end_matches(',').to_owned()
 }
 
-/// A message cut at its backticks; `true` for the parts between them.
+/// Splits a message at backticks. The flag is `true` for code spans.
 pub fn code_spans(text: impl Display) -> Vec<(bool, String)> {
     text.to_string().split('`').enumerate().map(|(index, part)| (index % 2 == 1, part.to_owned())).collect()
 }
@@ -199,7 +199,7 @@ pub fn icon(name: impl Display) -> &'static str {
     ICONS.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap_or_default()
 }
 
-/// The icon that says a tone without colour.
+/// The icon for a status, so that it is recognisable without colour.
 pub fn tone_icon(tone: impl Display) -> &'static str {
     match tone.to_string().as_str() {
         "ok" => "circle-check",

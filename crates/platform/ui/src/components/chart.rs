@@ -3,10 +3,10 @@
 use askama::Template;
 use askama::filters::HtmlSafe;
 
-/// Height of the plot of [`Columns`], and the room above it, in pixels.
+/// Height of the plot area of [`Columns`], in pixels.
 const PLOT_HEIGHT: f64 = 140.0;
 const PLOT_TOP: f64 = 18.0;
-/// Labels under the plot; more would collide at 320 pixels.
+/// Maximum number of x-axis labels; more would overlap at a width of 320 pixels.
 const AXIS_LABELS_MAX: usize = 5;
 
 /// Values over time as stacked columns, with a legend and the same figures as a table.
@@ -15,7 +15,7 @@ const AXIS_LABELS_MAX: usize = 5;
 pub struct Columns {
     title: String,
     labels: Vec<String>,
-    /// Where each column leads; empty if none does.
+    /// The link target of each column; empty if there are no links.
     links: Vec<String>,
     series: Vec<Series>,
 }
@@ -37,7 +37,7 @@ struct Segment<'a> {
     link: Option<String>,
 }
 
-/// A figure of the table, and where it leads.
+/// A table value and its link target.
 type Cell = (u64, Option<String>);
 
 impl Columns {
@@ -51,7 +51,7 @@ impl Columns {
         Self { links: links.into_iter().collect(), ..self }
     }
 
-    /// Lets the last series narrow the link of a column by appending to it.
+    /// Sets a suffix, such as a query filter, that is appended to the column links for the last added series.
     pub fn narrowed(mut self, suffix: impl Into<String>) -> Self {
         if let Some(series) = self.series.last_mut() {
             series.suffix = suffix.into();
@@ -94,7 +94,7 @@ impl Columns {
         [(PLOT_TOP, self.top()), (PLOT_TOP + PLOT_HEIGHT / 2.0, self.top() / 2)]
     }
 
-    /// The left edge of a column and the width of all, in percent. The first eighth is left to the scale.
+    /// A column's left edge and width, in percent. The leftmost 7 % is reserved for the y-axis.
     fn slot(&self, column: usize) -> (f64, f64) {
         let width = 93.0 / self.labels.len().max(1) as f64;
         (7.0 + width * column as f64, width)
@@ -165,7 +165,7 @@ struct Bar {
 }
 
 impl Bars {
-    /// With the headings of its two columns, such as "Sector" and "Objects".
+    /// Creates a table with two column headings, such as "Sector" and "Objects".
     pub fn new(name: impl Into<String>, unit: impl Into<String>) -> Self {
         Self { name: name.into(), unit: unit.into(), rows: Vec::new() }
     }
@@ -175,7 +175,7 @@ impl Bars {
         self.rows.push(Bar { label: label.into(), value, before, link: None });
     }
 
-    /// Adds a row that leads to what it counts.
+    /// Adds a row with a link.
     pub fn push_linked(&mut self, label: impl Into<String>, value: u64, before: Option<u64>, link: String) {
         self.rows.push(Bar { label: label.into(), value, before, link: Some(link) });
     }
@@ -195,7 +195,7 @@ impl Bars {
     }
 }
 
-/// A trend without a scale. It is decoration: put the figure beside it.
+/// A small trend line without axes. It is decorative, so show the number beside it.
 #[derive(Clone, Debug, Template)]
 #[template(
     ext = "html",
@@ -206,7 +206,7 @@ pub struct Sparkline {
 }
 
 impl Sparkline {
-    /// Of values at equal intervals.
+    /// Plots evenly spaced values.
     pub fn new(values: &[u64]) -> Self {
         let highest = values.iter().copied().max().unwrap_or(0).max(1);
         let last = values.len().max(2) - 1;

@@ -11,15 +11,15 @@ use super::projection::{HEIGHT, WIDTH, is_inside, project};
 
 /// One country a line: code, centre, whether it needs a marker to be seen, outline.
 const COUNTRIES: &str = include_str!("../../assets/europe.txt");
-/// Some 2,000 by 1,200 kilometres: the outlines are too coarse for less.
+/// About 2,000 by 1,200 kilometres. The outlines are too coarse to zoom in further.
 const ZOOMED_SIZE: (f64, f64) = (400.0, 250.0);
 
-/// How good or bad something is. It is written as the class that the stylesheet and `ui::status` know.
+/// A status colour. It displays as the CSS class used by the stylesheet and `ui::status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tone {
-    /// Over, or unknown.
+    /// Finished or unknown.
     Idle,
-    /// As it should be.
+    /// Healthy.
     Ok,
     /// Neither good nor bad.
     Info,
@@ -46,7 +46,7 @@ impl fmt::Display for Tone {
 pub enum Shade {
     /// An amount, from 1 (little) to 4 (most).
     Level(u8),
-    /// A state.
+    /// A status colour.
     Tone(Tone),
 }
 
@@ -57,7 +57,7 @@ impl Shade {
     }
 }
 
-/// The map.
+/// An SVG map of Europe.
 #[derive(Clone, Debug, Template)]
 #[template(path = "ui/map.html")]
 pub struct Map {
@@ -66,10 +66,10 @@ pub struct Map {
     focus: (f64, f64),
     is_zoomed: bool,
     shades: BTreeMap<String, (Shade, String)>,
-    /// Where countries lead, by their code.
+    /// Link targets by country code.
     links: BTreeMap<String, String>,
     areas: Vec<Mark>,
-    /// Each with the name and the target of its link, if it is one.
+    /// Markers, each with an optional link as `(name, target)`.
     points: Vec<(Mark, Option<(String, String)>)>,
     badges: Vec<(Mark, usize, String)>,
     legend: Vec<(String, String)>,
@@ -120,12 +120,12 @@ impl Map {
         self.links.insert(code.to_owned(), link);
     }
 
-    /// Explains a colour.
+    /// Adds a legend entry.
     pub fn legend(&mut self, shade: Shade, meaning: impl Into<String>) {
         self.legend.push((class(shade), meaning.into()));
     }
 
-    /// Puts a number that is a link on a country, beside its label: shade it first.
+    /// Adds a linked count to a country. Call `shade` first, so that the badge is placed beside the country's label.
     pub fn badge(&mut self, code: &str, count: usize, tone: Tone, title: impl Into<String>, link: String) {
         let centre = self.countries().iter().find(|country| country.code == code).map(|country| country.centre);
         let offset = if self.shades.contains_key(code) { " translate(29,-9)" } else { "" };
@@ -171,7 +171,7 @@ impl Map {
         }));
     }
 
-    /// Only the surroundings of the last position.
+    /// Zooms in on the last marked position.
     pub fn zoomed(self) -> Self {
         Self { is_zoomed: true, ..self }
     }

@@ -4,29 +4,28 @@ use std::ops::Range;
 
 use crate::frame::Fields;
 
-/// Units on one page.
 const UNITS_PER_PAGE: usize = 100;
 
 /// The field `pager` of templates that include `ui/pager.html`.
 pub struct Pager {
-    /// From 1.
+    /// The current page, starting at 1.
     pub page: usize,
     /// The number of pages, at least 1.
     pub pages: usize,
     /// The number of items on all pages.
     pub total: usize,
-    /// Whether TLP:RED was opened. Other pages of it are then asked for by POST too, so that no link opens any.
+    /// Whether the page shows opened TLP:RED. Paging then uses POST, so that a link can never open TLP:RED.
     pub is_opened: bool,
     per_page: usize,
 }
 
 impl Pager {
-    /// At the page that a request names, or the nearest one.
+    /// Selects the requested page, clamped to the valid range.
     pub fn new(request: &Fields, total: usize, is_opened: bool) -> Self {
         Self::of(request, total, UNITS_PER_PAGE, is_opened)
     }
 
-    /// The same for items of which another number fills a page.
+    /// Like `new`, with a custom page size.
     pub fn of(request: &Fields, total: usize, per_page: usize, is_opened: bool) -> Self {
         let pages = total.div_ceil(per_page).max(1);
         Self { page: request.text("page").parse().unwrap_or(1usize).clamp(1, pages), pages, total, is_opened, per_page }

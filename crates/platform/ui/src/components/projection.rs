@@ -2,7 +2,6 @@
 //!
 //! `map/project.mjs` draws the countries with the same constants.
 
-/// Size of the map.
 pub(super) const WIDTH: f64 = 1_000.0;
 pub(super) const HEIGHT: f64 = 860.0;
 const CENTRE_DEGREES: (f64, f64) = (10.0, 52.0);
@@ -14,12 +13,11 @@ pub(super) fn project(longitude: f64, latitude: f64) -> (f64, f64) {
     let (sin_lon, cos_lon) = (longitude - CENTRE_DEGREES.0).to_radians().sin_cos();
     let (sin_lat, cos_lat) = latitude.to_radians().sin_cos();
     let (sin_0, cos_0) = CENTRE_DEGREES.1.to_radians().sin_cos();
-    // The antipode has no image.
+    // Avoid dividing by zero at the antipode, where the projection is undefined.
     let k = SCALE * (2.0 / (1.0 + sin_0 * sin_lat + cos_0 * cos_lat * cos_lon).max(1e-9)).sqrt();
     (CENTRE_ON_MAP.0 + k * cos_lat * sin_lon, CENTRE_ON_MAP.1 - k * (cos_0 * sin_lat - sin_0 * cos_lat * cos_lon))
 }
 
-/// Whether a projected position is on the map.
 pub(super) fn is_inside((x, y): (f64, f64)) -> bool {
     (0.0..=WIDTH).contains(&x) && (0.0..=HEIGHT).contains(&y)
 }

@@ -11,7 +11,7 @@ use cresset_provenance::StoreError;
 /// What a handler returns.
 pub type PageResult = Result<Response, PageError>;
 
-/// Why a page cannot be shown. The guard draws it inside the layout; text in backticks appears as code.
+/// Why a page cannot be shown. The session middleware renders it inside the layout; text in backticks appears as code.
 #[derive(Clone, Debug)]
 pub struct PageError {
     /// The HTTP status.
@@ -23,12 +23,12 @@ pub struct PageError {
 }
 
 impl PageError {
-    /// With any status.
+    /// Creates an error with the given status.
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, message: message.into(), hint: None }
     }
 
-    /// The same for what is absent and what is hidden.
+    /// The error for both missing and hidden content, so that users cannot tell them apart.
     pub fn not_found() -> Self {
         Self::new(StatusCode::NOT_FOUND, "There is nothing here that your account may see.")
             .hint("Check the address. What you are looking for may have been withdrawn.")
@@ -44,12 +44,12 @@ impl PageError {
         Self::new(StatusCode::FORBIDDEN, message)
     }
 
-    /// A fault of the hub. The cause goes to the log only.
+    /// An internal server error. The cause is logged, but not shown.
     pub fn internal(cause: &dyn Display) -> Self {
         HttpError::internal(cause).into()
     }
 
-    /// Adds what to do next.
+    /// Adds a hint on what to do next.
     pub fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
     }

@@ -15,23 +15,21 @@ use super::error::PageError;
 use super::page::FORM_TOKEN;
 use super::viewer::Viewer;
 
-/// Largest form, with its files.
 const FORM_BYTES_MAX: usize = 32 << 20;
-/// Fields of one form.
 const FIELDS_MAX: usize = 10_000;
 /// Longest multipart boundary (RFC 2046 section 5.1.1).
 const BOUNDARY_BYTES_MAX: usize = 70;
 
-/// What somebody typed, and what is wrong with it. The field macros of `ui.html` show both.
+/// Submitted field values and their validation errors. The field macros of `ui.html` show both.
 ///
-/// As an extractor it is the query string.
+/// As an extractor, it parses the query string.
 #[derive(Clone, Debug, Default)]
 pub struct Fields {
     values: Vec<(String, String)>,
     errors: Vec<(String, String)>,
 }
 
-/// An extractor for a POST form, URL-encoded or multipart, whose token is valid. It says nothing about the role.
+/// Extracts a URL-encoded or multipart POST form and checks its CSRF token. It does not check the viewer's role.
 #[derive(Debug)]
 pub struct Form {
     /// Its text fields.
@@ -57,7 +55,7 @@ impl Fields {
         Self { values: form_urlencoded::parse(encoded).into_owned().take(FIELDS_MAX).collect(), errors: Vec::new() }
     }
 
-    /// Adds a value, to fill a form in beforehand.
+    /// Adds a value, to prefill a form.
     pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
         self.values.push((name.to_owned(), value.into()));
         self
@@ -68,12 +66,12 @@ impl Fields {
         self.values.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
     }
 
-    /// The same without surrounding white space.
+    /// The first value of a field, trimmed.
     pub fn text(&self, name: &str) -> &str {
         self.raw(name).trim()
     }
 
-    /// The same, or `None` if it is empty.
+    /// The first value of a field, trimmed; `None` if empty.
     pub fn optional(&self, name: &str) -> Option<String> {
         Some(self.text(name)).filter(|text| !text.is_empty()).map(str::to_owned)
     }
@@ -102,12 +100,12 @@ impl Fields {
         parse(&self.optional(name)?).map_err(|error| self.reject(name, error)).ok()
     }
 
-    /// Records what is wrong with a field; with an empty name, with the form as a whole.
+    /// Adds a validation error for a field, or for the whole form if `name` is empty.
     pub fn reject(&mut self, name: &str, reason: impl Display) {
         self.errors.push((name.to_owned(), reason.to_string()));
     }
 
-    /// Records why the hub refused, so that the form comes back as it was typed. What is absent, and faults, get a page of their own.
+    /// Adds a service error to the form, so that the user's input is kept. Not-found and server errors are returned instead.
     pub fn refuse(&mut self, name: &str, error: ServiceError) -> Result<(), PageError> {
         if matches!(error.kind, ErrorKind::NotFound | ErrorKind::ReadOnly | ErrorKind::Internal) {
             return Err(error.into());
@@ -116,7 +114,7 @@ impl Fields {
         Ok(())
     }
 
-    /// The field `reason`, which is recorded with an order.
+    /// Validates the required field `reason`, which is recorded with an operator action.
     pub fn reason(&mut self) -> String {
         let reason = self.required("reason");
         if reason.len() > REASON_BYTES_MAX {
@@ -190,7 +188,7 @@ impl Form {
         DefaultBodyLimit::max(FORM_BYTES_MAX).apply(&mut request);
         let mut parts = <Multipart as FromRequest<()>>::from_request(request, &()).await.ok()?;
         let mut form = Self { fields: Fields::default(), files: Vec::new() };
-        // The last round only finds the end of the body.
+        // One extra iteration is needed to detect the end of the body.
         for _ in 0..=FIELDS_MAX {
             let Some(part) = parts.next_field().await.ok()? else { return Some(form) };
             let field = part.name()?.to_owned();

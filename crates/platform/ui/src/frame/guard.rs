@@ -1,4 +1,4 @@
-//! What stands between a request and a page: the session, the role, the origin, and the headers of the response.
+//! Middleware that checks session, role and origin, and adds security headers.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -56,7 +56,7 @@ pub fn router(site: &Arc<Site>, pages: Router, public: Router) -> Router {
         .layer(map_response(secure))
 }
 
-/// Middleware that passes a request on with its [`Viewer`], draws errors, and logs the request.
+/// Middleware that adds the [`Viewer`] to a request, renders errors, and logs the request.
 async fn require_session(State(site): State<Arc<Site>>, mut request: Request, next: Next) -> Response {
     let started = Instant::now();
     let Some(session) = site.session(request.headers()) else { return to_sign_in(&request) };
@@ -86,7 +86,6 @@ async fn require_session(State(site): State<Arc<Site>>, mut request: Request, ne
     }
 }
 
-/// Adds the security headers that a response does not have yet.
 async fn secure(mut response: Response) -> Response {
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));

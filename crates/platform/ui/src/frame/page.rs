@@ -15,7 +15,7 @@ use super::role::Role;
 /// The label under which a session's form token is derived.
 pub(super) const FORM_TOKEN: &str = "form";
 
-/// The frame of a page. Templates that extend `base.html` have it in a field named `page`.
+/// The data for the page layout. Templates that extend `base.html` keep it in a field named `page`.
 #[derive(Clone, Debug)]
 pub struct Page {
     /// The heading.
@@ -93,8 +93,8 @@ pub fn render_with(status: StatusCode, template: &impl Template) -> Result<Respo
     Ok((status, Html(reveal_overrides(html))).into_response())
 }
 
-/// Spells out the characters with which others' text could reverse what is shown, as in `gpj.exe`. What somebody typed into a text area
-/// stays as it is, because it will be submitted again.
+/// Escapes bidi control characters, with which untrusted text could disguise a name such as `gpj.exe`. Form fields are left
+/// unchanged, because their content will be submitted again.
 fn reveal_overrides(html: String) -> String {
     let is_override = |character: char| matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     if !html.contains(is_override) {

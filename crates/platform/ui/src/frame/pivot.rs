@@ -1,7 +1,7 @@
 //! Links to the page of a value, a tag or a topic.
 //!
-//! What is sought must not appear in a URL, because browsers and proxies keep those. A link carries it encrypted under a key of the hub.
-//! The link grants nothing: its page is read as whoever opens it.
+//! Search terms must not appear in URLs, which browsers and proxies record, so links contain them encrypted with a hub key. A link
+//! grants no access: the page uses the permissions of whoever opens it.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use data_encoding::BASE64URL_NOPAD;
 
 /// Longer texts get no link of their own: proxies refuse long URLs.
 const TEXT_BYTES_MAX: usize = 4_096;
-/// Texts are padded to a multiple of this, so that the length of a link says little.
+/// Texts are padded to a multiple of this many bytes, to hide their exact length.
 const PADDING: usize = 24;
 
 /// What a link leads to.
@@ -28,12 +28,12 @@ pub enum Pivot {
     Name(String),
 }
 
-/// Makes and reads the links of one hub. It is cheap to clone.
+/// Encrypts and decrypts a hub's pivot links. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Pivots(Option<Arc<LessSafeKey>>);
 
 impl Pivots {
-    /// With the hub's key, which is made on first use. If it cannot be stored, links last until the process ends.
+    /// Loads the hub's key, generating it on first use. If it cannot be stored, links work only until the process exits.
     pub(super) fn open(context: &GatewayContext) -> Self {
         let values = context.storage.key_values(Dataset::ConsoleLinks).encrypted();
         let stored = values.get("key");
@@ -41,7 +41,9 @@ impl Pivots {
         let secret = stored.ok().flatten().or_else(|| {
             let secret = cresset_crypto::random_bytes::<32>().ok()?;
             if !is_absent || values.set("key", &secret).is_err() {
-                tracing::warn!("cannot read or store the key of the console's links; links to values end at a restart");
+                tracing::warn!(
+                    "cannot read or store the key of the console's links; links to values will break after a restart"
+                );
             }
             Some(secret.to_vec())
         });
@@ -52,12 +54,12 @@ impl Pivots {
         Self(UnboundKey::new(&AES_256_GCM_SIV, secret).ok().map(|key| Arc::new(LessSafeKey::new(key))))
     }
 
-    /// The path of a page, which is always the same. For a text that is too long, that of the search.
+    /// Returns the stable URL path of a pivot's page, or `/search` if its text is too long.
     pub fn url(&self, pivot: &Pivot) -> String {
         self.seal(pivot).map_or_else(|| "/search".to_owned(), |token| format!("/about/{token}"))
     }
 
-    /// What the last segment of such a path stands for; `None` if this hub did not make it.
+    /// Decrypts the last segment of a path from `url`; `None` if this hub did not create it.
     pub fn read(&self, token: &str) -> Option<Pivot> {
         let mut sealed = BASE64URL_NOPAD.decode(token.as_bytes()).ok()?;
         let (kind, text) = self.0.as_ref()?.open_in_place(nonce(), Aad::empty(), &mut sealed).ok()?.split_first()?;

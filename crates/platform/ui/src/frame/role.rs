@@ -10,7 +10,7 @@ pub enum Role {
     Auditor,
     /// A person of the hub's own organisation: sees every page, and the content that policy allows.
     Analyst,
-    /// Such a person who publishes: also sends, acknowledges, releases and withdraws.
+    /// An analyst with permission to publish, who can also send and acknowledge alerts, and release and withdraw objects.
     Operator,
 }
 
@@ -25,7 +25,7 @@ impl Role {
         }
     }
 
-    /// Its name for people.
+    /// The display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Auditor => "Auditor",

@@ -1,4 +1,4 @@
-//! Sessions and one-time links. The database holds their digests only, so that a backup signs nobody in.
+//! Sessions and one-time links. Only their digests are stored, so a leaked backup cannot be used to sign in.
 
 use std::sync::Arc;
 
@@ -14,22 +14,22 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Sessions and links of all accounts together.
+/// Maximum number of sessions and links read in one scan.
 const ENTRIES_MAX: usize = 20_000;
-/// Sessions, or links, of one account; one more ends the oldest.
+/// Maximum number of sessions, and of links, per account. Exceeding it evicts the oldest.
 const PER_ACCOUNT_MAX: usize = 32;
 
-/// What a secret is good for.
+/// What a secret is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Signing in, once.
+    /// A one-time sign-in link.
     Link,
-    /// Being signed in.
+    /// A session cookie.
     Session,
 }
 
 impl Purpose {
-    /// A session lasts for a long shift.
+    /// The secret's lifetime in seconds. A session covers a long work shift.
     pub const fn lifetime_s(self) -> u64 {
         match self {
             Self::Link => 10 * 60,
@@ -50,7 +50,7 @@ impl Purpose {
 pub struct Secret([u8; 32]);
 
 impl Secret {
-    /// Draws a new secret.
+    /// Generates a random secret.
     pub fn generate() -> Result<Self, ServiceError> {
         cresset_crypto::random_bytes().map(Self).map_err(ServiceError::internal)
     }
@@ -65,12 +65,12 @@ impl Secret {
         BASE64URL_NOPAD.encode(&self.0)
     }
 
-    /// A value for one use, which says nothing about the secret.
+    /// Derives a value for the purpose named by `label`. The value does not reveal the secret.
     pub fn derive(&self, label: &str) -> String {
         BASE64URL_NOPAD.encode(&Sha256::new().chain_update(label).chain_update(self.0).finalize())
     }
 
-    /// Compares digests, so that the time taken says nothing about the derived value.
+    /// Checks that `value` was derived with `label`. Compares digests, to avoid a timing leak.
     pub fn derives(&self, label: &str, value: &str) -> bool {
         Sha256::digest(self.derive(label)) == Sha256::digest(value)
     }
@@ -80,7 +80,7 @@ impl Secret {
 struct Entry {
     account: String,
     expires: u64,
-    /// Sessions of earlier releases count as begun by a link.
+    /// Defaults to `Link` for sessions stored by earlier releases.
     #[serde(default)]
     method: SignInMethod,
 }
@@ -132,7 +132,7 @@ impl Sessions {
         Ok(account)
     }
 
-    /// Uses a link up.
+    /// Consumes a one-time link, and returns its account.
     pub fn redeem(&self, link: &Secret) -> Result<Option<Arc<Account>>, ServiceError> {
         let _guard = self.redeeming.lock();
         let Some((account, _)) = self.account(Purpose::Link, link)? else { return Ok(None) };
@@ -144,7 +144,7 @@ impl Sessions {
         Ok(self.entries.apply([(name(purpose, secret), None)])?)
     }
 
-    /// Removes what has expired or belongs to a disabled account, so that enabling the account revives nothing.
+    /// Deletes expired entries and those of disabled accounts, so that re-enabling an account does not revive its sessions.
     pub fn sweep(&self) -> Result<(), ServiceError> {
         let stored = self.entries.range("", "", ENTRIES_MAX)?.into_iter();
         let ended: Vec<_> =

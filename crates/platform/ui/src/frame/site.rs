@@ -10,7 +10,7 @@ use super::layout::Layout;
 use super::pivot::Pivots;
 use super::sessions::{Secret, Sessions};
 
-/// The hub behind a console, and its sessions.
+/// State shared by all requests to a console.
 pub struct Site {
     /// The hub's services.
     pub context: GatewayContext,
@@ -20,7 +20,7 @@ pub struct Site {
     pub pivots: Pivots,
     /// The navigation and the static files.
     pub layout: Arc<Layout>,
-    /// The origin that people open, if a proxy may change the `Host` header.
+    /// The console's public origin, needed if a proxy rewrites the `Host` header.
     origin: Option<String>,
 }
 
@@ -49,14 +49,13 @@ impl Site {
         pairs.find(|(known, _)| *known == name).map(|(_, value)| value)
     }
 
-    /// The `Set-Cookie` header for it; an empty value removes it.
+    /// Builds a `Set-Cookie` header. An empty value deletes the cookie.
     pub fn set_cookie(&self, what: &str, value: &str) -> (header::HeaderName, String) {
         let removal = if value.is_empty() { "; Max-Age=0" } else { "" };
         let name = self.cookie_name(what);
         (header::SET_COOKIE, format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{removal}"))
     }
 
-    /// The session that a request presents.
     pub(super) fn session(&self, headers: &HeaderMap) -> Option<Secret> {
         Secret::parse(self.cookie(headers, "session")?)
     }

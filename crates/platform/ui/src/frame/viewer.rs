@@ -16,7 +16,7 @@ use super::role::Role;
 use super::sessions::{Purpose, Secret};
 use super::site::Site;
 
-/// An extractor for handlers. Auditors reach only the paths at and below `/log`.
+/// The signed-in user, as an extractor for handlers. Auditors can reach only `/log` and the paths below it.
 #[derive(Clone)]
 pub struct Viewer {
     /// The account, as it is now.
@@ -35,7 +35,7 @@ impl Viewer {
         &self.site.context
     }
 
-    /// The frame of a page: `nav` is its entry in the navigation, `title` its heading.
+    /// Builds the layout data for a page with navigation entry `nav` and heading `title`.
     pub fn page(&self, nav: NavEntry, title: impl Into<String>) -> Page {
         self.frame(Some(nav), title.into())
     }
@@ -57,7 +57,7 @@ impl Viewer {
         }
     }
 
-    /// Makes links where there is no [`Page`] yet.
+    /// The link builder, for code that has no [`Page`] yet.
     pub fn pivots(&self) -> &Pivots {
         &self.site.pivots
     }
@@ -67,7 +67,7 @@ impl Viewer {
         self.role == Role::Operator
     }
 
-    /// Call it first in every handler that changes something.
+    /// Fails unless the viewer is an operator. Call this first in every handler that changes something.
     pub fn require_operator(&self) -> Result<(), PageError> {
         let refusal = || {
             PageError::forbidden("Your account may read, but not change anything.").hint(
@@ -85,7 +85,7 @@ impl Viewer {
         self.read_for(Output::INTERACTIVE, work).await
     }
 
-    /// The same for what leaves the console in another form, about which policy may decide differently.
+    /// Like `read`, for another kind of output, to which different policy rules may apply.
     pub async fn read_for<T: Send + 'static>(
         &self,
         output: Output,
@@ -95,7 +95,7 @@ impl Viewer {
         read_as(&self.context().access, caller, output, |reader| Ok(work(reader))).await?
     }
 
-    /// The same session with its account as it is now; `None` once it has ended.
+    /// Reloads the session's account; `None` if the session has ended.
     pub async fn refreshed(&self) -> Result<Option<Self>, PageError> {
         Self::of(self.site.clone(), self.session.clone()).await
     }
