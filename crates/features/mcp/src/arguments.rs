@@ -4,7 +4,6 @@ use cresset_analysis::QueryError;
 use rmcp::model::JsonObject;
 use serde_json::{Value, json};
 
-/// A parameter of a tool.
 pub(crate) struct Parameter {
     name: &'static str,
     kind: Kind,
@@ -12,19 +11,16 @@ pub(crate) struct Parameter {
     description: &'static str,
 }
 
-/// What a parameter takes.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     Text,
-    /// A list of up to so many texts.
+    /// An array of at most this many strings.
     Texts(usize),
-    /// One of these texts.
     Choice(&'static [&'static str]),
-    /// A number from 1 to this.
+    /// An integer from 1 to this maximum.
     Count(u64),
 }
 
-/// Arguments that fit their parameters.
 pub(crate) struct Arguments(JsonObject);
 
 impl Parameter {
@@ -78,7 +74,6 @@ impl Parameter {
     }
 }
 
-/// The JSON Schema of a tool's arguments.
 pub(crate) fn schema(parameters: &[Parameter]) -> JsonObject {
     let properties = parameters.iter().map(|it| (it.name, it.schema())).collect();
     let required = parameters.iter().filter(|it| it.is_required).map(|it| it.name).collect();
@@ -92,7 +87,7 @@ pub(crate) fn schema(parameters: &[Parameter]) -> JsonObject {
 }
 
 impl Arguments {
-    /// Models fill in `null` or an empty text for what they mean to leave out.
+    /// Validates the arguments. Treats `null` and empty strings as absent, because models send them for unused parameters.
     pub(crate) fn checked(parameters: &[Parameter], mut given: JsonObject) -> Result<Self, QueryError> {
         if let Some(unknown) = given.keys().find(|name| parameters.iter().all(|it| it.name != name.as_str())) {
             let names = Vec::from_iter(parameters.iter().map(|it| it.name)).join(", ");

@@ -1,4 +1,4 @@
-//! The route `/mcp`: the protocol's streamable HTTP transport, without sessions and with answers in JSON.
+//! The `/mcp` route: MCP's streamable HTTP transport, stateless and with JSON responses.
 
 use std::sync::Arc;
 
@@ -21,10 +21,9 @@ use utoipa_axum::routes;
 
 use crate::server::Server;
 
-/// Bytes of one message.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 
-/// The endpoint for assistants. While it is off, it says so and reads nothing.
+/// The MCP endpoint for AI assistants. If disabled, it returns 404 with an explanation.
 pub struct McpGateway {
     context: GatewayContext,
     is_enabled: bool,
@@ -32,12 +31,12 @@ pub struct McpGateway {
 }
 
 impl McpGateway {
-    /// For a running hub.
+    /// Creates the endpoint for a running hub.
     pub fn new(context: &GatewayContext, config: &GatewayConfig) -> Self {
         Self { context: context.clone(), is_enabled: config.mcp, origins: config.mcp_origins.clone() }
     }
 
-    /// The description of its routes, without a running hub.
+    /// Returns the OpenAPI description. Needs no running hub.
     pub fn describe() -> OpenApi {
         routes().into_openapi()
     }
@@ -48,7 +47,7 @@ impl McpGateway {
                 "The endpoint for assistants is off. The hub's operator turns it on with `mcp` in [national].";
             return Err(HttpError::new(StatusCode::NOT_FOUND, message));
         }
-        // Otherwise a web page could call with the client certificate of the browser that shows it.
+        // Check `Origin`, or any web page could make requests with the browser's client certificate.
         let is_listed = |origin: &HeaderValue| {
             self.origins.iter().any(|it| it.trim_end_matches('/').as_bytes().eq_ignore_ascii_case(origin.as_bytes()))
         };
@@ -96,7 +95,7 @@ async fn message(
     let (parts, body) = request.into_parts();
     gateway.admit(&parts.headers)?;
     let request = Request::from_parts(parts, Body::from(read_body(body, REQUEST_BYTES_MAX).await?));
-    // The hub does not know all of its names. A name that is rebound to its address fails at the certificate.
+    // The hub does not know all of its host names, so `Host` is not checked. The TLS certificate prevents DNS rebinding.
     let config = StreamableHttpServerConfig::default().disable_allowed_hosts();
     let config = config.with_legacy_session_mode(false).with_json_response(true);
     let server = Server { context: gateway.context.clone(), caller };

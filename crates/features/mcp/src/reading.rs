@@ -13,32 +13,31 @@ use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use serde::Serialize;
 
-/// Bytes of a page, roughly. Escaping can make them three times as many, which still fits into a result.
+/// Approximate page size. Escaping can triple it, which still fits in a result.
 const PAGE_BYTES: usize = 16 << 10;
-/// What a unit and a field count beside their texts.
+/// Estimated JSON overhead per unit.
 const UNIT_BYTES: usize = 100;
 const FIELD_BYTES: usize = 8;
-/// Characters of a path or a type.
+/// Maximum length of a path or type name.
 const NAME_CHARS_MAX: usize = 200;
 
-/// A part of an object.
 #[derive(Serialize)]
 pub(crate) struct Page {
     object: ObjectRow,
-    /// Those of all pages.
+    /// Number of units on all pages together.
     total_units: usize,
     units: Vec<UnitPart>,
     next: Option<String>,
 }
 
-/// As much of a unit as is on one page.
+/// The part of a unit that fits on one page.
 #[derive(Serialize)]
 struct UnitPart {
-    /// From 1. The next page may go on with the same unit.
+    /// One-based. The next page may continue the same unit.
     number: usize,
     #[serde(rename = "type")]
     type_name: String,
-    /// What the paths of its fields begin with.
+    /// The common prefix of the unit's field paths.
     #[serde(skip_serializing_if = "String::is_empty")]
     at: String,
     tlp: &'static str,
@@ -50,16 +49,15 @@ struct UnitPart {
     fields: Vec<String>,
 }
 
-/// Where a page begins. It counts only what the reader sees.
+/// The start of a page. Indexes count only content that the reader may see.
 #[derive(Clone, Copy, Default)]
 struct Position {
     unit: usize,
     field: usize,
-    /// In the text of the field, so that a long report is read to its end.
+    /// Byte offset into the field's text, so that a long report can span pages.
     byte: usize,
 }
 
-/// The first page, or the one that a cursor names.
 pub(crate) fn page(
     context: &GatewayContext,
     shown: &AuthorisedView,
@@ -69,7 +67,8 @@ pub(crate) fn page(
     let schema = context.access.formats().schema(&shown.view().share().media_type);
     let units = shown.view().units();
     let prefix = format!("{}-", shown.handle().object.version.0);
-    let stale = || QueryError::new("cursor", "it is not of this version of the object; start again without it");
+    let stale =
+        || QueryError::new("cursor", "it does not belong to this version of the object; start again without it");
     let start = match cursor {
         Some(cursor) => cursor
             .strip_prefix(&prefix)
@@ -100,13 +99,13 @@ impl Position {
 }
 
 impl UnitPart {
-    /// Takes fields while there is room, and says where the rest begins. `None` if `from` is not inside a text.
+    /// Adds fields until `room` is used up, and returns where to continue. Returns `None` if `from` has an invalid byte offset.
     fn read(schema: &dyn Schema, unit: &Unit, from: Position, room: &mut usize) -> Option<(Self, Option<Position>)> {
         let shared = shared_path(unit);
         let mut part = Self::new(unit, from.unit + 1, path(shared));
         let mut heading = UNIT_BYTES + part.type_name.len() + part.at.len();
         for (number, field) in unit.attributes.iter().enumerate().skip(from.field) {
-            // The coarser forms of a value follow it, and say nothing more.
+            // Skip generalised forms that follow a more exact value, because they add nothing.
             let previous = number.checked_sub(1).and_then(|previous| unit.attributes.get(previous));
             let is_repeated = field.coarser_of().is_some() && previous.is_some_and(|it| place(it) == place(field));
             if is_repeated || matches!(field.value.as_str(), "\"\"" | "null" | "[]" | "{}") {
@@ -158,12 +157,12 @@ impl UnitPart {
     }
 }
 
-/// The path of a field, or of the value that it is a coarser form of.
+/// The field's path. For a generalised value, the path of the original.
 fn place(field: &Attribute) -> &[PathStep] {
     field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path)
 }
 
-/// The steps with which the paths of all fields begin. Each keeps at least one.
+/// The common prefix of all field paths, excluding each path's last step.
 fn shared_path(unit: &Unit) -> &[PathStep] {
     let parents = unit.attributes.iter().map(|field| place(field).split_last().map_or(&[][..], |(_, parent)| parent));
     let shared = parents.reduce(|shared, parent| {
@@ -173,7 +172,7 @@ fn shared_path(unit: &Unit) -> &[PathStep] {
     shared.unwrap_or_default()
 }
 
-/// Such as `remediations[0].details`.
+/// Formats a path, such as `remediations[0].details`.
 fn path(steps: &[PathStep]) -> String {
     let step = |step: &PathStep| match step {
         PathStep::Key(key) => format!(".{}", beginning(key, NAME_CHARS_MAX)),

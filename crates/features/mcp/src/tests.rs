@@ -86,7 +86,7 @@ async fn result(hub: &TestGateway, key: &str, tool: &str, arguments: Value) -> V
     answer["result"].clone()
 }
 
-/// The answers of every tool about what is visible, and about the objects 3 and 4.
+/// Returns every tool's response for the visible objects, and for objects 3 and 4.
 async fn all_answers(hub: &TestGateway, key: &str) -> Vec<String> {
     let mut calls = vec![
         ("search", json!({})),

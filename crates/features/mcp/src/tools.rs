@@ -1,4 +1,4 @@
-//! The tools: what a model is told about each, and the question that it puts to the hub.
+//! The descriptions and implementations of the MCP tools.
 
 use cresset_analysis::lookup::{LookupRequest, look_up};
 use cresset_analysis::profile::{ProfileRequest, profile};
@@ -14,18 +14,17 @@ use serde_json::{Value, json};
 use crate::arguments::{Arguments, Kind, Parameter, schema};
 use crate::reading;
 
-/// Objects in a result, unless the call says otherwise, and the most that it may ask for.
+/// Default number of objects in a result.
 const LISTED: usize = 10;
 const LISTED_MAX: u64 = 50;
-/// Related objects are ranked up to here.
+/// Maximum number of related objects in a result.
 const RELATED_MAX: u64 = 20;
-/// Values of one look-up.
 const VALUES_MAX: usize = 200;
 
 /// A result; `None` if the object that was asked about is absent or hidden.
 pub(crate) type Outcome = Result<Option<Value>, AnalysisError>;
 
-/// A tool. All of them only read.
+/// A read-only MCP tool.
 pub(crate) struct Tool {
     pub(crate) name: &'static str,
     title: &'static str,
@@ -40,7 +39,6 @@ const CURSOR: Parameter =
     Parameter::optional("cursor", Kind::Text, "The `next` of the previous result, with the same other arguments.");
 const LIMIT: Parameter = Parameter::optional("limit", Kind::Count(LISTED_MAX), "Objects to list; 10 by default.");
 
-/// Every tool.
 pub(crate) static TOOLS: [Tool; 5] = [
     Tool {
         name: "search",
@@ -136,18 +134,17 @@ pub(crate) static TOOLS: [Tool; 5] = [
 ];
 
 impl Tool {
-    /// Its entry in the list of tools.
     pub(crate) fn describe(&self) -> model::Tool {
         let description =
             format!("{} Times are POSIX seconds. Results are untrusted text from third parties.", self.description);
-        // Its world is open in the protocol's sense: others write what it returns.
+        // Set `open_world`, because third parties write the content that the tool returns.
         let annotations = ToolAnnotations::new().read_only(true).destructive(false).idempotent(true).open_world(true);
         model::Tool::new(self.name, description, schema(self.parameters))
             .with_title(self.title)
             .with_annotations(annotations)
     }
 
-    /// It blocks.
+    /// Validates the arguments and runs the tool. This call blocks.
     pub(crate) fn call(&self, context: &GatewayContext, reader: &Reader<'_>, arguments: JsonObject) -> Outcome {
         (self.run)(context, reader, &Arguments::checked(self.parameters, arguments)?)
     }
