@@ -232,7 +232,7 @@ async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
                 .post(&plan, &[("action", "approve"), ("digest", "00")])
                 .await
                 .text()
-                .contains("not that of this plan")
+                .contains("does not match this plan")
         );
         assert_eq!(second.post(&plan, &approve).await.status, StatusCode::SEE_OTHER);
         assert!(second.post(&plan, &release).await.text().contains("only the publisher"));

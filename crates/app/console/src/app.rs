@@ -22,22 +22,21 @@ use crate::operations::Operations;
 use crate::signin::{self, Provider, SignIn};
 use crate::{accounts, alerts, inbox, navigation, objects, operate, release, server, situation};
 
-/// How often ended sessions are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the console's pages are built from.
+/// The services that the console's pages use.
 pub struct ConsoleServices {
     /// All features of the hub. The console mounts their pages.
     pub features: Vec<Arc<dyn HubFeature>>,
     /// Shown on the alert pages, in the inbox and on the situation page.
     pub alerts: Arc<Alerts>,
-    /// Its open queries appear in the inbox.
+    /// Provides the pending private matching queries for the inbox.
     pub matching: Arc<Matching>,
     /// Provides the counts of the situation page.
     pub reports: Arc<Reports>,
-    /// Without it, alerts list no attachments.
+    /// If `None`, alerts list no attachments.
     pub attachments: Option<Arc<Attachments>>,
-    /// Without it, there are no pages to release, withdraw or operate the hub.
+    /// If `None`, the release, withdrawal and operations pages are not mounted.
     pub operations: Option<Operations>,
 }
 
@@ -47,12 +46,12 @@ pub struct Console {
     sign_in: Arc<SignIn>,
     services: ConsoleServices,
     listener: Mutex<Option<Listener>>,
-    /// Ends the streams of open pages.
+    /// Cancelled at shutdown to end the event streams of open pages.
     closing: CancellationToken,
 }
 
 impl Console {
-    /// For a running hub.
+    /// Creates the console for a running hub.
     pub fn new(context: &GatewayContext, config: &ConsoleConfig, services: ConsoleServices) -> Result<Self, OpenError> {
         let url = config.public_url(&context.hub.domain().unwrap_or_else(|| "localhost".to_owned()));
         let site = Arc::new(Site::new(context, url.clone(), Layout::new(navigation::ALL, &services.features)));
@@ -69,17 +68,17 @@ impl Console {
         })
     }
 
-    /// With the listener that it serves when it runs.
+    /// Sets the listener that `run` serves.
     pub fn listening(self, listener: Listener) -> Self {
         Self { listener: Mutex::new(Some(listener)), ..self }
     }
 
-    /// A one-time link that signs a person in. It blocks.
+    /// Issues a one-time sign-in link. This call blocks.
     pub fn link(&self, request: &LinkRequest) -> Result<Link, ServiceError> {
         signin::issue_link(&self.site, &self.sign_in.url, request)
     }
 
-    /// Everything that its listener serves.
+    /// Returns the router with all console routes.
     pub fn router(&self) -> Router {
         cresset_ui::router(&self.site, self.pages(), signin::routes(self.sign_in.clone()))
     }
@@ -131,7 +130,7 @@ impl Console {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             if let Err(error) = tokio::task::block_in_place(|| self.site.sessions.sweep()) {
-                tracing::debug!(%error, "cannot remove ended sessions; they sign nobody in");
+                tracing::debug!(%error, "cannot delete expired sessions; they remain invalid");
             }
         }
     }

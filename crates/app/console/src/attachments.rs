@@ -9,7 +9,7 @@ use cresset_hub::access::Reader;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::PageError;
 
-/// An extractor for the pages that point to attachments; `None` in a console without them.
+/// Extractor for the attachment service; `None` if the console has no such service.
 pub(crate) type Service = Option<Extension<Arc<Attachments>>>;
 
 /// The newest attachments about the object with this UUID, such as an alert.

@@ -14,12 +14,12 @@ use url::Url;
 pub struct ConsoleConfig {
     /// Address of the console; without one it is off. A loopback address without certificates serves plain HTTP, any other HTTPS.
     pub listen: Option<SocketAddr>,
-    /// The address that people open, if that is not the hub's domain and this port.
+    /// The console's public URL, if it differs from the hub's domain and the listening port.
     #[serde(deserialize_with = "origin")]
     pub url: Option<String>,
     /// Certificate chain in PEM; without one, the hub's self-signed certificate.
     pub certificate: Option<PathBuf>,
-    /// Its private key in PEM.
+    /// The certificate's private key in PEM.
     pub key: Option<PathBuf>,
     /// Authorities whose client certificates may identify an account, in PEM.
     pub client_ca: Option<PathBuf>,
@@ -33,12 +33,12 @@ pub struct ConsoleConfig {
 pub struct SignOnConfig {
     /// The identity provider, as its `iss` claim names it. Its endpoints and keys are discovered from there.
     pub issuer: String,
-    /// This console's name at the provider.
+    /// The console's client ID at the provider.
     pub client_id: String,
     /// File with the client secret; none for a public client.
     #[serde(default)]
     pub client_secret_file: Option<PathBuf>,
-    /// The claim that equals an account's subject.
+    /// The claim that is matched against an account's subject.
     #[serde(default = "default_claim")]
     pub claim: String,
     /// The provider's certificate or authority in PEM; the system's authorities if absent.
@@ -53,7 +53,7 @@ pub struct SignOnConfig {
 }
 
 impl ConsoleConfig {
-    /// The address that people open, without a final slash; `None` if the console is off.
+    /// The console's public URL, without a trailing slash; `None` if the console is off.
     pub fn public_url(&self, domain: &str) -> Option<String> {
         let address = self.listen?;
         Some(self.url.clone().unwrap_or_else(|| match (self.is_plain(), address.ip().is_loopback()) {
@@ -63,13 +63,13 @@ impl ConsoleConfig {
         }))
     }
 
-    /// The files that it names.
+    /// All file paths in this section.
     pub fn paths(&mut self) -> impl Iterator<Item = &mut Option<PathBuf>> {
         let oidc = self.oidc.iter_mut().flat_map(|oidc| [&mut oidc.client_secret_file, &mut oidc.ca]);
         [&mut self.certificate, &mut self.key, &mut self.client_ca].into_iter().chain(oidc)
     }
 
-    /// Whether it serves plain HTTP, which it does on loopback without TLS settings.
+    /// Whether the console serves plain HTTP. True for a loopback address without TLS settings.
     pub fn is_plain(&self) -> bool {
         let has_tls_settings = self.certificate.is_some() || self.key.is_some() || self.client_ca.is_some();
         self.listen.is_some_and(|address| address.ip().is_loopback()) && !has_tls_settings
@@ -80,7 +80,7 @@ fn default_claim() -> String {
     "sub".to_owned()
 }
 
-/// Browsers keep our cookies only for HTTPS and for loopback hosts.
+/// Accepts only HTTPS and loopback origins, because browsers drop secure cookies for any other.
 fn origin<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     let text = String::deserialize(deserializer)?;
     let is_local = |url: &Url| matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));

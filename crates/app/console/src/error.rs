@@ -1,10 +1,10 @@
-//! Why the console does not open.
+//! Start-up errors.
 
 use cresset_gateway::listener::ListenerError;
 use cresset_gateway::outbound::{OutboundError, SecretError};
 use thiserror::Error;
 
-/// Why the console does not open.
+/// Why the console failed to start.
 #[derive(Debug, Error)]
 pub enum OpenError {
     /// Only one of certificate and key is configured.
@@ -16,10 +16,10 @@ pub enum OpenError {
     /// The identity provider's address or settings are invalid.
     #[error("the identity provider in [console.oidc] cannot be used")]
     Provider(#[from] OutboundError),
-    /// Accounts have one subject, so two providers could sign each other's people in.
+    /// The console and the API use different providers. An account has one subject, so their users could impersonate each other.
     #[error("[console.oidc] and [national.oidc] must name the same `issuer` and `claim`")]
     TwoProviders,
-    /// Its address cannot be stored for gateway processes.
+    /// The console's URL cannot be stored for gateway processes.
     #[error(transparent)]
     Store(#[from] cresset_provenance::StoreError),
     /// The client secret cannot be read.

@@ -1,4 +1,4 @@
-//! Everything that waits for a person, by deadline.
+//! The inbox: everything that needs a person's action, sorted by deadline.
 
 use std::sync::Arc;
 
@@ -15,16 +15,15 @@ use crate::alerts::present::{self, ShowAlert, ShowMessage};
 use crate::navigation;
 use crate::operations::{Queues, Waiting};
 
-/// Rows of each kind.
 const ROWS_MAX: usize = 100;
-/// Open alerts that are searched for those without an acknowledgement.
+/// Maximum number of open alerts to scan for missing acknowledgements.
 const OPEN_ALERTS_MAX: usize = 2_000;
 
 #[derive(Template)]
 #[template(path = "inbox.html")]
 struct InboxPage {
     page: Page,
-    /// Own alerts that others have not acknowledged in time.
+    /// This hub's alerts that other hubs have not acknowledged in time.
     escalations: Vec<Escalation>,
     warnings: Vec<AlertEntry>,
     tasks: Vec<Task>,
@@ -42,7 +41,7 @@ struct Task {
     due: Option<u64>,
 }
 
-/// Without a queue, it shows warnings and requests only.
+/// If `queue` is `None`, the inbox omits items that await a release decision.
 pub(crate) fn routes(alerts: Arc<Alerts>, matching: Arc<Matching>, queue: Option<Arc<Queues>>) -> Router {
     Router::new().route("/inbox", get(show)).with_state(Sources { alerts, matching, queue })
 }

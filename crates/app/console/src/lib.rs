@@ -1,10 +1,10 @@
-//! The web console: pages that are drawn on the server, for the people of the hub's own organisation and its auditors.
+//! The web console: server-rendered pages for the hub's staff and auditors.
 //!
 //! Content comes only through the signed-in person's `Reader`. Pages work without scripts and load nothing from elsewhere. The console
 //! never passes a request on to the control socket, which acts for the whole hub.
 //!
-//! This crate has sign-in, the hub's own pages, and the pages that combine features. Each feature brings its other pages itself. All are
-//! built on [`cresset_ui`].
+//! This crate contains sign-in, the hub's own pages, and the pages that combine features. Each feature crate provides its other
+//! pages. All are built on [`cresset_ui`].
 //!
 //! The crate is internal to the node: its API may change in any release.
 

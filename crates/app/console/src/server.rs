@@ -17,7 +17,7 @@ use crate::signin::Provider;
 
 /// A whole team may come through one proxy, each browser with up to six connections.
 const CONNECTIONS_PER_ADDRESS: usize = 256;
-/// Answers under way at the end get this long.
+/// How long in-flight responses may take to finish at shutdown.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Binds the configured address; `None` if the console is off. `directory` holds the hub's self-signed certificate.
@@ -39,7 +39,7 @@ pub fn bind(
     Ok(Listener::open(&https, directory, domain, now)?)
 }
 
-/// Reads every file that the section names, without taking its address.
+/// Validates every file in the `[console]` section without binding the configured address.
 pub fn check(config: &ConsoleConfig, directory: &Path, domain: &str, now: UnixSeconds) -> Result<(), OpenError> {
     config.oidc.as_ref().map(Provider::open).transpose()?;
     let listen = config.listen.map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));

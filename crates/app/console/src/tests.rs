@@ -17,7 +17,7 @@ use crate::{Console, ConsoleConfig, fixture};
 
 const ENTRY: NavEntry = NavEntry::new(NavGroup::Watch, 25, "Example", "/example", "info");
 
-/// Its handler checks nothing itself.
+/// A feature whose handler does no access checks of its own.
 struct Example;
 
 impl HubFeature for Example {

@@ -1,4 +1,4 @@
-//! Adds an account that does not publish.
+//! The form that adds an account. It cannot grant permission to publish.
 
 use askama::Template;
 use cresset_gateway::accounts::{
@@ -43,7 +43,7 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
     let rights = rights::chosen(&viewer.account, client, &form)?;
     let name = form.required("name");
     let organisation = form.required("organisation");
-    // Also stops a form that is sent twice.
+    // This check also catches a form that is submitted twice.
     if viewer.context().accounts.snapshot().all().any(|it| it.name == name && it.organisation.name == organisation) {
         form.reject("name", "the organisation has an account of this name already");
     }
@@ -78,7 +78,7 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
     }
 }
 
-/// All or nothing: a constituent without its assets would see every victim.
+/// Adds the account with its email and assets, or rolls back: a constituent without its assets would see every victim.
 fn add(
     admin: &AccountAdmin,
     user: u32,

@@ -5,10 +5,10 @@ use cresset_interop::assets::{Asset, AssetKind};
 use cresset_interop::observable::Mailbox;
 use cresset_ui::Fields;
 
-/// Faults that are shown for one field.
+/// Maximum number of errors shown for one field.
 const FAULTS_MAX: usize = 10;
 
-/// Records each fault with its line.
+/// Parses the asset fields, and adds each error to the form with its line number.
 pub(super) fn read(form: &mut Fields) -> AssetLists {
     AssetLists {
         networks: list(form, "networks", AssetKind::Network),

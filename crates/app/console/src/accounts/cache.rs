@@ -8,7 +8,7 @@ use cresset_hub::access::AccountId;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-/// After this time a thing is dropped.
+/// Lifetime of a cache entry.
 const KEPT: Duration = Duration::from_secs(3_600);
 
 pub(super) struct OperatorCache<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
@@ -20,7 +20,7 @@ impl<T> Default for OperatorCache<T> {
 }
 
 impl<T: Send + 'static> OperatorCache<T> {
-    /// Replaces what the operator had there, and returns the ticket of the new thing.
+    /// Replaces the operator's entry, and returns the ticket needed to retrieve it.
     pub(super) fn put(&self, owner: AccountId, thing: T) -> String {
         let ticket = Uuid::new_v4().to_string();
         self.0.lock().insert(owner, (ticket.clone(), thing));
@@ -33,12 +33,11 @@ impl<T: Send + 'static> OperatorCache<T> {
         ticket
     }
 
-    /// The ticket of what the operator has there.
     pub(super) fn ticket(&self, owner: &AccountId) -> Option<String> {
         self.0.lock().get(owner).map(|(ticket, _)| ticket.clone())
     }
 
-    /// Works once.
+    /// Removes and returns the operator's entry if the ticket matches.
     pub(super) fn take(&self, owner: &AccountId, ticket: &str) -> Option<T> {
         let mut things = self.0.lock();
         things.get(owner).filter(|(known, _)| known == ticket)?;

@@ -1,4 +1,4 @@
-//! One account, and what an operator does to it.
+//! The page on which an operator views and edits one account.
 
 use std::sync::Arc;
 
@@ -26,11 +26,11 @@ struct DetailPage {
     account: Arc<Account>,
     row: AccountRow,
     sector: Option<String>,
-    /// The number under which records name a person.
+    /// The user number that identifies a person in recorded operator actions.
     user: Option<u32>,
     form: Fields,
     is_saved: bool,
-    /// Why the viewer cannot manage it.
+    /// Why the viewer cannot manage this account.
     obstacle: Option<&'static str>,
     may_give_key: bool,
     may_disable: bool,
@@ -46,7 +46,7 @@ pub(super) async fn act(viewer: Viewer, Path(id): Path<String>, Form { fields, .
     change(&viewer, &id, fields).await
 }
 
-/// The form that the page of connections used to have.
+/// Handles the legacy route `/connections/alert-role`.
 pub(super) async fn set_alert_role(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
     if !matches!(fields.text("action"), "grant" | "revoke") {
         return Err(PageError::bad_request("Choose whether to grant or revoke the role."));
@@ -88,7 +88,7 @@ async fn change(viewer: &Viewer, id: &str, mut form: Fields) -> PageResult {
             set_rights(viewer, &found, &form).await?;
             None
         }
-        _ => return Err(PageError::bad_request("The form names no action.")),
+        _ => return Err(PageError::bad_request("The form's action is missing or unknown.")),
     };
     if let Some(request) = request
         && let Some(changed) = attempt(viewer, &mut form, move |admin| admin.apply(user, request)).await?
@@ -118,7 +118,7 @@ fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), 
     is_allowed.then_some(()).ok_or_else(refuse)
 }
 
-/// Without assets an organisation sees every victim, so removing the last one takes a tick.
+/// An organisation without assets sees every victim, so removing the last asset requires a confirmation checkbox.
 fn asset_request(account: &Account, form: &mut Fields) -> AssetRequest {
     let assets = assets::read(form);
     let is_empty = assets == AssetLists::default();
@@ -129,7 +129,7 @@ fn asset_request(account: &Account, form: &mut Fields) -> AssetRequest {
     AssetRequest { order, account: account.id.to_string(), assets }
 }
 
-/// What the form did not offer stays as it is.
+/// Updates the permissions and groups that the form offered, and leaves the others unchanged.
 async fn set_rights(viewer: &Viewer, account: &Account, form: &Fields) -> Result<(), PageError> {
     let offered = rights::options(&viewer.account, account.kind);
     let chosen = rights::chosen(&viewer.account, account.kind, form)?;
@@ -152,7 +152,7 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &Fields) -> Result
     Ok(())
 }
 
-/// The stored values after the typed ones. A field shows its first value, so only that of a refused form differs.
+/// Appends the stored values to the submitted ones. A field shows its first value, so a rejected form keeps the user's input.
 fn filled(typed: Fields, account: &Account) -> Fields {
     let AssetLists { networks, domains, products } = AssetLists::of(account.assets.as_deref());
     let mut form = typed.with("networks", networks.join("\n")).with("domains", domains.join("\n"));
@@ -161,7 +161,7 @@ fn filled(typed: Fields, account: &Account) -> Fields {
     let mut copy = account.clone();
     let held = rights::flags(&mut copy).into_iter().filter(|(_, flag)| **flag);
     form = held.fold(form, |form, (right, _)| form.with("rights", right));
-    // A new key must not do more than the old one by oversight.
+    // Preselect read-only, so that a new key does not accidentally get more permissions than the old one.
     if !form.has("action", "key") && account.keys.last().is_some_and(|key| key.scope == KeyScope::Read) {
         form = form.with("read_only", "yes");
     }

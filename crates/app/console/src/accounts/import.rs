@@ -16,14 +16,13 @@ use super::rights::obstacle;
 use crate::navigation;
 use crate::operations::user_number;
 
-/// Accounts that a dry run lists.
 const LISTED_MAX: usize = 100;
 
-/// What waits for an operator's next request.
+/// Uploaded files and generated keys, kept until the operator's next request.
 #[derive(Default)]
 pub(super) struct Waiting {
     files: OperatorCache<(Vec<u8>, ImportOptions)>,
-    /// As CSV.
+    /// Generated API keys, as CSV.
     keys: OperatorCache<Zeroizing<String>>,
 }
 
@@ -32,9 +31,9 @@ pub(super) struct Waiting {
 struct ImportPage {
     page: Page,
     form: Fields,
-    /// How many accounts the import before this page has created and updated.
+    /// How many accounts the previous import created and updated.
     done: Option<(u64, u64)>,
-    /// The ticket of keys that wait.
+    /// The ticket for downloading the generated keys.
     keys: Option<String>,
 }
 
@@ -108,7 +107,7 @@ async fn import(waiting: &Arc<Waiting>, viewer: &Viewer, mut form: Fields) -> Pa
         PageError::bad_request("This dry run was already confirmed, or has expired.").hint("Check the file again.")
     })?;
     let kept = waiting.clone();
-    // The keys are kept on that thread, which goes on if the browser leaves.
+    // Store the keys from the blocking thread, which keeps running if the browser disconnects.
     let apply = move |admin: &AccountAdmin| -> Result<_, AccountError> {
         checked(admin, &accounts, &operator, &file, &options)?;
         let mut report = admin.import(user_number(&operator.id), file, &options)?;
@@ -123,7 +122,7 @@ async fn import(waiting: &Arc<Waiting>, viewer: &Viewer, mut form: Fields) -> Pa
     }
 }
 
-/// A dry run that changes only accounts which the operator may manage.
+/// Does a dry run, and fails if the import would change an account that the operator may not manage.
 fn checked(
     admin: &AccountAdmin,
     accounts: &Accounts,

@@ -26,7 +26,7 @@ struct ListPage {
     filters: [(&'static str, &'static str); 6],
     /// Empty unless the viewer is an operator.
     accounts: Vec<AccountRow>,
-    /// Matches before this page.
+    /// Number of matches on earlier pages.
     offset: usize,
     total: usize,
 }

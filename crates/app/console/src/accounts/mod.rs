@@ -1,4 +1,4 @@
-//! Accounts, for operators. What would let one person act as two stays on the command line: see [`rights`].
+//! Account management pages. Changes that could bypass the two-person rule need the command line: see [`rights`].
 
 mod add;
 mod assets;

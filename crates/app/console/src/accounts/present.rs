@@ -1,4 +1,4 @@
-//! What the pages about accounts share.
+//! Helpers shared by the account pages.
 
 use askama::Template;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, AccountList};
@@ -9,7 +9,7 @@ use cresset_ui::{Fields, Page, PageError, PageResult, Tone, Viewer, render, text
 
 use crate::navigation;
 
-/// Time to rotate a key.
+/// Warn this many days before a key expires, to leave time for rotation.
 pub(super) const KEY_WARN_DAYS: u64 = 30;
 const KEY_WARN_S: u64 = KEY_WARN_DAYS * 86_400;
 pub(super) const KEY_DAYS_DEFAULT: u64 = 365;
@@ -32,7 +32,7 @@ struct KeyPage {
     page: Page,
     id: String,
     key: String,
-    /// Whether it can sign in to the console.
+    /// Whether the account can sign in to the console.
     is_person: bool,
 }
 
@@ -79,7 +79,7 @@ pub(super) fn admin(viewer: &Viewer) -> AccountAdmin {
     AccountAdmin::new(viewer.context().accounts.clone(), viewer.context().hub.clone())
 }
 
-/// Runs a change on a blocking thread. A refusal goes into the form, so that nothing typed is lost, and gives `None`.
+/// Runs a change on a blocking thread. On invalid input, adds the error to the form and returns `None`.
 pub(super) async fn attempt<T: Send + 'static>(
     viewer: &Viewer,
     form: &mut Fields,
@@ -110,7 +110,7 @@ pub(super) fn groups(viewer: &Viewer) -> Vec<(String, String)> {
     membership.groups.values().map(|group| (group.id.to_string(), group.name.clone())).collect()
 }
 
-/// The only page that ever has the key.
+/// Renders a new API key. No other page ever shows the key.
 pub(super) fn show_key(viewer: &Viewer, changed: AccountList, is_person: bool) -> PageResult {
     let (account, key) = changed.accounts.into_iter().next().zip(changed.key).ok_or_else(PageError::not_found)?;
     let page = viewer.page(navigation::ACCOUNTS, format!("API key of {}", account.name));

@@ -1,7 +1,7 @@
 //! What an operator may do to an account in the console.
 //!
-//! Whoever gets an account's key has its rights, so nobody manages an account with a right that they lack. An account that publishes
-//! can make or approve a plan, so nobody manages one at all: they could be their own second person.
+//! Managing an account gives access to its key, so an operator cannot manage an account with a permission that they lack. Accounts
+//! that publish cannot be managed at all, because the operator could use one to approve their own release.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,8 @@ use cresset_gateway::accounts::Account;
 use cresset_policy::ClientKind;
 use cresset_ui::{Fields, PageError};
 
-/// Why an operator cannot add, enable or change an account. Staff see TLP:AMBER and every sharing group, so those are theirs to grant.
+/// Returns why the operator cannot add, enable or change the account, if there is a reason. Staff see TLP:AMBER and every sharing
+/// group, so they may always grant access to both.
 pub(super) fn obstacle(operator: &Account, account: &Account) -> Option<&'static str> {
     if account.publishes {
         Some("An account that can publish can also approve releases, so it is managed only on the command line.")
@@ -28,17 +29,17 @@ pub(super) fn require_manageable(operator: &Account, account: &Account) -> Resul
     obstacle(operator, account).map_or(Ok(()), |reason| Err(PageError::forbidden(reason)))
 }
 
-/// With a colleague's key, an operator would read under their name.
+/// Never true for a person's account, because the key would let the operator impersonate a colleague.
 pub(super) fn may_give_key(operator: &Account, account: &Account) -> bool {
     obstacle(operator, account).is_none() && account.kind != ClientKind::Person
 }
 
-/// A stolen account must be stopped quickly, whatever its rights. But nobody locks out themselves, or those who audit them.
+/// A compromised account must be disabled quickly, so an operator may disable any account except their own and auditors'.
 pub(super) fn may_disable(operator: &Account, account: &Account) -> bool {
     account.id != operator.id && account.kind != ClientKind::Auditor
 }
 
-/// The values of the field `rights` that an operator is offered for a kind of account, with their texts.
+/// The permissions that the operator may grant to this kind of account, as `(form value, label)`.
 pub(super) fn options(operator: &Account, kind: ClientKind) -> Vec<(&'static str, &'static str)> {
     let is_served = kind == ClientKind::Constituent;
     let all = [
@@ -50,7 +51,7 @@ pub(super) fn options(operator: &Account, kind: ClientKind) -> Vec<(&'static str
     all.into_iter().filter_map(|(is_offered, option)| is_offered.then_some(option)).collect()
 }
 
-/// The rights that a form asks for. One that was not offered is refused.
+/// Returns the permissions selected in the form. Fails if one of them was not offered.
 pub(super) fn chosen(operator: &Account, kind: ClientKind, form: &Fields) -> Result<BTreeSet<&'static str>, PageError> {
     let offered = options(operator, kind);
     let find = |name: &String| {
@@ -60,7 +61,7 @@ pub(super) fn chosen(operator: &Account, kind: ClientKind, form: &Fields) -> Res
     form.all("rights").iter().map(find).collect()
 }
 
-/// Each right of [`options`], with where an account keeps it.
+/// Maps each permission in [`options`] to its flag in the account.
 pub(super) fn flags(account: &mut Account) -> [(&'static str, &mut bool); 4] {
     [
         ("need-to-know", &mut account.need_to_know),

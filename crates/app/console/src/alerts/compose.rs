@@ -30,7 +30,7 @@ struct UpdatePage {
 
 pub(super) async fn new(viewer: Viewer, query: Fields) -> PageResult {
     viewer.require_operator()?;
-    // With its id in the form, a double click sends one alert.
+    // Putting the alert's id in the form makes submission idempotent, so a double click sends one alert.
     let form = Fields::default().with("id", uuid::Uuid::new_v4().to_string()).with("related", query.text("related"));
     new_page(&viewer, form)
 }
@@ -133,7 +133,7 @@ async fn own_entry(alerts: &Arc<Alerts>, viewer: &Viewer, id: &str) -> Result<Al
     if entry.own { Ok(entry) } else { Err(PageError::forbidden("Only the hub that sent an alert can change it.")) }
 }
 
-/// TLP:RED stays closed: its fields are empty, which leaves them as they are.
+/// Prefills the update form. For TLP:RED the fields stay empty, and an empty field keeps its current value.
 fn current_values(entry: &AlertEntry) -> Fields {
     let Some(alert) = &entry.alert else { return Fields::default() };
     let form = Fields::default()

@@ -14,7 +14,6 @@ use super::present::{self, ShowAlert, ShowMessage};
 use crate::attachments::{self, Service};
 use crate::navigation;
 
-/// Attachments that the page lists itself.
 const ATTACHED_MAX: usize = 10;
 
 #[derive(Template)]
@@ -52,7 +51,7 @@ pub(super) async fn show(
     opened(alerts, files, &viewer, &entry.id).await
 }
 
-/// Opens TLP:RED, which is logged: so it takes a form, which no other site can send.
+/// Shows a TLP:RED alert. The read is logged, so it requires a CSRF-protected form.
 pub(super) async fn open(
     State(alerts): State<Arc<Alerts>>,
     files: Service,
@@ -108,7 +107,7 @@ impl DetailPage {
         names.iter().map(text::sector_name).collect::<Vec<_>>().join(", ")
     }
 
-    /// Of an area or line, its middle.
+    /// The reported coordinates. For an area or line, uses the centre.
     fn position(sensor: &SensorReport) -> Option<String> {
         let (longitude, latitude) = sensor.geometry.as_ref()?.centre()?;
         let north = if latitude < 0.0 { 'S' } else { 'N' };
@@ -116,7 +115,7 @@ impl DetailPage {
         Some(format!("{:.4}° {north}, {:.4}° {east}", latitude.abs(), longitude.abs()))
     }
 
-    /// From awareness to a time.
+    /// The time between the sender becoming aware of the incident and `time`.
     fn since_awareness(&self, time: impl text::Whole) -> Option<String> {
         let aware_at = self.entry.alert.as_ref()?.aware_at?;
         Some(text::duration(time.whole().saturating_sub(aware_at)))

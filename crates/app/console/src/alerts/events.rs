@@ -1,4 +1,4 @@
-//! Server-sent events that tell an open page how much has arrived since it was drawn. They carry counts only.
+//! Server-sent events that notify an open page of new and overdue alerts. They contain counts only.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,13 +13,11 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// How often a quiet stream checks that its session still lasts.
+/// How often an idle stream checks that its session is still valid.
 const SESSION_CHECK: Duration = Duration::from_secs(5);
-/// Lets a burst of acknowledgements cause one count.
+/// Debounce delay, so that a burst of acknowledgements causes only one recount.
 const GATHER_PAUSE: Duration = Duration::from_millis(25);
-/// How soon a browser reconnects.
 const RETRY: Duration = Duration::from_secs(2);
-/// Alerts, and messages, that are counted.
 const COUNTED_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -28,7 +26,7 @@ struct Notice {
     new: usize,
     /// Alerts whose deadline has passed.
     overdue: usize,
-    /// Both, for people; empty if there are none.
+    /// Both counts as display text; empty if both are zero.
     text: String,
 }
 
@@ -54,12 +52,12 @@ pub(super) async fn stream(
         let event = Event::default().event("alerts").retry(RETRY).json_data(notice).ok()?;
         Some((Ok::<_, Infallible>(event), (watcher, closing)))
     });
-    // The header keeps nginx from holding events back.
+    // The header disables nginx's response buffering.
     ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default()))
 }
 
 impl Watcher {
-    /// The next notice that differs from the last, so that a hidden alert causes none. `None` ends the stream.
+    /// Waits until the counts change, so that an alert hidden from the viewer sends no event. `None` ends the stream.
     async fn next(&mut self) -> Option<Notice> {
         loop {
             let changed = tokio::time::timeout(SESSION_CHECK, self.changes.changed()).await;
@@ -77,11 +75,11 @@ impl Watcher {
     async fn count(&self) -> Result<Notice, PageError> {
         let author = Author::in_console(&self.viewer.account);
         let since = self.since;
-        // Without a read permit: a warning must not queue behind exports.
+        // Skip the semaphore that limits concurrent reads, so that an alert does not wait behind exports.
         let counting = self.alerts.blocking(move |alerts| {
             let reader = &alerts.reader(&author);
             let recent = Filter { open: false, since: Some(since), limit: COUNTED_MAX };
-            // What was acknowledged after it came has been seen.
+            // An alert is no longer new if it was acknowledged after its latest version arrived.
             let is_new = |entry: &&AlertEntry| !entry.own && entry.acknowledged.is_none_or(|at| at < entry.stored);
             let new_alerts = alerts.list(reader, &recent)?.iter().filter(is_new).count();
             let new_messages = alerts.messages(reader, &recent)?.iter().filter(|message| !message.own).count();

@@ -1,4 +1,4 @@
-//! What the forms about alerts share: their choices, and how they end.
+//! Select options and response helpers shared by the alert forms.
 
 use askama::Template;
 use axum::response::{IntoResponse, Redirect};
@@ -12,7 +12,7 @@ use cresset_ui::{Fields, Page, PageError, PageResult, Viewer, render};
 use super::present::kind_name;
 use crate::navigation;
 
-/// Values with their texts.
+/// Select options as `(value, label)`.
 pub(super) type Options = Vec<(String, String)>;
 
 #[derive(Template)]
@@ -23,7 +23,7 @@ struct SentPage {
     next: String,
 }
 
-/// Goes on to `next`, by way of a page if the sender has to know something first.
+/// Redirects to `next`, or first shows the warnings if there are any.
 pub(super) fn finish(viewer: &Viewer, sent: Sent, next: String) -> PageResult {
     if sent.warnings.is_empty() {
         return Ok(Redirect::to(&next).into_response());
@@ -31,7 +31,7 @@ pub(super) fn finish(viewer: &Viewer, sent: Sent, next: String) -> PageResult {
     render(&SentPage { page: viewer.page(navigation::ALERTS, "Sent"), sent, next })
 }
 
-/// Puts an error into the form, so that nothing typed is lost.
+/// Adds an error to the form, so that the form can be shown again with the user's input.
 pub(super) fn reject(form: &mut Fields, error: AlertError) -> Result<(), PageError> {
     match error {
         AlertError::Invalid(invalid) => invalid.0.into_iter().for_each(|fault| form.reject(&fault.field, fault.reason)),
@@ -53,7 +53,7 @@ pub(super) fn page_error(error: AlertError) -> PageError {
     }
 }
 
-/// The words of a field that holds several.
+/// Splits a field at commas, semicolons and whitespace.
 pub(super) fn words(form: &Fields, name: &str) -> Vec<String> {
     form.text(name)
         .split([',', ';', ' ', '\n', '\r', '\t'])
@@ -62,7 +62,7 @@ pub(super) fn words(form: &Fields, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// The text of a text area, whose lines browsers end with CR LF.
+/// Returns a text area's content, with CR LF normalised to LF.
 pub(super) fn prose(form: &Fields, name: &str) -> String {
     form.text(name).replace("\r\n", "\n")
 }
@@ -71,7 +71,7 @@ pub(super) fn severities() -> Options {
     Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity))).collect()
 }
 
-/// Machines report sensors, and an early warning is made from an alert.
+/// The alert kinds that a person can choose. Sensor reports come from machines, and early warnings from existing alerts.
 pub(super) fn kinds() -> Options {
     let kinds = AlertKind::ALL.iter().filter(|kind| !matches!(kind, AlertKind::Sensor | AlertKind::EarlyWarning));
     kinds.map(|kind| (kind.to_string(), kind_name(*kind))).collect()
@@ -81,7 +81,7 @@ pub(super) fn sectors() -> Options {
     SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))).collect()
 }
 
-/// No label is chosen beforehand: `none` is the text of the first, empty option.
+/// The TLP options. The first is empty and displays the text `none`, so that no label is preselected.
 pub(super) fn labels(none: &str) -> Options {
     let option = |tlp: Tlp| (tlp.label().trim_start_matches("TLP:").to_lowercase(), tlp.label().to_owned());
     std::iter::once((String::new(), none.to_owned())).chain(Tlp::ALL.map(option)).collect()
@@ -99,7 +99,6 @@ pub(super) fn deadlines(default: &str) -> Options {
     periods.into_iter().map(|(value, text)| (value.to_owned(), text.to_owned())).collect()
 }
 
-/// The other hubs.
 pub(super) fn hubs(hub: &HubInfo) -> Options {
     let membership = hub.membership();
     let others: Vec<_> =

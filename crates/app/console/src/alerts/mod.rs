@@ -18,7 +18,7 @@ use axum::routing::{get, post};
 use cresset_alerts::Alerts;
 use tokio_util::sync::CancellationToken;
 
-/// `closing` ends the streams.
+/// Cancelling `closing` ends the event streams.
 pub(crate) fn routes(alerts: Arc<Alerts>, closing: CancellationToken) -> Router {
     let events = Router::new().route("/events", get(events::stream)).with_state((alerts.clone(), closing));
     Router::new()

@@ -1,4 +1,4 @@
-//! How alerts and messages read in lists.
+//! Formats alerts and messages for display in lists.
 
 use cresset_alerts::{AlertEntry, AlertKind, MessageEntry, MessageKind, Severity};
 use cresset_gateway::GatewayContext;
@@ -13,19 +13,18 @@ use cresset_provenance::StoreError;
 use cresset_ui::text::{self, sector_name};
 use cresset_ui::{Map, Tone};
 
-/// Characters of a message in a list.
 const EXCERPT_CHARS: usize = 140;
 
-/// For templates.
+/// Display helpers for alerts in templates.
 pub(crate) trait ShowAlert {
     fn path(&self) -> String;
-    /// A placeholder if the content is not opened, or policy withheld it.
+    /// The title, or a placeholder if the alert is unopened TLP:RED or policy withheld the title.
     fn title(&self) -> &str;
     fn severity(&self) -> Option<Severity>;
     fn tone(&self) -> Tone;
     /// Sender, kind and sectors.
     fn summary(&self) -> String;
-    /// Where it stands, for this hub.
+    /// The alert's status at this hub.
     fn state(&self) -> (Tone, &'static str);
     fn awaits_acknowledgement(&self) -> bool;
 }
@@ -82,9 +81,9 @@ impl ShowAlert for AlertEntry {
     }
 }
 
-/// For templates.
+/// Display helpers for messages in templates.
 pub(crate) trait ShowMessage {
-    /// The page of the exchange that it belongs to.
+    /// The URL path of the message's thread.
     fn path(&self) -> String;
     fn kind_name(&self) -> &'static str;
     fn excerpt(&self) -> String;
@@ -127,7 +126,7 @@ pub(crate) fn kind_name(kind: AlertKind) -> String {
     }
 }
 
-/// Path and title of an object that another one names; `None` if it is absent or hidden. TLP:RED stays closed.
+/// Returns the URL path and title of a referenced object; `None` if it is absent or hidden. Never reads a TLP:RED title.
 pub(super) fn reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String, String)>, StoreError> {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
     let Some(handle) = reader.current(&uuid)? else { return Ok(None) };
@@ -138,7 +137,7 @@ pub(super) fn reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String,
     Ok(Some((format!("/{section}/{id}"), title.unwrap_or(id).to_owned())))
 }
 
-/// The own objects with a value that another hub has revealed; `None` if the object reveals none.
+/// Finds this hub's objects that contain the value revealed by object `id` after a private match; `None` if it reveals none.
 pub(crate) fn holding(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -148,7 +147,7 @@ pub(crate) fn holding(
     cresset_matching::holding(&context.access, context.hub.id(), reader, &uuid)
 }
 
-/// Draws what a sensor reported; `false` if that is nothing, or lies outside the map.
+/// Draws a sensor's reported geometry. Returns `false` if there is none or it is outside the map.
 pub(crate) fn draw_sensor(map: &mut Map, entry: &AlertEntry) -> bool {
     let sensor = entry.alert.as_ref().and_then(|alert| alert.sensor.as_ref());
     let Some(geometry) = sensor.and_then(|sensor| sensor.geometry.as_ref()) else { return false };

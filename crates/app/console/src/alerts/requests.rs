@@ -35,9 +35,9 @@ struct ThreadPage {
     page: Page,
     first: MessageEntry,
     messages: Vec<MessageEntry>,
-    /// Path and title of the object that it is about, if the viewer sees that.
+    /// URL path and title of the object that the thread is about, if the viewer may see it.
     subject: Option<(String, String)>,
-    /// If that object reveals a value after a private match.
+    /// This hub's matching objects, if the subject reveals a value after a private match.
     holding: Option<Holding>,
     form: Fields,
 }
@@ -48,7 +48,7 @@ pub(super) async fn list(State(alerts): State<Arc<Alerts>>, viewer: Viewer) -> P
     render(&ListPage { page, messages: viewer.read(move |reader| Ok(alerts.messages(reader, &filter)?)).await? })
 }
 
-/// Links fill in `about`, `unit` and `kind`.
+/// Shows the form, prefilled from the query parameters `about`, `unit` and `kind`.
 pub(super) async fn new(viewer: Viewer, query: Fields) -> PageResult {
     viewer.require_operator()?;
     let kind =

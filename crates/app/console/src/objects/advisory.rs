@@ -1,4 +1,4 @@
-//! A CSAF advisory as people read it: which vulnerabilities, in which products, and what to do.
+//! Summarises a CSAF advisory for display: vulnerabilities, affected products and remediations.
 
 use std::collections::HashMap;
 
@@ -8,14 +8,14 @@ use serde_json::Value;
 
 use super::outline::{Prose, shortened};
 
-/// Notes and references of the advisory, and remediations of one vulnerability.
+/// Maximum number of notes and references per advisory, and of remediations per vulnerability.
 const ITEMS_MAX: usize = 8;
-/// Products that one list names. A distribution's advisory has thousands of builds.
+/// Maximum number of products in one list. A Linux distribution's advisory can have thousands.
 const PRODUCTS_MAX: usize = 40;
-/// A name or a URL, and a paragraph.
+/// Maximum displayed length of a name or URL.
 const NAME_CHARS_MAX: usize = 300;
 const PARAGRAPH_CHARS_MAX: usize = 1_200;
-/// The statuses of a product, under what they mean for its user.
+/// Groups the CSAF product statuses under display labels.
 const STATUSES: [(&str, Tone, &[&str]); 4] = [
     ("Affected", Tone::Bad, &["known_affected", "first_affected", "last_affected"]),
     ("Fixed", Tone::Ok, &["fixed", "first_fixed", "recommended"]),
@@ -24,12 +24,10 @@ const STATUSES: [(&str, Tone, &[&str]); 4] = [
 ];
 
 pub(super) struct Advisory {
-    /// Names and values.
     pub(super) facts: Vec<(&'static str, String)>,
     pub(super) notes: Vec<Prose>,
-    /// Summaries and URLs.
     pub(super) references: Vec<(String, String)>,
-    /// The most severe first.
+    /// Sorted by descending CVSS score.
     pub(super) vulnerabilities: Vec<Vulnerability>,
 }
 
@@ -69,7 +67,7 @@ struct ProductTree<'d> {
 }
 
 impl Advisory {
-    /// Reads CSAF 2.0 and 2.1. What is absent stays empty.
+    /// Parses CSAF 2.0 and 2.1. Missing fields stay empty.
     pub(super) fn new(document: &Value) -> Self {
         let mut tree = ProductTree::default();
         tree.add(document.get("product_tree").unwrap_or(&Value::Null));
@@ -98,7 +96,7 @@ impl Advisory {
         }
     }
 
-    /// About the memory that it takes.
+    /// Approximate memory use.
     pub(super) fn bytes(&self) -> usize {
         let names = |products: &Products| products.names.iter().map(|it| size_of::<String>() + it.len()).sum::<usize>();
         let one = |it: &Vulnerability| {
@@ -149,7 +147,7 @@ impl Vulnerability {
         }
     }
 
-    /// Its score in words, by the scale of CVSS 3 and 4.
+    /// The score and its rating on the CVSS 3 and 4 severity scale.
     pub(super) fn severity(&self) -> Option<(Tone, String)> {
         let score = self.cvss?;
         let (tone, name) = match score {
@@ -163,7 +161,7 @@ impl Vulnerability {
 }
 
 impl<'d> ProductTree<'d> {
-    /// The JSON parser limits the depth.
+    /// Recursion is bounded by the JSON parser's depth limit.
     fn add(&mut self, node: &'d Value) {
         match node {
             Value::Array(members) => members.iter().for_each(|member| self.add(member)),

@@ -1,4 +1,4 @@
-//! An object as what it is: a report, an advisory, a file of rules or a batch of events.
+//! Presents an object according to its type: report, advisory, rule file or event batch.
 
 use std::sync::Arc;
 
@@ -22,7 +22,6 @@ use super::outline::{Outline, Prose};
 use super::rules::Rule;
 use super::units::{self, UnitRow};
 
-/// Items on a page.
 const INDICATORS_PER_PAGE: usize = 50;
 const VULNERABILITIES_PER_PAGE: usize = 10;
 const RULES_PER_PAGE: usize = 10;
@@ -35,15 +34,15 @@ pub(super) enum Kind {
     Rules,
     Events,
     File,
-    /// Only its parts are listed.
+    /// Any other format, shown as a plain list of units.
     Other,
 }
 
-/// What is read from all of an object, once for everybody who sees the same of it.
+/// A summary of a whole object, cached for all viewers who may see the same units.
 pub(super) struct Overview {
     pub(super) outline: Outline,
     pub(super) advisory: Option<Advisory>,
-    /// Whether it converts to MISP and STIX.
+    /// Whether the object has indicators, and so can be converted to MISP and STIX.
     pub(super) has_indicators: bool,
 }
 
@@ -58,7 +57,7 @@ pub(super) struct Content {
     pub(super) parts: Vec<UnitRow>,
 }
 
-/// Whether a vulnerability is known to be exploited, and on whose word.
+/// Whether a vulnerability is known to be exploited, and according to which source.
 pub(super) struct Exploitation {
     pub(super) is_known: bool,
     pub(super) words: String,
@@ -71,7 +70,7 @@ impl Memo for Overview {
 }
 
 impl Kind {
-    /// With the name for people.
+    /// Returns the kind and display name for a media type.
     pub(super) fn of(media_type: &str) -> (Self, &'static str) {
         match media_type {
             MISP_MEDIA_TYPE => (Self::Report, "MISP event"),
@@ -85,7 +84,7 @@ impl Kind {
         }
     }
 
-    /// Whether constituents' networks, domains or products can match it.
+    /// Whether this kind of object can match constituents' networks, domains or products.
     pub(super) fn may_concern_constituents(self) -> bool {
         matches!(self, Self::Report | Self::Advisory | Self::Events)
     }
@@ -123,7 +122,7 @@ impl Overview {
 }
 
 impl Content {
-    /// The page that a request names: of the object as what it is, or of all its parts.
+    /// Builds the requested page. With `as_parts`, lists all units instead of using the type-specific layout.
     pub(super) fn new(
         viewer: &Viewer,
         exploited: &Exploited,
@@ -171,7 +170,7 @@ impl Content {
                 let now = context.hub.now();
                 let mut rated =
                     Vec::from_iter(vulnerabilities.iter().map(|it| (it, Exploitation::new(&catalogue, it, now))));
-                // What is exploited comes before what is only severe.
+                // List exploited vulnerabilities first, regardless of severity.
                 rated.sort_by_key(|(_, exploitation)| !exploitation.is_known);
                 let on_page = rated.into_iter().skip(range.start).take(range.len());
                 content.vulnerabilities = on_page.map(|(it, exploitation)| (it.clone(), exploitation)).collect();

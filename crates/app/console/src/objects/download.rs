@@ -1,4 +1,4 @@
-//! What a person may see of an object, as a file.
+//! Downloads the part of an object that the viewer may see.
 
 use axum::extract::Path;
 use cresset_control::objects::convert::converted;
@@ -11,13 +11,13 @@ use cresset_interop::{Formats, short_name};
 use cresset_ui::{Fields, PageError, PageResult, Viewer, file_response, object_id};
 use tokio::time::Instant;
 
-/// The formats that objects convert to: media type, name in requests, and name for people.
+/// Conversion targets as `(media type, query value, display name)`.
 const CONVERSIONS: [(&str, &str, &str); 2] = [(MISP_MEDIA_TYPE, "misp", "MISP"), (STIX_MEDIA_TYPE, "stix", "STIX")];
-/// Files that travel as they are, each with its extension and with what starts a comment in it.
+/// File types that are downloaded unconverted, as `(kind, extension, comment prefix)`.
 const FILES: [(FileKind, &str, Option<&str>); 3] =
     [(FileKind::Yara, "yar", Some("//")), (FileKind::Sigma, "yml", Some("#")), (FileKind::File, "bin", None)];
 
-/// The other formats that an object with indicators is offered in: their names in requests and for people.
+/// The other formats to which an object with indicators can be converted, as `(query value, display name)`.
 pub(super) fn conversions(media_type: &str) -> Vec<(&'static str, &'static str)> {
     CONVERSIONS.into_iter().filter(|(known, ..)| *known != media_type).map(|(_, name, label)| (name, label)).collect()
 }
@@ -35,17 +35,17 @@ pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: 
         pad_latency(started).await;
         return Err(PageError::not_found());
     };
-    // Never a type that a browser would show: the content is somebody else's.
+    // The content is untrusted, so use a media type that browsers do not render.
     Ok(file_response(&name, "application/octet-stream", content))
 }
 
-/// Its name, which begins with the strictest TLP in it, and its content. An empty `format` is the object's own.
+/// Returns the file name, prefixed with the strictest TLP, and the content. An empty `format` keeps the object's format.
 fn file(formats: &Formats, shown: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
     let tlp = shown.grant().strictest_tlp();
     let stored = shown.handle().stored;
     let media_type = shown.view().share().media_type.clone();
     let stem = format!("{}_{}", tlp.label().replace([':', '+'], "-"), shown.handle().object.uuid.hyphenated());
-    // MISP and STIX take this way too, because it writes out the labels that the hub has assumed.
+    // Convert MISP and STIX even to their own format, because conversion adds the labels that the hub assumed by default.
     let own = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
     if let Some(format) = Some(format).filter(|format| !format.is_empty()).or(own) {
         let conversion = converted(formats, shown.into_view(), stored, format)?;

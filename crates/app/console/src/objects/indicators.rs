@@ -14,20 +14,20 @@ use cresset_ui::text::{counted, label};
 use super::outline::{field, shortened};
 use super::units::{self, UnitRow};
 
-/// Units of one IntelMQ event that are looked at for further values.
+/// Maximum number of units of one IntelMQ event to scan for additional values.
 const EVENT_UNITS_MAX: usize = 8;
 const FIELD_CHARS_MAX: usize = 200;
 
 pub(super) struct IndicatorRow {
     pub(super) unit: UnitRow,
-    /// `None` unless it is used for detection.
+    /// `None` unless the indicator is used for detection.
     pub(super) score: Option<u8>,
-    /// Why it is not, or how many hubs report it.
+    /// Why the indicator is not used for detection, or how many hubs report it.
     pub(super) verdict: String,
     pub(super) event: Option<Event>,
 }
 
-/// What an IntelMQ event says beside its main value.
+/// The details of an IntelMQ event other than its main value.
 pub(super) struct Event {
     pub(super) time: String,
     pub(super) classification: String,
@@ -35,7 +35,7 @@ pub(super) struct Event {
     pub(super) values: Vec<String>,
 }
 
-/// The rows of the units at some positions, which ascend.
+/// Builds rows for the units at `positions`, which must be in ascending order.
 pub(super) fn rows(
     context: &GatewayContext,
     reader: &Reader<'_>,
@@ -61,7 +61,7 @@ pub(super) fn rows(
     Ok(rows)
 }
 
-/// Adds what IntelMQ's fields say to the rows of a batch.
+/// Adds the IntelMQ event details to the rows of a batch.
 pub(super) fn add_events(context: &GatewayContext, shown: &AuthorisedView, rows: &mut [IndicatorRow]) {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
     let range = first.unit.position..last.unit.position + EVENT_UNITS_MAX;
@@ -75,7 +75,7 @@ pub(super) fn add_events(context: &GatewayContext, shown: &AuthorisedView, rows:
             row.unit.remarks = Event::remarks(&unit);
         } else if let Some(event) = &mut row.event
             && unit.kind == UnitKind::Attribute
-            // A target's address would look like the attacker's. It is among all parts, with its marking.
+            // A victim's address could be mistaken for the attacker's here, so only the full unit list shows it.
             && unit.marking.identifier_role == row.unit.role
         {
             event.values.extend(values_in(schema, &unit).next());

@@ -1,4 +1,4 @@
-//! What names an object: its UUID in a path, its title and its origin.
+//! Looks up an object's title and origin for display.
 
 use cresset_gateway::HubInfo;
 use cresset_hub::access::{Grant, ObjectHandle, Reader};
@@ -13,7 +13,7 @@ use super::units::UNTITLED;
 /// The title of an object that is TLP:RED as a whole.
 pub(super) const CLOSED: &str = "Opens on request";
 
-/// The newest version of an object, withdrawn or not.
+/// The newest version of an object, withdrawn or not, with its title and TLP.
 pub(super) struct Named {
     pub(super) handle: ObjectHandle,
     pub(super) title: String,
@@ -21,7 +21,7 @@ pub(super) struct Named {
 }
 
 impl Named {
-    /// `None` if it is absent, hidden or destroyed. It reads no TLP:RED.
+    /// Returns `None` if the object is absent, hidden or destroyed. Never reads TLP:RED content.
     pub(super) fn new(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let Some(handle) = reader.versions(id)?.pop() else { return Ok(None) };
         let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };

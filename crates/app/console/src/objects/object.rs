@@ -28,7 +28,6 @@ use super::outline::{Names, shortened};
 use super::sightings::{Sightings, Tally};
 use super::units::{self, UnitRow};
 
-/// Versions that are listed, the newest first.
 const VERSIONS_MAX: usize = 20;
 const DATE_CHARS_MAX: usize = 32;
 
@@ -37,45 +36,43 @@ const DATE_CHARS_MAX: usize = 32;
 struct ObjectPage {
     page: Page,
     uuid: String,
-    /// Whether it lists all parts instead of presenting the object.
+    /// Whether the page lists all units instead of using the type-specific layout.
     as_parts: bool,
-    /// Whether it has TLP:RED that the viewer may open and has not.
+    /// Whether the object has TLP:RED content that the viewer may open but has not opened yet.
     has_closed_red: bool,
-    /// `None` while all of it is closed.
+    /// `None` if the whole object is unopened TLP:RED.
     details: Option<Details>,
     related: Option<Related>,
 }
 
 struct Details {
     title: String,
-    /// What it is, such as "Security advisory".
+    /// The display name of the object's type, such as "Security advisory".
     what: &'static str,
     may_concern_constituents: bool,
     tlp: Tlp,
     limits: Vec<String>,
     content: Content,
     conversions: Vec<(&'static str, &'static str)>,
-    /// The day that it is about, as it is written.
+    /// The object's date, as its author wrote it.
     date: String,
     creator: String,
     origin: String,
     stored: UnixSeconds,
-    /// Whether this hub published it, and so can withdraw it.
+    /// Whether this hub published the object, and so can withdraw it.
     is_local: bool,
-    /// Whether it came by transfer.
+    /// Whether the object was transferred from another consortium.
     is_imported: bool,
-    /// The origin of its log and its index there, unless that would name an anonymous publisher.
+    /// The log origin and leaf index; `None` if they would identify an anonymous publisher.
     leaf: Option<(String, u64)>,
     anchoring: (Tone, String),
     versions: Vec<ObjectHandle>,
     sightings: Sightings,
-    /// The objects that it was derived from.
     inputs: Vec<Named>,
 }
 
 type ExploitedState = State<Arc<Exploited>>;
 
-/// What a request asks for.
 struct Request {
     exploited: Arc<Exploited>,
     fields: Fields,
@@ -92,7 +89,7 @@ pub(super) async fn show(
     page(viewer, &uuid, Request { exploited, fields, as_parts: false, opens_red: false }).await
 }
 
-/// Only a form opens TLP:RED: a link or a prefetch must not write to the reading log.
+/// Opening TLP:RED requires a POST, so that a link or prefetch cannot cause a logged read.
 pub(super) async fn open_red(
     State(exploited): ExploitedState,
     viewer: Viewer,
@@ -228,7 +225,7 @@ impl Details {
         unit.uuid.and_then(|uuid| self.sightings.by_unit.get(&uuid).copied()).unwrap_or_default()
     }
 
-    /// Whether a part needs a label of its own: the page's is the strictest of all.
+    /// Whether a unit's marking differs from the page's, which shows the strictest TLP of all units.
     fn differs(&self, unit: &UnitRow) -> bool {
         unit.tlp != self.tlp || !unit.limits.is_empty()
     }

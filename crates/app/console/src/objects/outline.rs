@@ -1,4 +1,4 @@
-//! What an object of any format is about, and which of its units its page lists.
+//! A format-independent summary of an object: descriptions, topics, tags and the units to list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,17 +12,16 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
-/// Descriptions on a page.
 const DESCRIPTIONS_MAX: usize = 6;
-/// The start of a text that is shown at once, and how much of it can be unfolded.
+/// Maximum length of the part of a text that is shown before it is expanded.
 const LEAD_CHARS_MAX: usize = 900;
 const TEXT_CHARS_MAX: usize = 20_000;
-/// Names of one kind that are shown at once, and with those that can be unfolded.
+/// Number of names of one kind that are shown before the list is expanded.
 const NAMES_SHOWN: usize = 12;
 const NAMES_MAX: usize = 200;
-/// A longer tag is among all parts only.
+/// Longer tags appear only in the full unit list.
 const TAG_BYTES_MAX: usize = 512;
-/// Types of unit that describe an object, the most general first, each with the field that does.
+/// Where to look for descriptions, as `(unit type, field)`, most general first.
 const DESCRIBING: [(&str, &str); 11] = [
     ("EventReport", "content"),
     ("file", "text"),
@@ -45,14 +44,14 @@ pub(super) struct Outline {
     pub(super) listed: Vec<usize>,
 }
 
-/// A text of somebody else.
+/// Untrusted free text, prepared for display.
 pub(super) struct Prose {
     pub(super) heading: String,
     pub(super) lead: String,
-    /// What follows the lead, folded away.
+    /// The text after `lead`, initially collapsed.
     pub(super) rest: String,
     pub(super) is_cut: bool,
-    /// If the text has a marking of its own.
+    /// Set if the text's TLP differs from the object's.
     pub(super) tlp: Option<Tlp>,
 }
 
@@ -85,7 +84,7 @@ impl Outline {
                     tags.insert(passage.text.into_owned());
                 }
                 for topic in named {
-                    // Of a technique's spellings, that with its name.
+                    // Prefer the longest spelling, which for a technique includes its name.
                     if topics.get(&topic).is_none_or(|known| known.name.len() < topic.name.len()) {
                         topics.replace(topic);
                     }
@@ -107,7 +106,7 @@ impl Outline {
         Self { descriptions: descriptions.into_values().collect(), names, listed }
     }
 
-    /// About the memory that it takes.
+    /// Approximate memory use.
     pub(super) fn bytes(&self) -> usize {
         let names = self.names.iter().flat_map(|names| names.shown.iter().chain(&names.folded));
         let names: usize = names.map(|name| size_of::<String>() + name.len()).sum();
@@ -115,7 +114,7 @@ impl Outline {
     }
 }
 
-/// The text of a unit's field. What STIX says of an external reference is not about the unit.
+/// Returns the text of a unit's field. Skips STIX external references, whose fields do not describe the unit.
 pub(super) fn field(unit: &Unit, key: &str) -> Option<String> {
     let mut fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
     let found = fields.find(|field| {
@@ -125,12 +124,12 @@ pub(super) fn field(unit: &Unit, key: &str) -> Option<String> {
     text(found?).filter(|text| !text.trim().is_empty()).map(String::from)
 }
 
-/// Not the TLP: the page shows the one in force, which a tag may understate.
+/// Excludes TLP tags: the page shows the effective TLP, which may be stricter than a tag.
 fn is_listed_tag(tag: &str) -> bool {
     tag.len() <= TAG_BYTES_MAX && !tag.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("tlp:"))
 }
 
-/// With its rank in [`DESCRIBING`].
+/// Returns the unit's description and its rank in [`DESCRIBING`].
 fn description(unit: &Unit) -> Option<(usize, Prose)> {
     let (rank, (_, key)) = DESCRIBING.into_iter().enumerate().find(|(_, (name, _))| unit.type_name == *name)?;
     let body = field(unit, key)?;
@@ -154,14 +153,14 @@ impl Prose {
     }
 }
 
-/// The start of a text with its line breaks and indentation, and whether there is more.
+/// Truncates a text, keeping line breaks and indentation. Also returns whether anything was cut.
 pub(super) fn lines(text: &str, chars_max: usize) -> (String, bool) {
     let kept: String = text.chars().take(chars_max).collect();
     let lines: Vec<String> = kept.lines().map(|line| clean(&line.replace('\t', "    "))).collect();
     (lines.join("\n"), kept.len() < text.len())
 }
 
-/// The start of a text, on one line.
+/// Truncates a text and joins it into one line.
 pub(super) fn shortened(text: &str, chars_max: usize) -> String {
     let (kept, is_cut) = lines(text.trim(), chars_max);
     kept.replace('\n', " ") + if is_cut { "…" } else { "" }

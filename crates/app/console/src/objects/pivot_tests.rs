@@ -56,7 +56,7 @@ async fn a_value_has_a_page_that_hidden_objects_do_not_change_and_takes_a_sighti
     let related = operator.get(&object).await.text();
     assert!(related.contains("Second wave") && related.contains("shares 1 value"), "{related}");
     publish(&hub, 3, "Secret wave", "tlp:red").await;
-    // The frame has the time of the request.
+    // Skip the page header, which contains the time of the request.
     let content = |page: &str| page.split_once("<h1>").unwrap().1.to_owned();
     assert_eq!(content(&operator.get(&path).await.text()), content(&page));
     assert_eq!(content(&operator.get(&object).await.text()), content(&related));

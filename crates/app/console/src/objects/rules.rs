@@ -6,18 +6,17 @@ use cresset_ui::text::label;
 
 use super::outline::{field, lines, shortened};
 
-/// Fields of metadata, and values, of one rule.
+/// Maximum number of metadata fields, and of values, per rule.
 const ITEMS_MAX: usize = 16;
 const FIELD_CHARS_MAX: usize = 600;
 const SOURCE_CHARS_MAX: usize = 20_000;
-/// What a Sigma rule says of itself, in the order in which it is shown.
+/// The Sigma metadata keys, in display order.
 const SIGMA_KEYS: [&str; 8] =
     ["description", "level", "status", "logsource", "falsepositives", "author", "date", "modified"];
 
 pub(super) struct Rule {
     pub(super) name: String,
     pub(super) tlp: Tlp,
-    /// Names and values.
     pub(super) meta: Vec<(String, String)>,
     /// Addresses, names and hashes.
     pub(super) values: Vec<String>,
@@ -31,7 +30,7 @@ impl Rule {
         let (source, is_cut) = lines(text.trim_matches(['\r', '\n']), SOURCE_CHARS_MAX);
         let meta = if unit.type_name == "sigma" { sigma_meta(&source) } else { yara_meta(&source) };
         let meta = meta.into_iter().filter(|(_, value)| !value.is_empty()).take(ITEMS_MAX);
-        // The id of a rule is among its values, and no indicator.
+        // Skip UUIDs: a rule's id is not an indicator.
         let values = mentions.split_whitespace().filter(|it| !it.contains('-') || uuid::Uuid::try_parse(it).is_err());
         Self {
             name: shortened(&name, FIELD_CHARS_MAX),
@@ -44,7 +43,7 @@ impl Rule {
     }
 }
 
-/// The source is shown too, so it is enough to read the usual layout: one field a line.
+/// Parses only the usual layout of one field per line. That is enough, because the page also shows the source.
 fn yara_meta(source: &str) -> Vec<(&str, String)> {
     let section = source.split_once("meta:").map_or("", |(_, rest)| rest).lines().map(str::trim);
     let section = section.take_while(|line| !line.starts_with("strings:") && !line.starts_with("condition:"));

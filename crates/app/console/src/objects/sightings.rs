@@ -12,10 +12,8 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_ui::text::country;
 use cresset_ui::{Form, PageError, PageResult, Viewer, object_id};
 
-/// The source that sightings from this form name.
 const SOURCE: &str = "console";
 
-/// Tallies of sightings.
 #[derive(Default)]
 pub(super) struct Sightings {
     pub(super) by_reporter: BTreeMap<String, Tally>,
@@ -27,11 +25,11 @@ pub(super) struct Tally {
     pub(super) seen: u64,
     pub(super) false_positives: u64,
     pub(super) last: UnixSeconds,
-    /// Whether this hub's own organisation has called it a false positive.
+    /// Whether this hub's own organisation has reported a false positive.
     pub(super) is_disputed_here: bool,
 }
 
-/// What a button of the form does. Its name is that of the button, whose value names the indicator.
+/// The action of a form button. The button's name selects the action, and its value selects the indicator.
 #[derive(Clone, Copy)]
 enum Action {
     Report(SightingKind),
@@ -76,7 +74,8 @@ fn is_own_false_positive(one: &VisibleSighting) -> bool {
 pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional(name)?)));
-    let (action, attribute) = pressed.ok_or_else(|| PageError::bad_request("The form names no indicator."))?;
+    let (action, attribute) =
+        pressed.ok_or_else(|| PageError::bad_request("The form does not specify an indicator."))?;
     let event = object_id(&uuid)?;
     let attribute = object_id(&attribute)?;
     let context = viewer.context().clone();

@@ -18,7 +18,7 @@ fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
     Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
 }
 
-/// Returns the path of its page.
+/// Publishes a document and returns the URL path of its page.
 async fn publish(hub: &TestGateway, document: impl Into<Vec<u8>>, label: Option<&str>) -> String {
     let to = Some("LU".to_owned());
     let label = label.map(str::to_owned);
@@ -31,7 +31,7 @@ fn attribute(number: usize) -> String {
     format!("5f1c2d8e-0d3c-4a3d-9f5e-1000{number:08x}")
 }
 
-/// An event with these many domains, and one more that is TLP:RED and names an actor.
+/// An event with `domains` domains, plus a TLP:RED one that names an actor.
 fn event(domains: usize) -> String {
     let domain = |number: usize, tags: &[&str]| {
         json!({
@@ -66,7 +66,7 @@ async fn a_report_has_its_summary_and_paged_indicators_without_what_is_hidden() 
     assert_has(&first, &names);
     assert_has(&first, &["1 to 50 of 60", r#"<a class="pivot" href="/about/"#, "host49[.]bad"]);
     assert!(!first.contains("host50") && !first.contains("False positive</button>"));
-    // Whoever may open TLP:RED fills the cache with all of it.
+    // A viewer with TLP:RED clearance loads the whole object into the cache.
     assert_has(
         &browser(&hub, &[Right::Cleared]).post(&path, &[("page", "2")]).await.text(),
         &["Secret Bear", "host60"],

@@ -15,42 +15,41 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind};
 use cresset_ui::text::utc;
 
-/// A longer text is folded away.
+/// Longer texts are collapsed.
 const LINE_CHARS_MAX: usize = 240;
-/// So is a longer value, such as a rule.
+/// Longer values, such as rules, are collapsed.
 const VALUE_BYTES_MAX: usize = 2_000;
-/// The rest of a unit is cut, and the page says so.
+/// Longer units are truncated, with a note on the page.
 const UNIT_CHARS_MAX: usize = 20_000;
 /// The title of an object that has none, or whose title policy hides.
 pub(crate) const UNTITLED: &str = "Untitled";
 
-/// The row that `objects/unit.html` draws.
+/// A table row, rendered by `objects/unit.html`.
 pub(crate) struct UnitRow {
     pub(crate) position: usize,
     pub(crate) uuid: Option<ObjectUuid>,
-    /// Its type, or else its kind.
+    /// The unit's type name, or its kind if it has none.
     pub(crate) label: String,
     /// The indicator, not defanged yet.
     pub(crate) value: Option<String>,
     /// Titles, names and prose.
     pub(crate) texts: Vec<String>,
-    /// Comments, and fields that the format does not explain.
+    /// Comments, and fields that have no role in the format's schema.
     pub(crate) remarks: Vec<String>,
-    /// What is too long for a line.
+    /// Texts too long for one line, initially collapsed.
     pub(crate) folded: Vec<String>,
     pub(crate) is_cut: bool,
     pub(crate) tlp: Tlp,
     pub(crate) role: Option<IdentifierRole>,
-    /// What its marking says beyond the TLP and the marking of the whole object.
+    /// Handling restrictions in addition to the TLP and to the whole object's marking.
     pub(crate) limits: Vec<String>,
 }
 
-/// The units in a range of positions.
 pub(crate) fn rows(context: &GatewayContext, shown: &AuthorisedView, range: Range<usize>) -> Vec<UnitRow> {
     at(context, shown, &Vec::from_iter(range.start..range.end.min(shown.view().units().len())))
 }
 
-/// The units at some positions, which ascend.
+/// Builds rows for the units at `positions`, which must be in ascending order.
 pub(super) fn at(context: &GatewayContext, shown: &AuthorisedView, positions: &[usize]) -> Vec<UnitRow> {
     let schema = schema(context, shown);
     let units = shown.view().units();
@@ -63,7 +62,6 @@ pub(super) fn at(context: &GatewayContext, shown: &AuthorisedView, positions: &[
     positions.iter().zip(units.at(positions.iter().copied())).map(|(position, unit)| row(*position, &unit)).collect()
 }
 
-/// The title of what is shown.
 pub(crate) fn heading(context: &GatewayContext, shown: &AuthorisedView) -> String {
     let title = title(schema(context, shown), shown.view().units());
     mark_exercise(if title.is_empty() { UNTITLED } else { &title }, shown.grant().shows_exercise())
@@ -73,7 +71,7 @@ pub(crate) fn schema<'c>(context: &'c GatewayContext, shown: &AuthorisedView) ->
     context.access.formats().schema(&shown.view().share().media_type)
 }
 
-/// What the marking of the whole object says beyond its TLP.
+/// The whole object's handling restrictions other than TLP.
 pub(crate) fn object_limits(context: &GatewayContext, shown: &AuthorisedView) -> Vec<String> {
     let container = shown.view().units().of_kind(UnitKind::Container).next();
     container.map(|unit| limits(context, &unit.marking)).unwrap_or_default()
@@ -138,7 +136,7 @@ impl UnitRow {
         let Some(text) = text(field).filter(|text| !text.is_empty() && self.value.as_deref() != Some(text)) else {
             return;
         };
-        // A generalised value is shown where policy has taken the exact one away.
+        // Show a generalised value only if policy has removed the exact one.
         let is_replaced = field.coarser_of().is_some() && (self.value.is_some() || !self.texts.is_empty());
         if roles.has(FieldRoles::ATTACHMENT) {
             self.remarks.push("with an attachment".to_owned());

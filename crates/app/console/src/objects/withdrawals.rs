@@ -1,4 +1,4 @@
-//! Withdrawing an object, the receipts of the hubs that had it, what other hubs withdrew, and destroying a copy.
+//! Pages for withdrawing an object, checking receipts, listing other hubs' withdrawals and destroying a copy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +23,8 @@ use super::withdrawn::to_unblock;
 use crate::navigation;
 use crate::operations::{Operations, WithdrawalList, WithdrawalRegister};
 
-/// Stands for the title of an object of which nothing is left.
+/// Placeholder title for a destroyed object.
 const DESTROYED: &str = "Destroyed object";
-/// Withdrawals of each kind in the list.
 const LISTED: usize = 50;
 const CLASSES: [(&str, &str); 5] = [
     ("", "Choose one"),
@@ -43,7 +42,7 @@ struct ListPage {
     page: Page,
     form: Fields,
     list: WithdrawalList,
-    /// By UUID.
+    /// Keyed by object UUID.
     names: BTreeMap<String, Named>,
 }
 
@@ -72,7 +71,7 @@ struct ReceivedPage {
     form: Fields,
     withdrawal: ReceivedWithdrawal,
     named: Option<Named>,
-    /// Types and values, on this page.
+    /// This page's indicators as `(type, value)`.
     values: Vec<(String, String)>,
     pager: Pager,
 }
@@ -84,7 +83,7 @@ pub(crate) fn routes(operations: &Operations) -> Router {
         .with_state(operations.withdrawals.clone())
 }
 
-/// The list; or, for the object that a request names, its title and the form that withdraws it.
+/// Shows the list of withdrawals, or the confirmation form if the request specifies an object.
 async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> PageResult {
     let person = viewer.clone();
     let draw = viewer.read(move |reader| {
@@ -113,7 +112,7 @@ async fn start(State(register): Register, viewer: Viewer, mut form: Fields) -> P
 
 async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
     viewer.require_operator()?;
-    // The page that comes back says so if the UUID is invalid.
+    // `start` reports an invalid UUID.
     let object = uuid(&form.required("object")).ok();
     form.required("class");
     let class = form.parse("class", parse_class);
@@ -163,7 +162,7 @@ async fn destroy(
     if form.is_valid() {
         let register = state.0.clone();
         match viewer.read(move |reader| Ok(register.destroy(reader, &object, reason))).await? {
-            // Its page may be gone: nothing says any more who could see the object.
+            // Redirect to the list: the object's page may be gone, along with the data that decides who may see it.
             Ok(()) => return Ok(Redirect::to("/withdrawals?done=destroyed").into_response()),
             Err(error) => form.refuse("", error)?,
         }
@@ -171,7 +170,7 @@ async fn destroy(
     show(state, viewer, path, form).await
 }
 
-/// A withdrawn copy under a legal hold is not named: it keeps even what has been erased.
+/// Hides the title of a withdrawn copy under legal hold, because such a copy still contains erased data.
 fn name(register: &WithdrawalRegister, reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<Named>, PageError> {
     let Some(mut named) = Named::new(reader, object)? else { return Ok(None) };
     if named.handle.is_withdrawn && register.is_held(object)? {
@@ -196,7 +195,7 @@ trait ShowCopy {
     fn words(&self) -> &str;
     fn detail(&self) -> String;
 
-    /// Whether a person here can destroy it now.
+    /// Whether an operator of this hub can destroy the copy now.
     fn is_destroyable(&self) -> bool {
         false
     }

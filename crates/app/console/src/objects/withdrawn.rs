@@ -1,4 +1,4 @@
-//! The indicators of a withdrawn object, which people have to unblock in tools that do not follow the hub.
+//! Lists the indicators of a withdrawn object, for manual unblocking in tools that do not sync with the hub.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,13 @@ use cresset_provenance::StoreError;
 use super::outline::shortened;
 use super::units;
 
-/// A rule is named by its start.
+/// Longer values, such as rules, are truncated.
 const VALUE_CHARS_MAX: usize = 2_000;
 
-/// The types and values that tools were told to detect by an object's newest version, without TLP:RED.
+/// Returns the detection indicators of an object's newest version as `(type, value)`, excluding TLP:RED.
 ///
-/// There are none if only earlier versions were withdrawn: those went further than the newest allows, and must not be shown again.
+/// Returns nothing if only earlier versions were withdrawn. They were shared more widely than the newest version allows, and must
+/// not be shown again.
 pub(super) fn to_unblock(
     context: &GatewayContext,
     reader: &Reader<'_>,

@@ -1,4 +1,4 @@
-//! Outside systems.
+//! The page that lists connections to external systems.
 
 use askama::Template;
 use axum::extract::State;
@@ -11,14 +11,13 @@ use crate::operations::{Connection, Operations};
 #[template(path = "operate/connections.html")]
 struct ConnectionsPage {
     page: Page,
-    /// Failing ones first.
     connections: Vec<Connection>,
 }
 
 pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
     let mut connections = viewer.blocking(move || Ok(operations.monitor.connections())).await?;
     if !viewer.account.cleared {
-        // A backlog also counts what this person may not see.
+        // Hide the backlog, because it also counts objects that the viewer may not see.
         connections.iter_mut().for_each(|connection| connection.backlog = None);
     }
     connections.sort_by_key(|connection| connection.error.is_none());

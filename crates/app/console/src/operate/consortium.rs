@@ -20,7 +20,7 @@ struct ConsortiumPage {
 
 pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
     let mut members = viewer.blocking(move || Ok(operations.monitor.members()?)).await?;
-    // A country with several hubs gets the colour of the worst.
+    // A country with several hubs gets the colour of the worst status.
     members.sort_by_key(|member| member.verdict);
     let mut map = Map::new("The hubs by status. The table has the same facts.");
     for member in &members {

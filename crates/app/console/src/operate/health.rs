@@ -1,4 +1,4 @@
-//! One verdict on the hub, and each check behind it.
+//! The health page: the hub's overall status and the individual checks.
 
 use askama::Template;
 use axum::extract::State;
@@ -14,7 +14,6 @@ struct HealthPage {
     page: Page,
     verdict: Verdict,
     headline: String,
-    /// The worst first.
     checks: Vec<Check>,
 }
 

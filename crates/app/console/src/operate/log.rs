@@ -22,11 +22,10 @@ struct LogPage {
     consortium: String,
     log: LogAnswer,
     leaves: Vec<Leaf>,
-    /// The rule of confirmation, how far the log meets it, and what to do.
+    /// Sentences that explain the confirmation threshold, the log's progress towards it, and what to do.
     confirmation: Vec<String>,
-    /// The leaf that was looked up.
     found: Option<Leaf>,
-    /// The index that older leaves come before.
+    /// The `before` parameter of the link to older leaves.
     older: Option<u64>,
 }
 
@@ -74,7 +73,7 @@ pub(super) async fn proof(State(operations): State<Operations>, viewer: Viewer, 
 }
 
 pub(super) async fn accesses(State(operations): State<Operations>, viewer: Viewer, query: Fields) -> PageResult {
-    // It counts the reads of objects that others may not see.
+    // The access log reveals reads of objects that other roles may not see.
     if viewer.role != Role::Auditor {
         return Err(PageError::forbidden("The access log is for auditors."));
     }
@@ -84,7 +83,7 @@ pub(super) async fn accesses(State(operations): State<Operations>, viewer: Viewe
 }
 
 impl Leaf {
-    /// Whether some Member States have confirmed it, but fewer than an audit asks for.
+    /// Whether some Member States have confirmed the leaf, but fewer than an audit requires.
     fn is_partly_confirmed(&self) -> bool {
         self.level == Level::Confirmed && self.confirmed_by.len() < self.needed
     }

@@ -1,4 +1,4 @@
-//! The rules in force, their history, and what a hub would get under them.
+//! The policy page: active rules, their history, and a preview of what another hub would receive.
 
 use askama::Template;
 use axum::extract::State;
@@ -30,11 +30,11 @@ pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, m
     let Operations { policies, .. } = operations;
     let read = move || Ok((policies.in_force()?, recipient.map_or(Ok(Vec::new()), |domain| policies.preview(&domain))));
     let (mut policy, previews) = viewer.blocking(read).await?;
-    // National rules first: they are the ones that somebody here wrote.
+    // List national rules first, because this hub's staff wrote them.
     policy.rules.sort_by_cached_key(|rule| (std::cmp::Reverse(rule.layer), rule.clause.is_none(), rule.clause.clone()));
     let previews = match previews {
         Ok(previews) => previews,
-        // The page says why nothing can be planned.
+        // The page already shows the policy error that caused this failure.
         Err(_) if policy.fault.is_some() => Vec::new(),
         Err(error) => form.refuse("recipient", error).map(|()| Vec::new())?,
     };

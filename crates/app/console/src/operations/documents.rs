@@ -1,4 +1,4 @@
-//! Documents that wait for a person, read under the viewer's policy as if they were published.
+//! Reads documents that await a decision, applying the viewer's policy as if they were published.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 
 use super::waiting::WaitingKind;
 
-/// Stands for a title that would go into the reading log.
+/// Placeholder for a TLP:RED title, which cannot be shown without logging the read.
 pub(super) const CLOSED_TITLE: &str = "Opens on request";
 
 #[derive(Clone)]
@@ -26,14 +26,13 @@ pub(super) struct Documents {
     pub(super) publisher: Arc<Publisher>,
 }
 
-/// One object of a waiting document.
 pub(super) struct Unpublished {
     handle: ObjectHandle,
-    /// The user who supplied it, and so knows all of it.
+    /// The user who supplied the document, and so already knows all of it.
     author: Option<u32>,
 }
 
-/// What a list says of an object.
+/// An object's summary for list pages.
 #[derive(Clone)]
 pub(super) struct Line {
     pub(super) title: String,
@@ -48,7 +47,7 @@ impl Memo for Line {
 }
 
 impl Documents {
-    /// Names an object of item `id`, which is below 2^56.
+    /// Creates a handle for an object of queue item `id`, which must be below 2^56.
     pub(super) fn object(
         &self,
         (kind, id): (WaitingKind, u64),
@@ -56,17 +55,17 @@ impl Documents {
         since: UnixSeconds,
         author: Option<u32>,
     ) -> Unpublished {
-        // Each queue has numbers of its own, and so have the gateways' drafts.
+        // The top byte keeps the ids of different queues, and of the gateways' drafts, apart.
         let number = (kind as u64 + 1) << 56 | id;
         Unpublished { handle: self.access.draft(uuid, version, number, since), author }
     }
 
-    /// The first object of a document. One that no longer parses is left to the command line, which says why.
+    /// Parses the first object of a document. Returns `None` on a parse error, which only the command line reports.
     pub(super) fn parse(&self, media_type: Option<&str>, document: &[u8]) -> Option<VerifiedView> {
         self.publisher.draft_views(media_type, document).ok()?.into_iter().next()
     }
 
-    /// `None` unless the reader sees all of the object. It is loaded once for all who see the same, unless it has TLP:RED.
+    /// Summarises an object; `None` unless the reader may see all of it. The result is cached unless it contains TLP:RED.
     pub(super) fn line(
         &self,
         reader: &Reader<'_>,
@@ -97,7 +96,7 @@ impl Documents {
 }
 
 impl Unpublished {
-    /// All of the object, or nothing. TLP:RED goes into the reading log.
+    /// Returns the object only if the reader may see all of it. Reads of TLP:RED are logged.
     pub(super) fn open(
         &self,
         reader: &Reader<'_>,
@@ -117,21 +116,20 @@ pub(super) fn user(reader: &Reader<'_>) -> u32 {
     user_number(&reader.principal().account)
 }
 
-/// The reader as a caller of the control logic.
 pub(super) fn caller(reader: &Reader<'_>) -> Caller {
     Caller { uid: Some(user(reader)) }
 }
 
-/// The name of the account with a user number, or else the number.
+/// Returns the name of the account with this user number, or `user N` if there is none.
 pub(super) fn user_name(accounts: &Accounts, user: u32) -> String {
     let accounts = accounts.snapshot();
     let account = accounts.all().find(|account| user_number(&account.id) == user);
     account.map_or_else(|| format!("user {user}"), |account| account.name.clone())
 }
 
-/// The same for what is absent and what is hidden.
+/// The error for both missing and hidden items, so that callers cannot tell them apart.
 pub(super) fn absent() -> ServiceError {
-    ServiceError::not_found_text("nothing waits here that your account may see")
+    ServiceError::not_found_text("no such pending item, or your account may not see it")
         .hint("somebody may have decided on it already")
 }
 
@@ -140,8 +138,8 @@ pub(super) fn block_on<T>(work: impl Future<Output = T>) -> T {
     Handle::current().block_on(work)
 }
 
-/// The number under which records name an account, where they name a Unix user for the command line. Its top bit is set, which systems
-/// leave clear in user ids. Two accounts with one number count as one person, which can only refuse a second approval.
+/// Derives the number that identifies an account in recorded actions, in place of the command line's Unix user id. The top bit is
+/// set, unlike in Unix user ids. Two accounts that collide count as one person, which at worst blocks a second approval.
 pub fn user_number(account: &AccountId) -> u32 {
     let [a, b, c, d, ..] = *account.as_bytes();
     u32::from_be_bytes([a, b, c, d]) | CONSOLE_USER_BIT

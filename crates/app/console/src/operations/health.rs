@@ -1,4 +1,4 @@
-//! The checks of the health page. Unlike `cresset status` they count nothing that is stored or waits.
+//! The checks of the health page. Unlike `cresset status`, they reveal no counts of stored or pending objects.
 
 use cresset_control::disk::types::DiskState;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, Disk};
@@ -20,15 +20,15 @@ use super::status::{Check, Connection, Verdict};
 
 /// A daily backup may be late by a day.
 const BACKUP_AGE_MAX_S: u64 = 2 * 86_400;
-/// The officers need time for the next roster.
+/// Warn early enough for the officers to sign the next roster.
 const ROSTER_WARN_S: u64 = 30 * 86_400;
 
 pub(super) fn of_hub(log: &LocalLog, lifecycle: &Lifecycle, disk: &Disk, status: &Status) -> Vec<Check> {
     let now = log.now();
     let mut checks = vec![signing(log), token(lifecycle), storage(disk), expiry(lifecycle, now), roster(log)];
-    // PostgreSQL may be backed up with its own tools, of which the hub learns nothing.
+    // PostgreSQL may be backed up with its own tools, which the hub cannot detect.
     checks.extend((disk.database_dir().is_some() || disk.last_backup().is_some()).then(|| last_backup(log, disk)));
-    let notice = |fault: String| check("Notice", Verdict::Warning, fault, "`cresset doctor` checks further");
+    let notice = |fault: String| check("Notice", Verdict::Warning, fault, "run `cresset doctor` for details");
     checks.extend(status.faults(now).into_iter().map(notice));
     checks
 }
@@ -45,7 +45,7 @@ pub(super) fn of_peers(peers: &[PeerAnswer]) -> Check {
     }
 }
 
-/// `None` while it works.
+/// Returns a warning if the connection is failing.
 pub(super) fn of_connection(connection: Connection) -> Option<Check> {
     let finding = format!("`{}` ({}): {}", connection.name, connection.kind, connection.error?);
     Some(check("Connection", Verdict::Warning, finding, &connection.remedy))
@@ -63,7 +63,7 @@ fn signing(log: &LocalLog) -> Check {
     match status::signing(log) {
         Signing::Open => check("Signing", Verdict::Ok, "the log is open and signs what is published", ""),
         Signing::Stopped(state) => {
-            check("Signing", Verdict::Fault, state, "publishes are kept meanwhile; see `cresset status`")
+            check("Signing", Verdict::Fault, state, "publishes are queued until signing resumes; see `cresset status`")
         }
     }
 }
@@ -71,8 +71,12 @@ fn signing(log: &LocalLog) -> Check {
 fn token(lifecycle: &Lifecycle) -> Check {
     match (lifecycle.keys.trouble(), lifecycle.keys.pq_custody()) {
         (Some(trouble), _) => check("Token", Verdict::Fault, trouble, "`cresset doctor` tests the token and its PIN"),
-        (None, PqCustody::Token) => check("Token", Verdict::Ok, "it answers, and holds the post-quantum keys", ""),
-        (None, PqCustody::Software) => check("Token", Verdict::Ok, "it answers; post-quantum keys are in software", ""),
+        (None, PqCustody::Token) => {
+            check("Token", Verdict::Ok, "the token responds, and holds the post-quantum keys", "")
+        }
+        (None, PqCustody::Software) => {
+            check("Token", Verdict::Ok, "the token responds; post-quantum keys are in software", "")
+        }
     }
 }
 
@@ -81,7 +85,12 @@ fn storage(disk: &Disk) -> Check {
         return check("Disk", Verdict::Fault, state, "`cresset doctor` checks the disk and the data keys");
     }
     let Some(directory) = disk.database_dir() else {
-        return check("Disk", Verdict::Ok, "PostgreSQL takes writes; watch its free space and backups there", "");
+        return check(
+            "Disk",
+            Verdict::Ok,
+            "PostgreSQL accepts writes; monitor free space and backups on its server",
+            "",
+        );
     };
     let free = match rustix::fs::statvfs(directory) {
         Ok(space) => space.f_bavail.saturating_mul(space.f_frsize),
@@ -92,7 +101,12 @@ fn storage(disk: &Disk) -> Check {
         DISK_FAIL_BYTES..DISK_WARN_BYTES => Verdict::Warning,
         _ => Verdict::Ok,
     };
-    check("Disk", verdict, format!("{} GiB free", free >> 30), "make room, or lower `relay_bytes` in `[storage]`")
+    check(
+        "Disk",
+        verdict,
+        format!("{} GiB free", free >> 30),
+        "free up disk space, or lower `relay_bytes` in `[storage]`",
+    )
 }
 
 fn last_backup(log: &LocalLog, disk: &Disk) -> Check {
@@ -102,17 +116,17 @@ fn last_backup(log: &LocalLog, disk: &Disk) -> Check {
     };
     let age = log.now().0.saturating_sub(time);
     let verdict = if age > BACKUP_AGE_MAX_S { Verdict::Warning } else { Verdict::Ok };
-    check("Backup", verdict, format!("the last one is {} old", span(age)), remedy)
+    check("Backup", verdict, format!("the last backup is {} old", span(age)), remedy)
 }
 
 fn expiry(lifecycle: &Lifecycle, now: UnixSeconds) -> Check {
     let expires = certificate::expires(lifecycle);
     let (verdict, finding) = match expires.0.saturating_sub(now.0) {
-        0 => (Verdict::Fault, "expired: no hub can be called, and none can call"),
+        0 => (Verdict::Fault, "expired: connections to and from other hubs fail"),
         1..WARN_SECONDS => (Verdict::Warning, "expires soon"),
         _ => (Verdict::Ok, "valid"),
     };
-    let remedy = "`cresset renew --certificate-only`, then `cresset enrol finish` with what the officers issue";
+    let remedy = "run `cresset renew --certificate-only`, then `cresset enrol finish` with the file from the officers";
     Check { expires: Some(expires), ..check("Certificate", verdict, finding, remedy) }
 }
 

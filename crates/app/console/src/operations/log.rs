@@ -11,22 +11,21 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::Level;
 use cresset_protocol::ids::{LeafIndex, NodeHash, UnixSeconds};
 
-/// One leaf, and how firmly it is anchored.
+/// A log leaf with its confirmation status.
 pub(crate) struct Leaf {
     pub(crate) entry: LeafAnswer,
     pub(crate) level: Level,
-    /// Countries whose logs confirm it.
+    /// Countries whose logs confirm the leaf.
     pub(crate) confirmed_by: Vec<String>,
-    /// How many of them an audit asks for.
+    /// The number of confirmations that an audit requires.
     pub(crate) needed: usize,
 }
 
-/// What one account did.
+/// One entry of the access log.
 #[derive(Clone, Debug)]
 pub(crate) struct AccessEntry {
     /// Its position in the access log.
     pub(crate) number: u64,
-    /// When.
     pub(crate) at: UnixSeconds,
     /// The account's pseudonym.
     pub(crate) account: String,
@@ -36,7 +35,7 @@ pub(crate) struct AccessEntry {
     pub(crate) object: String,
 }
 
-/// Reads logs. `origin` names one by its origin line or its hub; `None` is this hub's.
+/// Reads logs. `origin` selects a log by its origin line or its hub; `None` selects this hub's log.
 pub(crate) struct LogReader {
     pub(super) access: Arc<Access>,
     pub(super) log: Arc<LocalLog>,
@@ -44,7 +43,7 @@ pub(crate) struct LogReader {
 }
 
 impl LogReader {
-    /// A log's checkpoint, and its last `limit` leaves before an index or the end, the newest first.
+    /// Returns a log's checkpoint and up to `limit` leaves before index `before` (default: the end), newest first.
     pub(crate) fn summary(
         &self,
         origin: Option<&str>,
@@ -89,7 +88,7 @@ impl LogReader {
         Ok(self.logs.proof(ProofQuery { index, origin: origin.map(str::to_owned) })?.proof)
     }
 
-    /// Up to `limit` entries of the access log before a number or the end, the newest first, with the number to continue before.
+    /// Returns up to `limit` access log entries before `before` (default: the end), newest first, and the next page's cursor.
     pub(crate) fn accesses(
         &self,
         before: Option<u64>,
@@ -113,7 +112,7 @@ impl LogReader {
         Ok((entries.collect(), has_earlier.then_some(start)))
     }
 
-    /// The number after the last entry, by bisection: the store reads the access log forwards only.
+    /// Finds the end of the access log by binary search, because the store can only read it forwards.
     fn access_log_end(&self) -> Result<u64, ServiceError> {
         let mut low = 0;
         let mut high = 1 << 48;

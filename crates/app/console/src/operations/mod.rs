@@ -1,7 +1,7 @@
 //! The operator's data and actions, from the services that the control API also calls.
 //!
-//! Every method blocks. Those that concern content take the viewer's [`Reader`] and treat whatever it hides
-//! as absent. They do not check roles: the pages do. Actions are recorded under the person's [`user_number`].
+//! Every method blocks. Methods that handle content take the viewer's [`Reader`] and treat hidden content as absent. The pages must
+//! check roles themselves. Actions are recorded under the person's [`user_number`].
 
 mod documents;
 mod health;
@@ -45,7 +45,7 @@ pub(crate) use self::status::{Check, Connection, Member, Verdict};
 pub(crate) use self::waiting::{Case, Decision, Question, Waiting, WaitingKind};
 pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};
 
-/// What the pages need beyond a [`GatewayContext`]. It keeps the database open.
+/// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.
 #[derive(Clone)]
 pub struct Operations {
     pub(crate) queue: Arc<Queues>,
@@ -58,7 +58,7 @@ pub struct Operations {
 }
 
 impl Operations {
-    /// For a running hub.
+    /// Creates the services for a running hub.
     pub fn new(
         services: &Services,
         control: &Control,
@@ -66,7 +66,7 @@ impl Operations {
         block_lists: Arc<BlockLists>,
         pending: Arc<PendingPlans>,
     ) -> Self {
-        // The start has just read the log, so this fills the cache quickly. After an error the page tries again and reports it.
+        // Warm the cache, which is quick because start-up has just read the log. On error, the page retries and reports it.
         let _ = control.policies.changes();
         let documents = Documents {
             access: context.access.clone(),

@@ -18,7 +18,7 @@ use super::documents::block_on;
 use super::health;
 use super::status::{Check, Connection, Member, Verdict};
 
-/// Reports what is known; it asks no other machine.
+/// Reports locally known status, without network requests.
 pub(crate) struct NodeMonitor {
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) log: Arc<LocalLog>,
@@ -29,7 +29,6 @@ pub(crate) struct NodeMonitor {
 }
 
 impl NodeMonitor {
-    /// The checks of this hub.
     pub(crate) fn health(&self) -> Result<Vec<Check>, ServiceError> {
         let mut checks = health::of_hub(&self.log, &self.lifecycle, &self.disk, &self.status);
         checks.push(health::of_peers(&block_on(self.status.peers())?.peers));
@@ -71,7 +70,6 @@ impl NodeMonitor {
         Ok(members)
     }
 
-    /// Connectors, sources and delivery targets.
     pub(crate) fn connections(&self) -> Vec<Connection> {
         self.status.targets.all().into_iter().map(connection).collect()
     }

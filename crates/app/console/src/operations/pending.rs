@@ -14,9 +14,8 @@ use parking_lot::Mutex;
 
 use super::release::Terms;
 
-/// One shift, so that a second person can be found.
+/// Lifetime of a plan: one work shift, which leaves time to find a second approver.
 const LIFE_S: u64 = 8 * 3_600;
-/// Plans at a time, and the bytes of their documents.
 const PLANS_MAX: usize = 100;
 const BYTES_MAX: usize = 128 << 20;
 
@@ -26,22 +25,20 @@ pub struct PendingPlans(Mutex<Vec<Arc<PendingPlan>>>);
 
 /// A plan with everything that it was made from.
 pub(crate) struct PendingPlan {
-    /// The first bytes of its digest, so that it says nothing about other plans.
+    /// The first bytes of the plan's digest. Unlike a counter, this reveals nothing about other plans.
     pub(crate) id: u64,
     pub(crate) plan: PlanFile,
-    /// The plan as a file.
     pub(crate) file: Vec<u8>,
-    /// The user number of its maker.
+    /// The user number of the plan's creator.
     pub(crate) maker: u32,
     pub(crate) input: Input,
     pub(crate) terms: Terms,
-    /// Each object as it was planned, with why nothing of it is released and its warnings.
+    /// Each planned object, the reason if it is withheld entirely, and its warnings.
     pub(crate) objects: Vec<(VerifiedView, Option<String>, Vec<String>)>,
-    /// For each of them, the stored objects that it changes.
+    /// For each entry of `objects`, the stored objects that it changes.
     pub(crate) affected: Vec<Vec<AffectedObject>>,
 }
 
-/// A document to be planned.
 #[derive(Clone)]
 pub(crate) struct Input {
     pub(crate) origin: Origin,
@@ -50,16 +47,15 @@ pub(crate) struct Input {
     pub(crate) query: PublishQuery,
     /// Whether its MISP distribution may be overridden.
     pub(crate) may_widen: bool,
-    /// What of the file is left out.
+    /// Notes on the parts of the file that were skipped.
     pub(crate) notes: Vec<String>,
-    /// What became of each column and line of a list.
+    /// How each column and line of an indicator list was interpreted.
     pub(crate) layout: Option<cresset_interop::Layout>,
 }
 
-/// Where a document came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// The user with this number uploaded it.
+    /// Uploaded by the user with this number.
     Upload(u32),
     Review(u64),
     Contribution(u64),
@@ -87,7 +83,7 @@ impl PendingPlans {
         self.0.lock().clone()
     }
 
-    /// Returns whether it was there.
+    /// Returns whether the plan existed.
     pub(crate) fn remove(&self, id: u64) -> bool {
         self.0.lock().extract_if(.., |plan| plan.id == id).count() > 0
     }

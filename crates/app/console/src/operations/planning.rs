@@ -27,12 +27,12 @@ use super::queue::Queues;
 use super::release::{Approval, HubPlan, Plan, PlannedObject, Source, Terms};
 use super::waiting::WaitingKind;
 
-/// Objects of one plan: a person reads it.
+/// Maximum number of objects in a plan, which a person has to review.
 const OBJECTS_MAX: usize = 1_000;
-/// What the record of orders says where the command line takes a reason.
+/// The reason recorded for operator actions taken in the console.
 const REASON: &str = "in the console";
 
-/// The plans that were made in the console. One is there only for its maker and for those who may see all of its document.
+/// Manages the console's plans. A plan is visible only to its creator and to people who may see its whole document.
 pub(crate) struct Planner {
     pub(super) documents: Documents,
     pub(super) plans: PlanIndex,
@@ -64,7 +64,6 @@ impl Planner {
         self.plans.pending.all().iter().any(|plan| plan.id == id && is_own(&plan.input.origin))
     }
 
-    /// A plan with its document; `None` if it is absent or hidden.
     pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Plan>, ServiceError> {
         let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
         let engine = self.documents.publisher.policy.current();
@@ -102,7 +101,6 @@ impl Planner {
         }))
     }
 
-    /// Records the reader's approval of the plan, if it has this digest and somebody else made it.
     pub(crate) fn approve(
         &self,
         reader: &Reader<'_>,
@@ -119,7 +117,7 @@ impl Planner {
         self.approvals.approve_as(user(reader), method, query, &body).map(drop)
     }
 
-    /// Releases exactly what the plan with this digest says, or nothing.
+    /// Executes exactly the plan with this digest, or fails without releasing anything.
     pub(crate) fn release(
         &self,
         reader: &Reader<'_>,
@@ -135,7 +133,7 @@ impl Planner {
         }
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
         self.check_two_people(method, &plan.plan)?;
-        // Taken out first, so that a double click releases it once.
+        // Remove the plan first, so that a double click releases it only once.
         if !self.plans.pending.remove(id) {
             return Err(absent());
         }
@@ -154,7 +152,7 @@ impl Planner {
                 let mut query =
                     PublishQuery { format, title, encoding, columns, not_inspected, ..PublishQuery::default() };
                 query.seen = seen;
-                // The plan's page asks, so the import need not hold the list.
+                // The plan page asks for confirmation, so the import need not hold the list for review.
                 let asks = self.documents.publisher.unread_text == Some(UnreadText::Ask);
                 query.unread_text = asks.then_some(UnreadText::Warn);
                 let (document, notes, layout) =
@@ -184,7 +182,7 @@ impl Planner {
         }
     }
 
-    /// The document of a case with the answer in it, and the options that it was first published with.
+    /// Returns a review case's document with the operator's answer applied, and its original publish options.
     fn review_input(
         &self,
         reader: &Reader<'_>,
@@ -196,7 +194,7 @@ impl Planner {
         let reviews = &self.queues.reviews;
         let (number, Case::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
         let (document, notes) = if role.is_some() || signs.is_some() {
-            // One answer at a time: what a sign holds is asked about its identifiers afterwards.
+            // Apply one answer at a time: signs of restriction first, and identifier roles in a later step.
             let role = role.filter(|_| signs.is_none());
             let false_alarm = signs.as_deref() == Some("false-alarm");
             let reason = REASON.to_owned();
@@ -231,7 +229,7 @@ impl Planner {
 
     fn dry_run(&self, maker: u32, input: Input, terms: Terms) -> Result<PendingPlan, ServiceError> {
         if terms.widens_distribution && !input.may_widen {
-            return Err(ServiceError::usage("the distribution of this event is its author's decision"));
+            return Err(ServiceError::usage("only the author of this event can change its distribution"));
         }
         if terms.label.is_some() && matches!(input.origin, Origin::Contribution(_)) {
             return Err(ServiceError::usage("a contribution is released with its author's label"));
@@ -281,7 +279,7 @@ impl Planner {
         })
     }
 
-    /// A new version takes the place of all of the stored one, so its publisher must see all of that.
+    /// A new version replaces the whole stored object, so the publisher must be allowed to see all of that object.
     fn check_replaces_nothing_hidden(&self, reader: &Reader<'_>, plan: &PlanFile) -> Result<(), ServiceError> {
         for object in &plan.objects {
             let Some(stored) = reader.current(&object.table.object)? else { continue };
@@ -294,7 +292,7 @@ impl Planner {
         Ok(())
     }
 
-    /// Whoever releases a plan is one of its two people.
+    /// Enforces the two-person rule. The person who releases a plan counts as one of the two.
     fn check_two_people(&self, method: SignInMethod, plan: &PlanFile) -> Result<(), ServiceError> {
         let publisher = &self.documents.publisher;
         let accounts = self.documents.accounts.snapshot();
@@ -312,16 +310,17 @@ impl Planner {
             .hint("make another dry run, and have that approved"))
     }
 
-    /// The plan that a person has read.
+    /// Returns the plan if it matches the digest that the person confirmed and its review case, if any, is still open.
     fn confirmed(&self, reader: &Reader<'_>, id: u64, digest: &str) -> Result<Arc<PendingPlan>, ServiceError> {
         let plan = self.plans.find(reader, id)?.ok_or_else(absent)?;
         if plan.plan.digest().to_string() != digest {
             return Err(
-                ServiceError::usage("the confirmed digest is not that of this plan").hint("read the plan again")
+                ServiceError::usage("the confirmed digest does not match this plan").hint("read the plan again")
             );
         }
         if let Origin::Review(case) = plan.input.origin {
-            let closed = |_| ServiceError::usage("its review case was closed meanwhile").hint("discard the plan");
+            let closed =
+                |_| ServiceError::usage("the plan's review case was closed meanwhile").hint("discard the plan");
             self.queues.reviews.find_case(case).map_err(closed)?;
         }
         Ok(plan)
@@ -354,7 +353,7 @@ impl Planner {
     }
 }
 
-/// A plan and its document, as the control API takes them.
+/// Encodes a plan and its document as a control API request.
 fn request(plan: &PendingPlan) -> (PlanQuery, Vec<u8>) {
     let query = PlanQuery { plan_bytes: Some(plan.file.len() as u64), reason: REASON.to_owned() };
     (query, [plan.file.as_slice(), &plan.input.document].concat())

@@ -1,4 +1,4 @@
-//! Which of the console's plans a person sees.
+//! Filters the console's pending plans by what a person may see.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(super) struct PlanIndex {
 }
 
 impl PlanIndex {
-    /// The plans, after dropping those that have expired or of which an object was withdrawn since.
+    /// Returns the pending plans, after dropping those that have expired or contain an object that has since been withdrawn.
     pub(super) fn current(&self) -> Result<Vec<Arc<PendingPlan>>, ServiceError> {
         let now = self.documents.publisher.log.now();
         for plan in self.pending.all() {
@@ -34,13 +34,12 @@ impl PlanIndex {
         Ok(self.pending.all())
     }
 
-    /// A plan that the reader sees.
     pub(super) fn find(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Arc<PendingPlan>>, ServiceError> {
         let Some(plan) = self.current()?.into_iter().find(|plan| plan.id == id) else { return Ok(None) };
         Ok(self.summary(reader, &plan)?.map(|_| plan))
     }
 
-    /// `None` unless the reader sees all of every object.
+    /// Summarises a plan; `None` unless the reader may see every object in full.
     pub(super) fn summary(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<Option<Waiting>, ServiceError> {
         let mut lines = Vec::new();
         for (view, ..) in &plan.objects {

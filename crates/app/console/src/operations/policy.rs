@@ -18,32 +18,28 @@ use serde_json::json;
 
 use super::release::Outcome;
 
-/// The policy in force.
 #[derive(Clone, Debug)]
 pub(crate) struct PolicyInForce {
-    /// Its bundles, baseline first.
+    /// The active policy bundles, baseline first.
     pub(crate) bundles: Vec<BundleName>,
-    /// Their rules.
     pub(crate) rules: Vec<Arc<Rule>>,
-    /// Why nothing is released under it.
+    /// The policy error that currently blocks all releases, if any.
     pub(crate) fault: Option<String>,
     /// Every change, the newest first.
     pub(crate) history: Vec<PolicyChange>,
 }
 
-/// The decisions on an indicator with one TLP.
+/// The policy decisions for a sample indicator with a given TLP.
 #[derive(Clone, Debug)]
 pub(crate) struct Preview {
-    /// The TLP.
     pub(crate) tlp: Tlp,
-    /// If the publisher names no recipient.
+    /// The decision if the publisher names no recipient.
     pub(crate) unaddressed: Outcome,
-    /// If the publisher names the hub.
+    /// The decision if the publisher names the hub as a recipient.
     pub(crate) addressed: Outcome,
 }
 
 impl Preview {
-    /// Unaddressed, then addressed.
     pub(crate) fn outcomes(&self) -> [&Outcome; 2] {
         [&self.unaddressed, &self.addressed]
     }
@@ -56,7 +52,6 @@ pub(crate) struct PolicyReader {
 }
 
 impl PolicyReader {
-    /// What is in force, and what was.
     pub(crate) fn in_force(&self) -> Result<PolicyInForce, ServiceError> {
         let engine = self.publisher.policy.current();
         Ok(PolicyInForce {
@@ -67,7 +62,7 @@ impl PolicyReader {
         })
     }
 
-    /// What the hub with this domain would get of an indicator under each TLP.
+    /// Previews, for each TLP, whether the hub with this domain would receive an indicator.
     pub(crate) fn preview(&self, domain: &str) -> Result<Vec<Preview>, ServiceError> {
         let snapshot = self.publisher.membership.snapshot();
         let hub = snapshot.roster.find(domain).map_err(ServiceError::usage)?.id;
@@ -80,7 +75,7 @@ impl PolicyReader {
         Tlp::ALL.into_iter().map(preview).collect()
     }
 
-    /// Plans an event with one file hash, which names no person. Nothing is stored.
+    /// Does a dry run of a sample event. It uses a file hash, which is never personal data.
     fn try_out(&self, tlp: Tlp, order: &PublishOrder, hub: &HubId) -> Result<Outcome, ServiceError> {
         let event = json!({ "Event": {
             "uuid": "00000000-0000-4000-8000-000000000001", "timestamp": "1", "info": "Example", "distribution": "3",
@@ -98,11 +93,11 @@ impl PolicyReader {
             let unit = u32::try_from(plan.units.iter().position(|unit| unit.kind == UnitKind::Attribute)?).ok()?;
             outcomes(&engine, &plan.audit, at).into_iter().find(|outcome| outcome.units.contains(&unit))
         });
-        outcome.ok_or_else(|| ServiceError::usage("choose another hub than this one"))
+        outcome.ok_or_else(|| ServiceError::usage("choose a hub other than this one"))
     }
 }
 
-/// The decisions of a table on the recipient at a position.
+/// Explains the decisions in `table` for the recipient at this index.
 pub(super) fn outcomes(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<Outcome> {
     let change =
         |duty: &Obligation| if *duty == Obligation::SecondPerson { "needs a second person" } else { duty.done() };

@@ -23,7 +23,7 @@ use super::plans::PlanIndex;
 use super::release::Terms;
 use super::waiting::{Case, Decision, Question, Waiting, WaitingKind};
 
-/// The hub's queues. A document that could be released is there only for those who may see all of it.
+/// The hub's decision queues. A releasable document is visible only to people who may see all of it.
 pub(crate) struct Queues {
     pub(super) documents: Documents,
     pub(super) plans: PlanIndex,
@@ -32,7 +32,7 @@ pub(crate) struct Queues {
     pub(super) holds: Holds,
 }
 
-/// An item before policy is asked.
+/// A queue item before the viewer's policy is applied.
 struct Item {
     kind: WaitingKind,
     id: u64,
@@ -50,7 +50,7 @@ enum Entry {
 }
 
 impl Queues {
-    /// The first `limit` items that the reader sees, by deadline; those without one last, oldest first. It opens no TLP:RED.
+    /// Returns the first `limit` visible items by deadline, then those without one, oldest first. Never reads TLP:RED.
     pub(crate) fn waiting(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<Waiting>, ServiceError> {
         let mut items = self.items(&WaitingKind::ALL)?;
         items.sort_by_key(|item| (item.due.is_none(), item.due, item.since));
@@ -58,7 +58,7 @@ impl Queues {
         items.filter_map(|item| self.line(reader, item).transpose()).take(limit).collect()
     }
 
-    /// The line of one item; `None` if it is absent or hidden. It opens no TLP:RED.
+    /// Summarises one item; `None` if it is absent or hidden. Never reads TLP:RED.
     pub(crate) fn summary(
         &self,
         reader: &Reader<'_>,
@@ -182,7 +182,7 @@ impl Queues {
         let Some(object) = self.object(item) else { return Ok(None) };
         let Item { kind, id, since, due, .. } = *item;
         Ok(self.documents.line(reader, &object, || self.load(item))?.map(|line| {
-            // A review case has its source from the document.
+            // A review case's source comes from its document, so hide it along with a TLP:RED title.
             let source = if line.title == CLOSED_TITLE { String::new() } else { source };
             Waiting { kind, id, title: line.title, tlp: line.tlp, source, reason, since, due }
         }))
@@ -204,7 +204,7 @@ impl Queues {
         let snapshot = self.documents.publisher.membership.snapshot();
         let owner = snapshot.roster.hub(&handle.origin).filter(|_| !grant.is_anonymous());
         let source = owner.map(|hub| format!("{} {}", hub.country, hub.domain)).unwrap_or_default();
-        // The words may count or quote any unit.
+        // The detailed reason may count or quote units that the reader may not see.
         let reason = if grant.is_unrestricted() { case.words.clone() } else { case.reason.code().replace('-', " ") };
         let Item { kind, id, since, due, .. } = *item;
         Ok(Some(Waiting { kind, id, title, tlp: grant.strictest_tlp(), source, reason, since, due }))
@@ -223,7 +223,8 @@ impl Queues {
         Some(self.documents.object((item.kind, item.id), object, item.since, author))
     }
 
-    /// Its content. One document that is gone or damaged must not hide the others; the health page reports damage.
+    /// Loads an item's content. Ignores errors, so that one damaged document does not break the list; the health page reports
+    /// damage.
     fn load(&self, item: &Item) -> Option<VerifiedView> {
         let number = QueueNumber(item.id);
         let (media_type, document) = match &item.entry {

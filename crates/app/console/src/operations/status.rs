@@ -1,68 +1,58 @@
-//! The state of this hub, the other hubs and outside systems. None of it depends on what is stored.
+//! The status of this hub, other hubs and external systems. It reveals nothing about stored content.
 
 use cresset_control::contacts::types::ContactEntry;
 use cresset_protocol::ids::UnixSeconds;
 
-/// How something is doing, the best first.
+/// A health level, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
-    /// As it should be.
     Ok,
-    /// It works, and needs a person.
+    /// Working, but needs attention.
     Warning,
-    /// It does not work.
+    /// Not working.
     Fault,
 }
 
-/// One check.
+/// The result of one health check.
 #[derive(Clone, Debug)]
 pub(crate) struct Check {
-    /// What was checked.
     pub(crate) name: String,
-    /// The result.
     pub(crate) verdict: Verdict,
     /// What was found. Commands are in backticks.
     pub(crate) finding: String,
     /// What to do about it. Commands are in backticks.
     pub(crate) remedy: Option<String>,
-    /// When it expires.
+    /// When the checked certificate or roster expires.
     pub(crate) expires: Option<UnixSeconds>,
 }
 
-/// A hub of the roster.
 pub(crate) struct Member {
-    /// Two letters.
+    /// Two-letter country code.
     pub(crate) country: String,
-    /// DNS name.
     pub(crate) domain: String,
-    /// Whether it is this hub.
     pub(crate) is_local: bool,
-    /// How it is doing.
     pub(crate) verdict: Verdict,
-    /// The same in a word or two, such as `Connected`.
+    /// A short status text, such as `connected`.
     pub(crate) status: String,
-    /// Leaves of its log that are known to exist and not held here yet.
+    /// Number of known leaves of the hub's log that are not mirrored here yet.
     pub(crate) lag: u64,
-    /// The time of its newest checkpoint.
     pub(crate) last_checkpoint: Option<UnixSeconds>,
-    /// When it was last heard to confirm this hub's log.
+    /// When the member's latest confirmation of this hub's log was received.
     pub(crate) confirmed: Option<UnixSeconds>,
-    /// Whom to call there.
+    /// The hub's duty contacts.
     pub(crate) contacts: Vec<ContactEntry>,
 }
 
 /// An outside system that this hub reads from or delivers to.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
-    /// Its section of the configuration, such as `misp` or `notify`.
+    /// The configuration section, such as `misp` or `notify`.
     pub(crate) kind: String,
-    /// Its name there.
     pub(crate) name: String,
-    /// What goes which way.
+    /// `push`, `pull`, `pull and push` or `off`.
     pub(crate) direction: &'static str,
-    /// When it last worked, if that is known.
     pub(crate) last_success: Option<UnixSeconds>,
-    /// Items that wait for it, if it has a queue.
+    /// Number of queued items, if the connection has a queue.
     pub(crate) backlog: Option<u64>,
     /// Why the last attempt failed.
     pub(crate) error: Option<String>,

@@ -1,4 +1,4 @@
-//! What waits for a person: reviews, contributions, plans and publishes on hold.
+//! Items that await a person's decision: reviews, contributions, plans and held publishes.
 
 use cresset_hub::access::AuthorisedView;
 use cresset_protocol::ids::UnixSeconds;
@@ -6,10 +6,9 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::release::Terms;
 
-/// Which queue an item is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WaitingKind {
-    /// Another hub's object that was not admitted as it came.
+    /// An object from another hub that was held for review on arrival.
     Received,
     /// An object of this hub with an open question.
     Review,
@@ -22,10 +21,9 @@ pub(crate) enum WaitingKind {
 }
 
 impl WaitingKind {
-    /// Every kind.
     pub(crate) const ALL: [Self; 5] = [Self::Received, Self::Review, Self::Contribution, Self::Plan, Self::Hold];
 
-    /// Its name in URLs.
+    /// The URL path segment.
     pub(crate) const fn slug(self) -> &'static str {
         match self {
             Self::Received => "received",
@@ -36,7 +34,7 @@ impl WaitingKind {
         }
     }
 
-    /// Its name for people.
+    /// The display name.
     pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::Received | Self::Review => "Review",
@@ -52,45 +50,41 @@ impl WaitingKind {
     }
 }
 
-/// One item that waits.
+/// The summary of an item that awaits a decision.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiting {
-    /// Its queue.
     pub(crate) kind: WaitingKind,
-    /// Its number there.
+    /// The item's number in its queue.
     pub(crate) id: u64,
     /// The title of its first object; a placeholder if that is TLP:RED.
     pub(crate) title: String,
-    /// The strictest TLP in what its page shows.
+    /// The strictest TLP on the item's page.
     pub(crate) tlp: Tlp,
     /// The hub, organisation or person that it came from; may be empty.
     pub(crate) source: String,
-    /// Why it waits.
+    /// Why the item needs a decision.
     pub(crate) reason: String,
-    /// Since when.
     pub(crate) since: UnixSeconds,
-    /// When a review is overdue, a plan expires or a publish on hold goes out.
+    /// When a review becomes overdue, a plan expires or a held publish is released.
     pub(crate) due: Option<UnixSeconds>,
 }
 
 impl Waiting {
-    /// The path of its page.
     pub(crate) fn path(&self) -> String {
         self.kind.path(self.id)
     }
 }
 
-/// An item with what a person needs to decide on it.
+/// A pending item with the details needed to decide on it.
 pub(crate) struct Case {
-    /// Its line in the list.
     pub(crate) summary: Waiting,
-    /// Its first object.
+    /// The document's first object.
     pub(crate) view: AuthorisedView,
     /// What the owner has to answer before it can be released.
     pub(crate) questions: Vec<Question>,
-    /// How it was first addressed.
+    /// The original recipients and options.
     pub(crate) terms: Terms,
-    /// Why it cannot be admitted or released at all.
+    /// Why the item cannot be admitted or released at all.
     pub(crate) obstacle: Option<String>,
     /// The UUIDs and STIX ids in a contribution whose stored versions it would replace.
     pub(crate) replaces: Vec<String>,
@@ -99,17 +93,17 @@ pub(crate) struct Case {
 /// An open question about an object of this hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Question {
-    /// Which TLP it has.
+    /// Which TLP applies to the object.
     Label,
-    /// Whose identifiers some units hold.
+    /// Whether identifiers belong to an attacker, a victim or a bystander.
     Role,
     /// What its signs of restriction mean.
     Signs,
-    /// Whether it may leave in spite of its MISP distribution.
+    /// Whether to release the object despite its MISP distribution.
     Distribution,
 }
 
-/// What a person decides without a plan.
+/// A decision that needs no release plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     /// Admit another hub's object.

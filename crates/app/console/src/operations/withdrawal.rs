@@ -1,4 +1,4 @@
-//! Withdrawals, of the objects that a person sees or could see.
+//! Withdrawals, limited to objects that the person may see or was allowed to see.
 
 use std::sync::Arc;
 
@@ -17,13 +17,11 @@ use super::documents::{caller, user, user_name};
 /// Withdrawals, the newest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WithdrawalList {
-    /// By this hub.
     pub(crate) own: Vec<OwnWithdrawal>,
-    /// By other hubs.
     pub(crate) received: Vec<ReceivedWithdrawal>,
 }
 
-/// Withdraws objects, and reports what the hubs have said so far.
+/// Withdraws objects, and reports the receipts received so far.
 pub(crate) struct WithdrawalRegister {
     pub(super) accounts: Arc<Accounts>,
     pub(super) hub: HubId,
@@ -41,7 +39,7 @@ impl WithdrawalRegister {
         reason: &str,
     ) -> Result<(), ServiceError> {
         let newest = reader.versions(object)?.pop().filter(|newest| newest.origin == self.hub);
-        // One that is withdrawn already can get a stricter class.
+        // Accept an object that is already withdrawn, because its withdrawal can be raised to a stricter class.
         if newest.map_or(Ok(None), |newest| reader.superseded_grant(&newest))?.is_none() {
             return Err(ServiceError::not_found_text(
                 "this hub has published no such object that your account may see",
@@ -53,7 +51,6 @@ impl WithdrawalRegister {
         self.recalls.withdraw(caller(reader), request).map(drop)
     }
 
-    /// The newest `limit` withdrawals of either kind, of objects that the reader could see.
     pub(crate) fn list(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
         let mut recalls = self.withdrawals.recalls()?;
         recalls.sort_by_key(|recall| std::cmp::Reverse(recall.at));
@@ -92,7 +89,6 @@ impl WithdrawalRegister {
         Ok(self.recalls.received(cases)?.pop())
     }
 
-    /// Whether an object is under a legal hold.
     pub(crate) fn is_held(&self, object: &ObjectUuid) -> Result<bool, ServiceError> {
         Ok(self.withdrawals.legal_hold(object)?.is_some())
     }
@@ -127,8 +123,8 @@ impl WithdrawalRegister {
         Ok(Some(OwnWithdrawal { by, ..own }))
     }
 
-    /// Whether policy showed the newest version to the reader. Once that is destroyed nothing says so, and it takes the clearance for
-    /// TLP:RED.
+    /// Whether policy allowed the reader to see the newest version. A destroyed object has no marking left to check, so it requires
+    /// TLP:RED clearance.
     fn could_see(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
         let Some(newest) = reader.versions(object)?.pop() else { return Ok(false) };
         if reader.superseded_grant(&newest)?.is_some() {

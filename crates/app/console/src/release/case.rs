@@ -9,7 +9,6 @@ use crate::navigation;
 use crate::objects::units::{self, UnitRow};
 use crate::operations::{Case, Question, Waiting, WaitingKind};
 
-/// Replaced ids that the page names.
 const REPLACED_MAX: usize = 10;
 const ROLES: [(&str, &str); 4] =
     [("", "Leave it open"), ("attacker", "The attacker's"), ("victim", "A victim's"), ("bystander", "A bystander's")];
@@ -33,9 +32,9 @@ struct CasePage {
     units: Vec<UnitRow>,
     pager: Pager,
     choices: Choices,
-    /// Empty unless the case asks whose identifiers it has.
+    /// Empty unless the case asks for the role of its identifiers.
     roles: &'static [(&'static str, &'static str)],
-    /// Empty unless signs of restriction hold it.
+    /// Empty unless the case is held because of signs of restriction.
     signs: &'static [(&'static str, &'static str)],
 }
 

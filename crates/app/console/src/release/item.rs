@@ -33,7 +33,7 @@ struct ReleasedPage {
 enum Action {
     Decide(Decision, String),
     Plan(Source, Terms),
-    /// With the digest that was confirmed.
+    /// Contains the plan digest that the person confirmed.
     Approve(String),
     Release {
         digest: String,
@@ -95,7 +95,7 @@ async fn page(operations: Operations, viewer: Viewer, (kind, id): (WaitingKind, 
     let draw = move |reader: &Reader<'_>| {
         let summary = operations.queue.summary(reader, kind, id)?.ok_or_else(PageError::not_found)?;
         let is_red = summary.tlp == Tlp::Red;
-        // Nothing is disclosed to the person who has supplied it.
+        // Skip the TLP:RED prompt for the uploader, who already knows the content.
         let is_author = kind == WaitingKind::Plan && operations.releases.is_author(reader, id);
         if is_red && !is_author && !form.has("open", "yes") {
             return render_with(
@@ -113,7 +113,7 @@ async fn page(operations: Operations, viewer: Viewer, (kind, id): (WaitingKind, 
 }
 
 impl Action {
-    /// Records in the form what is wrong with its fields.
+    /// Parses the requested action, and adds any field errors to the form.
     fn read(form: &mut Fields, kind: WaitingKind, id: u64) -> Result<Self, PageError> {
         let digest = |form: &mut Fields| {
             form.optional("digest").unwrap_or_else(|| {

@@ -8,13 +8,13 @@ use cresset_ui::text::country;
 use crate::objects::units::{self, UnitRow};
 use crate::operations::{HubPlan, Outcome, PlannedObject};
 
-/// A part of a plan.
+/// One page of a plan, as a table of units and hubs.
 pub(super) struct Matrix {
     /// The objects that have units on this page.
     pub(super) sections: Vec<Section>,
-    /// Of the whole plan, so that a number means the same on every page.
+    /// The reasons of the whole plan, so that their numbers are the same on every page.
     pub(super) reasons: Vec<Reason>,
-    /// Names of the hubs that get anything of the whole plan.
+    /// Names of the hubs that receive at least one unit anywhere in the plan.
     pub(super) recipients: Vec<String>,
 }
 
@@ -35,12 +35,11 @@ pub(super) struct Column {
 
 pub(super) struct Cell {
     pub(super) is_released: bool,
-    /// From 1, in [`Matrix::reasons`].
+    /// One-based index into [`Matrix::reasons`].
     pub(super) reason: usize,
     pub(super) class: &'static str,
 }
 
-/// A rule with its effect.
 #[derive(PartialEq, Eq)]
 pub(super) struct Reason {
     pub(super) is_released: bool,
@@ -51,7 +50,7 @@ pub(super) struct Reason {
 }
 
 impl Matrix {
-    /// `range` counts the units of all objects.
+    /// `range` indexes the concatenated units of all objects.
     pub(super) fn new(context: &GatewayContext, objects: &[PlannedObject], range: Range<usize>) -> Self {
         let mut matrix = Self { sections: Vec::new(), reasons: Vec::new(), recipients: Vec::new() };
         for hub in objects.iter().flat_map(|object| &object.hubs) {

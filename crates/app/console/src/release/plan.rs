@@ -17,7 +17,7 @@ struct PlanPage {
     matrix: Matrix,
     pager: Pager,
     choices: Choices,
-    /// It needs two people, and the viewer does not count as one in this session.
+    /// The plan needs two people, and the viewer's sign-in method is not accepted for that.
     needs_sign_in: bool,
     may_approve: bool,
     may_release: bool,

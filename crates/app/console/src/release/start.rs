@@ -1,4 +1,4 @@
-//! The form for a file, beside what waits for a decision.
+//! The release start page: the upload form and the list of pending decisions.
 
 use askama::Template;
 use axum::extract::State;
@@ -9,7 +9,7 @@ use super::terms::{self, Choices};
 use crate::navigation;
 use crate::operations::{Operations, Source, Waiting, WaitingKind};
 
-/// A plan's page plans its document again.
+/// Maximum upload size. Kept small, because each view of a plan repeats the dry run.
 const FILE_BYTES_MAX: usize = 16 << 20;
 const LISTED: usize = 100;
 
@@ -21,7 +21,7 @@ struct StartPage {
     choices: Choices,
     waiting: Vec<Waiting>,
     has_more: bool,
-    /// What the last decision did.
+    /// A confirmation message for the previous decision.
     done: Option<&'static str>,
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Choices {
 }
 
 impl Choices {
-    /// With every field.
+    /// Offers all form fields.
     pub(super) fn new(hub: &HubInfo) -> Self {
         let snapshot = hub.membership();
         let others: Vec<_> = snapshot.roster.active_hubs().filter(|other| other.id != hub.id()).collect();
@@ -43,13 +43,13 @@ impl Choices {
         Self { hubs, groups, labels: &LABELS, holds: &HOLDS, has_label: true, has_distribution: true, has_hold: true }
     }
 
-    /// With the recipients alone: the rest of a contribution is its author's decision.
+    /// Offers only the recipients, because a contribution's author decides everything else.
     pub(super) fn of_contribution(hub: &HubInfo) -> Self {
         Self { has_label: false, has_distribution: false, has_hold: false, ..Self::new(hub) }
     }
 }
 
-/// Reads the fields, and records what is wrong with them.
+/// Parses the release options, and adds any field errors to the form.
 pub(super) fn read(form: &mut Fields) -> Terms {
     let known = |text: &str, options: &[(&str, &str)]| {
         options

@@ -8,10 +8,9 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_ui::{Purpose, Role, Site};
 
-/// Accounts that an error lists.
 const LISTED_MAX: usize = 20;
 
-/// It blocks.
+/// Issues a one-time sign-in link. This call blocks.
 pub(crate) fn issue(site: &Site, url: &str, request: &LinkRequest) -> Result<Link, ServiceError> {
     let account = find(&site.context.accounts.snapshot(), request.account.as_deref())?;
     let expires = site.context.hub.now().0.saturating_add(Purpose::Link.lifetime_s());

@@ -1,6 +1,6 @@
 //! Single sign-on: the authorization code flow of OpenID Connect, with PKCE (RFC 7636).
 //!
-//! State, nonce and verifier are all derived from one secret in a cookie, so a stranger who begins a sign-in costs no memory.
+//! State, nonce and verifier are derived from one secret in a cookie, so an unauthenticated sign-in attempt uses no server memory.
 
 use std::time::{Duration, Instant};
 
@@ -20,11 +20,10 @@ use zeroize::Zeroizing;
 use crate::config::SignOnConfig;
 use crate::error::OpenError;
 
-/// Largest answer of the provider.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
-/// Somebody is waiting in front of a browser.
+/// Kept short, because a user is waiting for the response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Keeps strangers from using the console to flood a provider that is down.
+/// Minimum time between discovery attempts, so that unauthenticated users cannot flood a provider that is down.
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The organisation's identity provider. Errors are for the operator's log and quote no token.
@@ -60,7 +59,7 @@ struct Tokens {
 }
 
 impl Provider {
-    /// Checks the settings. The provider is asked at the first sign-in, so that a hub starts without it.
+    /// Validates the settings. Discovery is deferred to the first sign-in, so that the hub can start while the provider is down.
     pub(crate) fn open(settings: &SignOnConfig) -> Result<Self, OpenError> {
         let SignOnConfig { ca, networks, proxy, client_secret_file, .. } = settings.clone();
         let egress = Egress { ca, allow_list: AllowList(networks), proxy, ..Egress::default() };
@@ -91,7 +90,7 @@ impl Provider {
         Ok(url.into())
     }
 
-    /// Exchanges the code that the browser brought back for the person's subject.
+    /// Exchanges the authorization code for an ID token, and returns the token's subject.
     pub(super) async fn subject(&self, attempt: &Secret, callback: &str, code: &str) -> Result<String, String> {
         let Endpoints { token, verifier, wants_secret_in_body, .. } = self.endpoints().await?;
         let secret = self.client_secret.as_ref().map(|secret| secret.as_str());
@@ -111,7 +110,7 @@ impl Provider {
             token.send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
         let tokens: Tokens = serde_json::from_slice(&answer.body).map_err(|_| {
             format!(
-                "the token endpoint answers {} without an ID token: check `client_id` and the secret",
+                "the token endpoint returned {} without an ID token: check `client_id` and the secret",
                 answer.status
             )
         })?;
@@ -126,17 +125,17 @@ impl Provider {
     async fn discover(&self) -> Result<Endpoints, String> {
         let mut last = self.last_discovery.lock().await;
         if last.is_some_and(|last| last.elapsed() < DISCOVERY_PAUSE) {
-            return Err("its configuration could not be read a moment ago".to_owned());
+            return Err("OpenID discovery failed a moment ago; try again shortly".to_owned());
         }
         let request = self.issuer.request(Method::GET, ".well-known/openid-configuration").timeout(ANSWER_TIMEOUT);
         let answer = self.issuer.send(request, ANSWER_BYTES_MAX).await;
         *last = Some(Instant::now());
         let answer = answer.map_err(|error| error.to_string())?;
         let found: Discovery = serde_json::from_slice(&answer.body)
-            .map_err(|_| format!("`issuer` answers {} without an OpenID configuration", answer.status))?;
+            .map_err(|_| format!("`issuer` returned {} without an OpenID configuration", answer.status))?;
         let SignOnConfig { issuer, client_id: audience, claim, ca, networks, proxy, .. } = self.settings.clone();
         if found.issuer != issuer {
-            return Err(format!("it calls itself `{}`: set `issuer` to that", found.issuer));
+            return Err(format!("the provider reports its issuer as `{}`: set `issuer` to that value", found.issuer));
         }
         let keys =
             OidcConfig { issuer, audience, claim, keys: None, keys_url: Some(found.jwks_uri), ca, networks, proxy };
@@ -145,7 +144,7 @@ impl Provider {
         let offers = |name: &str| methods.iter().any(|method| method == name);
         Ok(Endpoints {
             wants_secret_in_body: offers("client_secret_post") && !offers("client_secret_basic"),
-            authorization: authorization.ok_or("its authorization endpoint is not an HTTPS URL")?,
+            authorization: authorization.ok_or("the provider's authorization endpoint is not an HTTPS URL")?,
             token: Remote::new(&found.token_endpoint, &self.egress).map_err(|error| error.to_string())?,
             verifier: TokenVerifier::open(&keys).map_err(|error| error.to_string())?,
         })

@@ -17,13 +17,12 @@ use data_encoding::BASE64URL_NOPAD;
 
 use super::oidc::Provider;
 
-/// Largest form of somebody who is not signed in.
+/// Maximum size of an unauthenticated form submission.
 const FORM_BYTES_MAX: usize = 8 << 10;
-/// Longest address to return to; it travels in a cookie.
+/// Maximum length of the return path, which is stored in a cookie.
 const NEXT_BYTES_MAX: usize = 1_024;
 const USED_LINK: &str = "This link has expired or was used before. Ask for a new one.";
 
-/// The ways in.
 pub(crate) struct SignIn {
     pub(crate) site: Arc<Site>,
     pub(crate) url: String,
@@ -37,9 +36,9 @@ struct SignInPage<'a> {
     assets_version: String,
     next: &'a str,
     has_provider: bool,
-    /// Whose client certificate the browser has shown.
+    /// The name of the account whose client certificate the browser presented.
     certificate: Option<String>,
-    /// The code of a valid link, and whose it is.
+    /// The code of a valid sign-in link, and its account's name.
     link: Option<(&'a str, String)>,
     problem: Option<&'a str>,
 }
@@ -60,7 +59,7 @@ async fn choose(State(door): State<Arc<SignIn>>, extensions: Extensions, query: 
     render(&SignInPage { next: local_path(query.text("next")), certificate, ..door.page() })
 }
 
-/// Only asks: chat programs and mail filters fetch the links that they see.
+/// Asks for confirmation without redeeming the link, because chat clients and mail filters prefetch links.
 async fn confirm_link(State(door): State<Arc<SignIn>>, query: Fields) -> PageResult {
     let (site, Some(link)) = (door.site.clone(), Secret::parse(query.text("code"))) else {
         return door.refuse(USED_LINK);
@@ -145,7 +144,7 @@ impl SignIn {
         format!("{}/signin/callback", self.url)
     }
 
-    /// There is no session for a token yet, so the origin alone keeps another site from signing somebody in as a stranger.
+    /// Checks the origin to prevent login CSRF. There is no session yet, and so no CSRF token.
     fn form(&self, headers: &HeaderMap, body: &[u8]) -> Result<Fields, PageError> {
         let foreign =
             || PageError::forbidden("The form was not sent from this console. Behind a proxy, set `url` in [console].");
@@ -180,7 +179,7 @@ impl SignIn {
     }
 }
 
-/// A path of this console, so that signing in never leads to another site.
+/// Returns `next` if it is a local path, and `/` otherwise, to prevent open redirects.
 pub(super) fn local_path(next: &str) -> &str {
     let is_plain = next.len() <= NEXT_BYTES_MAX && next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }

@@ -1,4 +1,4 @@
-//! The lists behind the figures of the situation, and what is new since a visit.
+//! Drill-down lists for the situation page, and the list of changes since the last visit.
 
 use std::sync::Arc;
 
@@ -20,22 +20,19 @@ pub(super) const NEW_PATH: &str = "/situation/new";
 
 pub(super) type Services = State<(Arc<Alerts>, Arc<Activity>)>;
 
-/// Where a list stands among its pages.
 struct Paging {
-    /// The address of the list, to which the number of a page is appended.
+    /// The list's URL, to which the page number is appended.
     prefix: String,
     page: usize,
     total: usize,
 }
 
-/// A page of objects.
 struct Objects {
     listing: Listing,
     paging: Paging,
     is_withdrawn: bool,
 }
 
-/// A page of alerts.
 struct Warnings {
     entries: Vec<AlertEntry>,
     paging: Paging,
@@ -45,9 +42,9 @@ struct Warnings {
 #[template(path = "situation/objects.html")]
 struct ObjectsPage {
     page: Page,
-    /// What the objects have in common.
+    /// A description of the active filters.
     conditions: String,
-    /// `None` while the first count is under way.
+    /// `None` while the statistics are first being computed.
     objects: Option<Objects>,
 }
 
@@ -66,19 +63,18 @@ struct NewPage {
     /// Whether the last 24 hours were asked for.
     is_day: bool,
     is_first_visit: bool,
-    /// Whether the last visit lies before what is counted.
+    /// Whether the last visit predates the retained history.
     is_cut: bool,
     warnings: Warnings,
-    /// New and withdrawn ones; `None` while the first count is under way.
+    /// New and withdrawn objects; `None` while the statistics are first being computed.
     objects: Option<(Objects, Objects)>,
 }
 
-/// The address of the list of some objects.
 pub(super) fn url(selection: &Selection) -> String {
     format!("{OBJECTS_PATH}?{}", selection.query())
 }
 
-/// The countries that a warning is drawn on.
+/// The countries on which the map shows an alert: the affected ones, or else the sender's.
 pub(super) fn affected(entry: &AlertEntry) -> &[String] {
     let named = entry.alert.as_ref().map_or(&[][..], |alert| &alert.countries);
     if named.is_empty() { std::slice::from_ref(&entry.from.country) } else { named }
@@ -147,14 +143,14 @@ pub(super) async fn new(State((alerts, activity)): Services, viewer: Viewer, que
     render(&NewPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
 }
 
-/// The end of the viewer's previous visit.
+/// Records this visit, and returns when the viewer's previous visit ended.
 pub(super) async fn note_visit(viewer: &Viewer) -> Result<Option<u64>, PageError> {
     let context = viewer.context().clone();
     let account = viewer.account.id;
     viewer.blocking(move || Ok(visits::note(&context, &account)?)).await
 }
 
-/// One page of each selection; none while the first count is under way.
+/// Returns one page per selection, or nothing while the statistics are first being computed.
 async fn list<const N: usize>(
     activity: &Activity,
     viewer: &Viewer,
@@ -199,10 +195,9 @@ impl Warnings {
     }
 }
 
-/// For templates.
+/// Display helpers for listed objects in templates.
 trait ShowListed {
     fn path(&self) -> String;
-    /// Source and format.
     fn summary(&self) -> String;
 }
 

@@ -1,4 +1,4 @@
-//! The situation: open warnings, and what was shared in a period. It prints on one page, and holds nothing that is TLP:RED.
+//! The situation page: open alerts and sharing activity in a period. It prints on one page, and shows no TLP:RED content.
 
 mod lists;
 #[cfg(test)]
@@ -24,10 +24,9 @@ use self::trends::Trends;
 use crate::alerts::present::{self, ShowAlert};
 use crate::{attachments, navigation};
 
-/// The periods on offer, in days.
 const PERIODS: [u64; 3] = [7, 30, 90];
 const DEFAULT_PERIOD: u64 = 7;
-/// Open alerts that are searched for TLP:RED ones, that are drawn on the map, and that are listed.
+/// Maximum number of open alerts to scan when counting TLP:RED ones.
 const SEARCHED_MAX: usize = 2_000;
 const DRAWN_MAX: usize = 100;
 const LISTED_MAX: usize = 6;
@@ -44,7 +43,7 @@ struct SituationPage {
     /// Open TLP:RED alerts, which are left out.
     closed: usize,
     map: Map,
-    /// `None` while the first count is under way.
+    /// `None` while the statistics are first being computed.
     trends: Option<Trends>,
 }
 
@@ -88,7 +87,7 @@ async fn show(
     render(&SituationPage { page, days, marking, warnings, closed, map, trends })
 }
 
-/// `attached` has the alerts that there are attachments about.
+/// `attached` contains the ids of alerts that have attachments.
 fn map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Trends>) -> Map {
     let mut map =
         Map::new("Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports");

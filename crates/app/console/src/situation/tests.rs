@@ -19,7 +19,7 @@ async fn publish(hub: &TestGateway, number: u8, title: &str, tags: &[&str]) {
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
 }
 
-/// At a console that has just started and counted.
+/// Signs in at a new console whose statistics are already computed.
 async fn sign_in(hub: &TestGateway, id: &AccountId) -> Browser {
     let services = fixture::services(&hub.context);
     let principal = hub.context.accounts.snapshot().get(id).unwrap().principal();

@@ -12,14 +12,14 @@ use cresset_ui::{Bars, Columns, Sparkline};
 
 use super::lists::url;
 
-/// Rows of a ranking, and series of the chart; the rest is summed.
+/// Maximum number of rows in a ranking. The last row sums up the remainder.
 const ROWS_MAX: usize = 7;
 const SERIES_MAX: usize = 6;
 /// Bursts that fit on the printed page.
 const BURSTS_MAX: usize = 4;
 
 pub(super) struct Trends {
-    /// The strictest label of what was counted.
+    /// The strictest TLP among the counted objects.
     pub(super) marking: Tlp,
     pub(super) objects: Total,
     pub(super) indicators: Total,
@@ -27,7 +27,7 @@ pub(super) struct Trends {
     pub(super) by_country: BTreeMap<String, (u64, Selection)>,
     pub(super) hubs: Bars,
     pub(super) sectors: Bars,
-    /// Of the last seven days.
+    /// Activity spikes in the last seven days.
     pub(super) bursts: Bursts,
 }
 
@@ -38,12 +38,12 @@ pub(super) struct Total {
     pub(super) link: String,
 }
 
-/// In the period, and in the one before.
+/// Object counts for the current and the previous period.
 #[derive(Clone, Copy, Default)]
 struct Sums(u64, u64);
 
 impl Trends {
-    /// Of the last `days` days, today included.
+    /// Computes the trends of the last `days` days, including today.
     pub(super) fn of(history: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
         let first = (now / DAY_S + 1).saturating_sub(days);
         let hubs = Countries::of(hub);
@@ -55,7 +55,7 @@ impl Trends {
         let named = countries.iter().filter_map(|(code, sums)| Some(((*code)?, sums.0)));
         let by_country = named.map(|(code, objects)| (code.to_owned(), (objects, all.of_countries([Some(code)]))));
         let bursts = Bursts::find(history, &hubs, now / DAY_S, 1, &all);
-        // A burst also shows what is usual in all earlier weeks.
+        // A burst reveals the baseline of all earlier weeks, so their labels count towards the marking too.
         let earlier = history.iter().filter(|_| !bursts.found.is_empty());
         Self {
             marking: counts.iter().copied().chain(earlier).map(|count| count.tlp).max().unwrap_or(Tlp::Clear),
@@ -91,7 +91,7 @@ struct Period<'a> {
     counts: &'a [&'a DailyCount],
     first: u64,
     days: u64,
-    /// Its objects.
+    /// Selects all objects in the period.
     all: &'a Selection,
 }
 
@@ -113,7 +113,7 @@ impl Period<'_> {
         Total { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: url(selection) }
     }
 
-    /// The objects under each key that has any in the period, the most first.
+    /// Counts objects per key, in descending order. Omits keys without objects in the current period.
     fn sums<K: Ord, I: IntoIterator<Item = K>>(&self, keys: impl Fn(&DailyCount) -> I) -> Vec<(K, Sums)> {
         let mut all = BTreeMap::<K, Sums>::new();
         for count in self.counts {
@@ -158,7 +158,7 @@ impl Period<'_> {
         for (key, Sums(now, before)) in rows {
             bars.push_linked(name(key), now, Some(before), url(&select(vec![key])));
         }
-        // An object that names several of the others counts once, as in the list.
+        // In the "others" row, count an object once even if it matches several keys, as the linked list does.
         let others = self.sums(|count| keys(count).into_iter().any(|key| rest.contains(&key)).then_some(()));
         if let Some(((), Sums(now, before))) = others.first() {
             bars.push_linked(format!("{} others", rest.len()), *now, Some(*before), url(&select(rest)));

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Requests that are closer together than this are one visit, so that going back and forth does not empty the list of what is new.
 const VISIT_GAP_S: u64 = 30 * 60;
-/// The end of a visit is stored no more often.
+/// Minimum interval between writes of the visit time.
 const RESOLUTION_S: u64 = 60;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ struct Visits {
     latest: Option<u64>,
 }
 
-/// Notes a request, and returns the end of the visit before the one that it belongs to. It blocks.
+/// Records a request, and returns when the previous visit ended. This call blocks.
 pub(super) fn note(context: &GatewayContext, account: &AccountId) -> Result<Option<u64>, StoreError> {
     let rows = context.storage.key_values(Dataset::ConsoleVisits);
     let name = account.to_string();
@@ -30,8 +30,8 @@ pub(super) fn note(context: &GatewayContext, account: &AccountId) -> Result<Opti
         && let Ok(row) = serde_json::to_vec(&Visits { previous, latest: Some(now) })
         && let Err(error) = rows.set(&name, &row)
     {
-        // A full disk must not take the first page away.
-        tracing::debug!(%error, "cannot store the time of a visit; the next list of what is new begins earlier");
+        // A full disk must not break the home page.
+        tracing::debug!(%error, "cannot store the visit time; the next list of new items will start earlier");
     }
     Ok(previous)
 }
