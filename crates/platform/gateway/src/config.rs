@@ -11,7 +11,7 @@ use serde::Deserialize;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct GatewayConfig {
-    /// Address of the HTTPS listener; without one nobody is served.
+    /// Address of the HTTPS listener; without one the API is off.
     pub listen: Option<SocketAddr>,
     /// Certificate chain in PEM; without one the hub makes a self-signed certificate for clients to pin.
     pub certificate: Option<PathBuf>,
@@ -25,7 +25,7 @@ pub struct GatewayConfig {
     pub oidc: Option<OidcConfig>,
     /// Directory of tag taxonomies, for gateways that list them.
     pub taxonomies: Option<PathBuf>,
-    /// Formats that MISP servers which pull, and readers of the feed, get as events.
+    /// Formats that are converted to MISP events for pulling MISP servers and for the feed.
     pub misp_formats: Vec<EventFormat>,
     /// PAP of objects that state none, by source.
     pub default_pap: DefaultPap,

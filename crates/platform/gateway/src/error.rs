@@ -16,23 +16,22 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 const UNAUTHENTICATED: &str = "Authentication failed. Please make sure you pass the API key of an API enabled user along in the Authorization header.";
-const SERVER_FAULT: &str = "This server cannot answer at the moment. Its operator finds the reason in its log.";
+const SERVER_FAULT: &str =
+    "This server cannot handle the request at the moment. Its operator can find the reason in its log.";
 
 /// How a protocol writes its errors, including those of authentication, limits and unknown routes.
 #[derive(Clone, Copy)]
 pub struct ErrorFormat {
-    /// The paths that it applies to begin with this.
+    /// The path prefix that this format applies to.
     pub prefix: &'static str,
     /// Makes the response.
     pub render: fn(&HttpError) -> Response,
 }
 
-/// The formats of all gateways.
 #[derive(Clone)]
 pub(crate) struct ErrorFormats(pub(crate) Arc<[ErrorFormat]>);
 
 impl ErrorFormats {
-    /// The response to a request for `path`.
     pub(crate) fn render(&self, error: &HttpError, path: &str) -> Response {
         match self.0.iter().find(|format| path.starts_with(format.prefix)) {
             Some(format) => (format.render)(error),
@@ -71,7 +70,7 @@ pub(crate) struct ErrorBody {
 }
 
 impl HttpError {
-    /// The client reads `message`.
+    /// Creates an error. `message` is sent to the client.
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self {
             status,
@@ -93,7 +92,7 @@ impl HttpError {
         Self::new(StatusCode::FORBIDDEN, message)
     }
 
-    /// A fault of the hub. The cause is logged for the operator; the client gets the status only.
+    /// A server-side error. The cause is logged for the operator; the client gets only a generic message.
     pub fn server_fault(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
         tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
         Self::new(status, SERVER_FAULT)
@@ -128,12 +127,12 @@ impl HttpError {
         Self { fields: Some(fields.into()), ..self }
     }
 
-    /// Whether it says no more than that there is nothing.
+    /// Whether this is a plain 404 without a `Location` header.
     pub fn is_not_found(&self) -> bool {
         self.status == StatusCode::NOT_FOUND && self.location.is_none()
     }
 
-    /// The same whether a credential is unknown, expired or disabled.
+    /// The error for unknown, expired and disabled credentials, which clients must not be able to tell apart.
     pub(crate) fn unauthenticated() -> Self {
         Self { is_unauthenticated: true, ..Self::forbidden(UNAUTHENTICATED) }
     }
@@ -148,12 +147,11 @@ impl HttpError {
         self.status
     }
 
-    /// What the client reads.
+    /// The message for the client.
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// The response to a request for `path`.
     pub(crate) fn render(&self, path: &str) -> Response {
         let message = || self.message.clone();
         let url = path.to_owned();
@@ -176,7 +174,7 @@ impl From<StoreError> for HttpError {
 impl From<ServiceError> for HttpError {
     fn from(error: ServiceError) -> Self {
         match status_of(error.kind) {
-            // Hints name commands, which only operators can run.
+            // Drop the hint, because hints mention commands that only operators can run.
             StatusCode::BAD_REQUEST => Self::bad_request(error.problem().message),
             StatusCode::NOT_FOUND => Self::new(StatusCode::NOT_FOUND, error.message),
             _ => Self::of_service(&error),
@@ -204,7 +202,7 @@ impl IntoResponse for HttpError {
     }
 }
 
-/// Middleware that writes the body of a handler's error: handlers do not know the path that it repeats.
+/// Middleware that renders a handler's error. The body includes the request path, which handlers do not know.
 pub(crate) async fn render_errors(State(formats): State<ErrorFormats>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let response = next.run(request).await;

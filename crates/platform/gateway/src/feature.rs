@@ -52,12 +52,12 @@ pub trait HubFeature: Send + Sync {
         None
     }
 
-    /// Whether this gateway lets an account withdraw an object that its organisation owns. It blocks.
+    /// Whether this gateway lets an account withdraw an object that its organisation owns. This call may block.
     fn may_withdraw(&self, _account: &Account, _object: &ObjectUuid) -> Result<bool, ServiceError> {
         Ok(true)
     }
 
-    /// The health of its [connectors](crate::connector). It does not block.
+    /// The status of the feature's [connectors](crate::connector). Must not block.
     fn targets(&self) -> Vec<TargetStatus> {
         Vec::new()
     }

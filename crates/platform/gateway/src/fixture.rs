@@ -32,7 +32,7 @@ use crate::services::GatewayContext;
 /// The Unix user of the operator.
 const OPERATOR: u32 = 1_001;
 
-/// A right of a test account.
+/// A permission of a test account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
     /// Reads TLP:RED, if it is a person.
@@ -73,7 +73,7 @@ impl Reply {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
-    /// A header, which must be there.
+    /// Returns a header's value. Panics if it is missing.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).unwrap_or_else(|| panic!("no header {name}: {self:?}")).to_str().unwrap()
     }
@@ -81,7 +81,7 @@ impl Reply {
 
 /// Hub AT in a roster of AT, EE and LU.
 pub struct TestGateway {
-    /// What gateways are built from.
+    /// The context for constructing the gateways under test.
     pub context: GatewayContext,
     router: Router,
     gateways: Vec<Arc<dyn HubFeature>>,
@@ -92,17 +92,17 @@ pub struct TestGateway {
 }
 
 impl TestGateway {
-    /// With the default configuration and formats.
+    /// Starts a hub with the default configuration and formats.
     pub async fn start() -> Self {
         Self::configured(|_| ()).await
     }
 
-    /// With another configuration.
+    /// Starts a hub with a modified configuration.
     pub async fn configured(configure: impl FnOnce(&mut HubConfig)) -> Self {
         Self::of(TestHub::start(configure).await)
     }
 
-    /// With other formats.
+    /// Starts a hub with custom formats.
     pub async fn start_with(formats: Formats) -> Self {
         Self::of(TestHub::start_with(formats).await)
     }
@@ -216,7 +216,7 @@ impl TestGateway {
         self.context.publisher.publish(Some(OPERATOR), document.into(), query).await
     }
 
-    /// Starts EE or LU, once each, and gives it what this hub has released so far.
+    /// Starts the peer hub EE or LU, and replicates this hub's releases to it. Call at most once per country.
     pub async fn peer(&self, country: &str) -> GatewayContext {
         let peer = self.hub.start_peer(country, self.hub.services.catalog.formats.clone()).await;
         tokio::task::block_in_place(|| replicate(&self.hub.services, &peer));
@@ -225,7 +225,7 @@ impl TestGateway {
         context
     }
 
-    /// `GET` with a key; an empty key is no credential.
+    /// Sends a `GET` with an API key. An empty key sends no credential.
     pub async fn get(&self, key: &str, target: &str) -> Reply {
         self.send(with_key(Request::get(target), key).body(Body::empty()).unwrap()).await
     }
@@ -236,7 +236,7 @@ impl TestGateway {
         self.send(request.body(body.into()).unwrap()).await
     }
 
-    /// Any request.
+    /// Sends an arbitrary request through the router.
     pub async fn send(&self, request: Request<Body>) -> Reply {
         let (parts, body) = self.router.clone().oneshot(request).await.unwrap().into_parts();
         let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();

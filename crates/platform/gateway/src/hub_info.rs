@@ -17,7 +17,7 @@ pub struct HubInfo {
 }
 
 impl HubInfo {
-    /// Of the hub that writes this log.
+    /// Describes the hub that writes this log.
     pub fn new(log: &LocalLog) -> Self {
         Self {
             id: log.me,
@@ -27,12 +27,12 @@ impl HubInfo {
         }
     }
 
-    /// This hub.
+    /// This hub's id.
     pub fn id(&self) -> HubId {
         self.id
     }
 
-    /// The time.
+    /// The current time on the hub's clock.
     pub fn now(&self) -> UnixSeconds {
         (self.clock)()
     }

@@ -18,25 +18,25 @@ pub(crate) const ALTERNATE_KEY_HEADER: &str = "X-MISP-AUTH";
 #[derive(utoipa::OpenApi)]
 #[openapi(info(
     title = "Cresset: the national side",
-    description = "For the hub's own organisation and its constituents. MISP's API, as far as PyMISP and MISP servers use it, and what goes beyond it. \
-                   An account sees what policy serves to it, and no trace of the rest."
+    description = "The HTTPS API for the hub's own organisation and its constituents. It includes the parts of the MISP API \
+                   that PyMISP and MISP servers use. \
+        An account sees only what policy allows, and no trace of the rest."
 ))]
 struct Description;
 
 /// Errors that any request may get.
 const COMMON_ERRORS: [(&str, &str); 6] = [
-    ("400", "The request cannot be read, or asks for something that this server cannot look at."),
-    ("403", "Nobody knows this caller, or the account may not do this."),
-    ("404", "There is nothing, or nothing for this account."),
-    ("413", "The request or its answer is too large."),
+    ("400", "The request is malformed, or uses an unsupported parameter."),
+    ("403", "Authentication failed, or the account lacks permission."),
+    ("404", "The resource does not exist, or this account may not see it."),
+    ("413", "The request or its response is too large."),
     ("429", "Too many calls: try again in a minute."),
-    ("503", "This server cannot answer at the moment."),
+    ("503", "The server is temporarily unavailable."),
 ];
 
 /// Marks a `POST` that changes nothing.
 const ONLY_READS: &str = "x-only-reads";
 
-/// Merges the descriptions of routers.
 pub(crate) fn document(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
     complete(parts.into_iter().fold(Description::openapi(), OpenApi::merge_from))
 }
@@ -63,7 +63,6 @@ pub fn only_reads(operation: &Operation) -> bool {
     operation.extensions.as_ref().is_some_and(|marks| marks.get(ONLY_READS) == Some(&Value::Bool(true)))
 }
 
-/// Adds what all routes have in common.
 fn complete(mut document: OpenApi) -> OpenApi {
     let mut components = document.components.take().unwrap_or_default();
     components.schemas.insert(ErrorBody::name().into_owned(), ErrorBody::schema());
@@ -72,7 +71,7 @@ fn complete(mut document: OpenApi) -> OpenApi {
         if let (Some(get), Some(post)) = (&item.get, &mut item.post)
             && (&get.operation_id, &get.summary) == (&post.operation_id, &post.summary)
         {
-            // One handler for both means that the `POST` is a query.
+            // A `POST` that shares its handler with `GET` is a read-only query.
             post.extensions.get_or_insert_default().insert(ONLY_READS.to_owned(), true.into());
         }
         let methods = [
@@ -89,7 +88,7 @@ fn complete(mut document: OpenApi) -> OpenApi {
             if method == "get" {
                 move_body_to_query(operation, &components);
             }
-            // A default response covers them, in the error format of its own protocol.
+            // A `default` response already describes the common errors, in the protocol's own format.
             let responses = &mut operation.responses.responses;
             let has_own_format = responses.contains_key("default");
             for (status, text) in COMMON_ERRORS.into_iter().filter(|_| !has_own_format) {
@@ -105,7 +104,7 @@ fn complete(mut document: OpenApi) -> OpenApi {
     document
 }
 
-/// What `POST` takes in its body, `GET` takes in the query string.
+/// Describes the fields of a `POST` body as query parameters of the matching `GET`.
 fn move_body_to_query(operation: &mut Operation, components: &Components) {
     let Some(RefOr::T(body)) = operation.request_body.take() else { return };
     let Some(Schema::Object(fields)) = schema_of(&body, components) else { return };
@@ -135,7 +134,7 @@ fn schema_of<'a>(body: &'a RequestBody, components: &'a Components) -> Option<&'
     }
 }
 
-/// Unique, and stable as long as the route is.
+/// Derives a unique operation id from the method and path.
 fn operation_id(method: &str, path: &str) -> String {
     let text = path.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     std::iter::once(method).chain(text).collect::<Vec<_>>().join("_")

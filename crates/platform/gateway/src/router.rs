@@ -33,7 +33,7 @@ pub fn describe(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
     openapi::document([routes::public().into_openapi()].into_iter().chain(gateways).chain([built_in]))
 }
 
-/// Everything that the listener serves.
+/// Builds the complete router of the HTTPS API.
 pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways: &[Arc<dyn HubFeature>]) -> Router {
     let GatewayContext { hub, access, accounts, .. } = context;
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
@@ -72,7 +72,7 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
         .layer(from_fn(drain_body))
 }
 
-/// A client that resumes counts the bytes that it has received, so they must be those of the file.
+/// Resumable downloads must not be compressed, because range offsets refer to the file's bytes.
 fn has_no_ranges(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
     !headers.contains_key(ACCEPT_RANGES)
 }
@@ -86,5 +86,5 @@ async fn limit_time(request: Request, next: Next) -> Response {
 }
 
 async fn no_such_route() -> HttpError {
-    HttpError::new(StatusCode::NOT_FOUND, "This server does not offer that.")
+    HttpError::new(StatusCode::NOT_FOUND, "This server has no such route.")
 }

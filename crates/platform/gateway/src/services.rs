@@ -1,4 +1,4 @@
-//! What a feature is built from.
+//! The hub services that are available to features.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub struct GatewayContext {
     pub subjects: Arc<Subjects>,
     /// Reads and reports sightings.
     pub sightings: Arc<Sightings>,
-    /// Who may call.
+    /// The accounts that may call the API.
     pub accounts: Arc<Accounts>,
     /// Where documents wait for an operator.
     pub submissions: Arc<SubmissionQueue>,
@@ -37,7 +37,7 @@ pub struct GatewayContext {
 }
 
 impl GatewayContext {
-    /// Narrows the services of a running hub.
+    /// Creates the context from a running hub's services.
     pub fn new(hub: &cresset_hub::startup::Services, accounts: Arc<Accounts>, default_pap: DefaultPap) -> Self {
         let sources = hub.publisher.detectors.sources.clone();
         let known = Arc::downgrade(&accounts);

@@ -9,7 +9,7 @@ use cresset_provenance::queues::{NewEntry, Queue, QueueNumber};
 use cresset_provenance::{Prefetch, Store, StoreError};
 use zeroize::Zeroizing;
 
-/// Makes the handles, each for a declared [`Dataset`].
+/// Creates storage handles, each limited to one declared [`Dataset`].
 #[derive(Clone)]
 pub struct Storage(Arc<Store>);
 
@@ -24,7 +24,7 @@ pub struct KeyValues {
 pub struct DocumentQueue {
     store: Arc<Store>,
     queue: Queue,
-    /// Begins each stored entry of a named queue; empty for the MISP contributions.
+    /// The prefix of each stored entry of a named queue; empty for the MISP contributions.
     prefix: Vec<u8>,
 }
 
@@ -35,12 +35,12 @@ const NAMED: u8 = 0;
 pub struct IdRegistry(Arc<Store>);
 
 impl Storage {
-    /// In this database.
+    /// Uses the given database.
     pub fn new(store: Arc<Store>) -> Self {
         Self(store)
     }
 
-    /// In the database of a running hub.
+    /// Uses the database of a running hub.
     pub fn of(hub: &Services) -> Self {
         Self(hub.store.clone())
     }
@@ -50,7 +50,7 @@ impl Storage {
         self.0.is_read_only()
     }
 
-    /// The rows of a dataset. It panics for one that declares no prefix, which would reach the rows of others.
+    /// The key-value store of a dataset. Panics if the dataset declares no prefix, which would expose other datasets' rows.
     pub fn key_values(&self, dataset: Dataset) -> KeyValues {
         let prefix = dataset.declaration().key;
         assert!(prefix.ends_with('/'), "{dataset:?} declares no prefix");
@@ -68,7 +68,7 @@ impl Storage {
         DocumentQueue { prefix: [&[NAMED], name.as_bytes(), &[NAMED]].concat(), ..self.contributions() }
     }
 
-    /// Takes deleted and replaced entries and encrypted values off the disk. It is slow: call it once after an erasure.
+    /// Erases deleted and replaced entries and encrypted values from the disk. This is slow, so call it once per erasure.
     pub fn purge(&self) -> Result<(), StoreError> {
         self.0.keys.purge_deleted_rows()
     }
@@ -115,7 +115,7 @@ impl KeyValues {
         self.store.cursors.cursors_from(&format!("{}{prefix}", self.prefix), from, limit)
     }
 
-    /// Writes values, and removes the names without one: durably, and all or none.
+    /// Applies the changes atomically and durably. A value of `None` deletes the name.
     pub fn apply(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<(), StoreError> {
         self.store
             .cursors
@@ -187,7 +187,7 @@ impl DocumentQueue {
 }
 
 impl IdRegistry {
-    /// Gives each UUID the first free number that `candidate` proposes; returns those that did not get their first.
+    /// Assigns each UUID the first free number that `candidate` proposes. Returns the UUIDs whose first candidate was taken.
     pub fn claim(
         &self,
         uuids: &[ObjectUuid],

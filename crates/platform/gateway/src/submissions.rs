@@ -1,6 +1,6 @@
 //! Documents in any format that wait for an operator, from accounts that may contribute but not publish.
 //!
-//! MISP events, which their authors go on editing, have a queue of their own. The two share their numbers.
+//! MISP events, which their authors keep editing, have a separate queue. Both queues share one number sequence.
 
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -24,16 +24,14 @@ use crate::accounts::Account;
 use crate::hub_info::HubInfo;
 use crate::storage::{DocumentQueue, Storage};
 
-/// Waiting documents of one organisation, and their bytes.
 const PER_ORGANISATION_MAX: usize = 1_000;
 const BYTES_PER_ORGANISATION_MAX: u64 = 128 << 20;
-/// The same for the whole hub.
 const ENTRIES_MAX: usize = 10_000;
 const BYTES_MAX: u64 = 1 << 30;
 const TITLE_CHARS_MAX: usize = 300;
 const ENTRY_BYTES_MAX: usize = 1 << 16;
 
-/// What a gateway says about a document of one object.
+/// The metadata of a submitted document, which contains one object.
 #[derive(Clone, Debug)]
 pub struct NewSubmission {
     /// Its format.
@@ -42,11 +40,11 @@ pub struct NewSubmission {
     pub object: ObjectUuid,
     /// Its version.
     pub version: ObjectVersion,
-    /// For the operator's list.
+    /// The title shown in the operator's list.
     pub title: String,
 }
 
-/// A document that waits.
+/// A submitted document that awaits review.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Submission {
@@ -65,7 +63,7 @@ pub struct Submission {
     /// The organisation that submitted it.
     #[n(4)]
     pub organisation: ObjectUuid,
-    /// The account that did.
+    /// The account that submitted the document.
     #[n(5)]
     pub account: AccountId,
     /// Size of the document.
@@ -74,7 +72,7 @@ pub struct Submission {
     /// When it was submitted.
     #[n(7)]
     pub since: UnixSeconds,
-    /// Whether it would have replaced somebody else's STIX object then.
+    /// Whether, when submitted, it would have replaced another owner's STIX object.
     #[cbor(n(8), skip_if = "Not::not")]
     is_contested: bool,
 }
@@ -148,12 +146,12 @@ impl SubmissionQueue {
         })
     }
 
-    /// Everything that waits, oldest first.
+    /// Returns all pending submissions, oldest first.
     pub fn waiting(&self) -> Result<Vec<(QueueNumber, Submission)>, ServiceError> {
         self.with_index(|index| Ok(index.iter().map(|(number, one)| (*number, one.clone())).collect()))
     }
 
-    /// `None` if nothing with this number waits.
+    /// Returns the pending submission with this number, if any.
     pub fn get(&self, number: QueueNumber) -> Result<Option<Submission>, ServiceError> {
         self.with_index(|index| Ok(index.get(&number).cloned()))
     }
@@ -164,8 +162,8 @@ impl SubmissionQueue {
         self.stored.document(number)?.ok_or_else(|| ServiceError::not_found("its document"))
     }
 
-    /// Whether it would replace something of another hub, of the operator or of another organisation. This is quick, and may miss
-    /// STIX objects that were published after the submission; publishing looks again.
+    /// Whether the submission would replace an object of another hub, the operator or another organisation. This quick check may
+    /// miss STIX objects published since the submission, so publishing checks again.
     pub fn is_taken(&self, number: QueueNumber, submission: &Submission) -> Result<bool, ServiceError> {
         if self.publisher.is_of_others(&submission.claim())? {
             return Ok(true);
@@ -174,7 +172,7 @@ impl SubmissionQueue {
         Ok(document.is_some_and(|document| self.is_contested(submission, &document)))
     }
 
-    /// A document that does not parse cannot be published either, and must not hide the list.
+    /// Ignores parse errors: such a document cannot be published anyway, and must not break the list.
     fn is_contested(&self, submission: &Submission, document: &[u8]) -> bool {
         self.publisher.foreign_stix_id(&submission.claim(), document).is_ok_and(|id| id.is_some())
     }
@@ -192,8 +190,8 @@ impl SubmissionQueue {
         follower.removals(discard).await;
     }
 
-    /// Publishes one like any other document: policy, second person and hold window apply. It leaves the queue, and its object is
-    /// returned, if it was stored or put on hold.
+    /// Publishes a submission, subject to policy, the two-person rule and the hold window. If it was stored or put on hold, removes
+    /// it from the queue and returns its object's UUID.
     pub async fn publish(
         &self,
         operator: Option<u32>,
@@ -203,7 +201,7 @@ impl SubmissionQueue {
         self.publish_after(operator, number, query, Vec::new()).await
     }
 
-    /// The same exactly as a plan file says, with the approvals of that plan.
+    /// Like `publish`, but follows a plan file exactly and uses that plan's approvals.
     pub async fn publish_planned(
         &self,
         operator: Option<u32>,
@@ -231,7 +229,7 @@ impl SubmissionQueue {
         let is_stix = self.publisher.stores_unreleased(&submission.media_type);
         let query = PublishQuery { media_type: Some(submission.media_type.clone()), ..query };
         let answer = self.publisher.publish(operator, [plan, document].concat(), query).await?;
-        // STIX is stored even if no other hub gets it. It goes on waiting, so that it can be given a label or recipients.
+        // STIX is stored even if no other hub receives it. Keep it queued, so that the operator can add a label or recipients.
         let is_unreleased =
             |object: &PublishedObject| object.release.is_none() || (is_stix && object.not_released.is_some());
         if answer.hold.is_none() && answer.objects.iter().all(is_unreleased) {
@@ -249,7 +247,7 @@ impl SubmissionQueue {
         self.publisher.claim(&submission.claim()).map_err(|error| error.hint(hint))
     }
 
-    /// Destroys one.
+    /// Rejects a submission and destroys its document.
     pub fn refuse(&self, number: QueueNumber) -> Result<(), ServiceError> {
         let busy = |_| ServiceError::not_yet("a contribution is being published").hint("try again in a moment");
         let _deciding = self.deciding.try_lock().map_err(busy)?;
@@ -276,7 +274,7 @@ impl SubmissionQueue {
         }
     }
 
-    /// A damaged entry does not hide the others.
+    /// Loads the index. Logs and skips damaged entries.
     fn load(&self) -> Result<Index, StoreError> {
         let decode = |(number, bytes): (QueueNumber, Vec<u8>)| {
             let log = |error: &_| tracing::error!(number = number.0, %error, "a submission cannot be read");
@@ -304,7 +302,7 @@ impl GatewayData for SubmissionQueue {
                 continue;
             }
             if let Some(rest) = rest {
-                // Under a new number, so that an operator publishes exactly what they reviewed.
+                // Requeue the redacted document under a new number, so that an operator publishes exactly what they reviewed.
                 let kept = Submission { bytes: rest.len() as u64, ..one };
                 self.with_index(|index| Ok(index.insert(self.stored.push(codec::encode(&kept), rest)?, kept)))?;
             }

@@ -10,10 +10,10 @@ pub struct TargetStatus {
     pub kind: String,
     /// Its name in that section.
     pub name: String,
-    /// Which way its data goes.
+    /// The direction of the data flow.
     #[serde(default)]
     pub direction: Direction,
-    /// Items that wait to be delivered or taken.
+    /// Number of items waiting to be delivered or fetched.
     pub backlog: u64,
     /// When it last accepted something or was found up to date, in POSIX seconds.
     pub last_success: Option<u64>,
@@ -49,7 +49,7 @@ pub mod problem_text {
         problem.as_ref().map(Problem::to_string).serialize(serializer)
     }
 
-    /// Reads it back.
+    /// Parses the string into a message and a hint.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Problem>, D::Error> {
         Ok(Option::<String>::deserialize(deserializer)?.map(|text| match text.rsplit_once("\nhint: ") {
             Some((message, hint)) => Problem::hinted(message, hint),

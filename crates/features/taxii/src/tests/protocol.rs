@@ -39,7 +39,7 @@ async fn errors_have_the_status_and_body_of_the_specification() {
     check(stranger, 401, "API key");
     check(hub.get(&hub.account(AccountKind::Auditor, &[]), &objects).await, 403, "may not");
     for (target, status, cause) in [
-        ("/taxii2/other/".to_owned(), 404, "does not offer"),
+        ("/taxii2/other/".to_owned(), 404, "no such route"),
         ("/taxii2/cti/collections/other/".to_owned(), 404, "collection"),
         ("/taxii2/cti/status/other/".to_owned(), 404, "status"),
         (format!("{objects}{}/", id(1)), 404, "object"),

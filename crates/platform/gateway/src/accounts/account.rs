@@ -13,7 +13,7 @@ use minicbor::{Decode, Encode};
 
 use super::KeyDigest;
 
-/// Valid keys of one account: the current one, and those that are being rotated out.
+/// Maximum number of valid keys per account, including those being rotated out.
 pub(super) const KEYS_MAX: usize = 4;
 /// Longest name of a person, system or organisation.
 pub(super) const NAME_BYTES_MAX: usize = 200;
@@ -22,7 +22,7 @@ pub(super) const NAME_BYTES_MAX: usize = 200;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Account {
-    /// Its pseudonym.
+    /// The account's pseudonymous id.
     #[n(0)]
     pub id: AccountId,
     /// Name of the person or system, for the operator. Erased with the account.
@@ -31,22 +31,22 @@ pub struct Account {
     /// The organisation that it belongs to.
     #[n(2)]
     pub organisation: Organisation,
-    /// Its kind, for policy.
+    /// The client kind that policy rules see.
     #[n(3)]
     pub kind: ClientKind,
     /// Personal clearance for TLP:RED.
     #[n(4)]
     pub cleared: bool,
-    /// Need to know of TLP:AMBER.
+    /// Whether the account has a need to know for TLP:AMBER.
     #[n(5)]
     pub need_to_know: bool,
-    /// Sharing groups whose content reaches it.
+    /// Sharing groups whose content the account may read.
     #[n(6)]
     pub groups: BTreeSet<GroupId>,
     /// Digests of its API keys.
     #[n(7)]
     pub keys: Vec<AccountKey>,
-    /// Key of its client certificate.
+    /// Digest of the client certificate's public key.
     #[n(8)]
     pub certificate: Option<SpkiDigest>,
     /// When it was created.
@@ -70,13 +70,13 @@ pub struct Account {
     /// Whether an operator has granted or revoked the alert role: see [`Account::handles_alerts`].
     #[n(15)]
     pub alerts: Option<bool>,
-    /// Where its notifications go. Erased with the account.
+    /// The address for notifications. Erased with the account.
     #[n(16)]
     pub email: Option<String>,
-    /// Whether it is an assistant's, and may call only the routes for assistants. The others know no limit for what goes to a model.
+    /// Restricts the account to the routes for AI assistants, because only those limit what may be sent to a model.
     #[cbor(n(17), skip_if = "Not::not")]
     pub assistant: bool,
-    /// The assets of its organisation, if that is a constituent and has any. They are stored once for all its accounts.
+    /// The constituent organisation's assets, if any. Stored once for all of its accounts.
     #[cbor(skip)]
     pub assets: Option<Arc<Assets>>,
 }
@@ -112,16 +112,16 @@ pub struct AccountKey {
     /// When it expires.
     #[n(2)]
     pub expires: UnixSeconds,
-    /// Its scope.
+    /// The permissions that the key grants.
     #[cbor(n(3), skip_if = "KeyScope::is_full")]
     pub scope: KeyScope,
 }
 
-/// Which of an account's rights a key has.
+/// Which of an account's permissions a key grants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum KeyScope {
-    /// All of them.
+    /// All of the account's permissions.
     #[default]
     #[n(0)]
     Full,
@@ -162,7 +162,7 @@ impl Account {
         }
     }
 
-    /// The account as policy and the access log know it.
+    /// The account's identity for policy and the access log.
     pub fn principal(&self) -> Principal {
         let client = Client {
             cleared: self.cleared,
@@ -175,9 +175,9 @@ impl Account {
         Principal { account: self.id, organisation: self.organisation.uuid, client, assets: self.assets.clone() }
     }
 
-    /// Whether its rights are a subset of another account's, so that the other's owner may hold its key.
+    /// Whether this account's permissions are a subset of `other`'s, so that the owner of `other` may safely hold its key.
     pub(super) fn is_within(&self, other: &Self) -> bool {
-        // Exhaustive, so that a new right cannot be forgotten here.
+        // Destructure exhaustively, so that a new permission cannot be forgotten here.
         let Self {
             id: _,
             name: _,
@@ -217,8 +217,8 @@ impl Account {
         self.publishes || self.contributes
     }
 
-    /// Whether it has the alert role: it acknowledges alerts and, if it publishes, clears and relays them. People of the hub's own
-    /// organisation have it unless an operator revokes it, and systems only if one grants it.
+    /// Whether the account has the alert role, which lets it acknowledge alerts and, if it publishes, clear and relay them. Within
+    /// the hub's own organisation, people have the role by default and systems only if an operator grants it.
     pub fn handles_alerts(&self) -> bool {
         self.kind.is_own() && self.alerts.unwrap_or(self.kind == ClientKind::Person)
     }
@@ -228,12 +228,12 @@ impl Account {
         self.id == AccountId::of_connector(&self.name)
     }
 
-    /// Whether it is of an organisation that the hub serves.
+    /// Whether the account belongs to an organisation that the hub serves.
     pub fn is_constituent(&self) -> bool {
         self.kind == ClientKind::Constituent
     }
 
-    /// Whether it may call at all.
+    /// Whether the account is enabled.
     pub fn is_enabled(&self) -> bool {
         self.disabled.is_none()
     }

@@ -21,7 +21,6 @@ use super::{
 use crate::hub_info::HubInfo;
 
 pub(super) const DAY_S: u64 = 86_400;
-/// Longest lifetime of a key.
 const KEY_DAYS_MAX: u64 = 730;
 /// How long old keys stay valid after a rotation, so that nobody is locked out while the new one is deployed.
 const OVERLAP_S: u64 = 14 * DAY_S;
@@ -62,7 +61,7 @@ impl AccountAdmin {
             } => {
                 if administers && kind != AccountKind::Constituent {
                     return Err(AccountError::invalid(
-                        "accounts of the hub's own organisation are for its operators to manage",
+                        "only constituents can have an administrator: operators manage the accounts of the hub's own organisation",
                     ));
                 }
                 if kind == AccountKind::Auditor
@@ -78,7 +77,7 @@ impl AccountAdmin {
                 let is_system = matches!(kind, AccountKind::Organisation | AccountKind::Constituent);
                 if assistant && (!is_system || cleared || publishes || contributes || administers || alerts) {
                     return Err(AccountError::invalid(
-                        "an assistant only reads: give it the kind `organisation` or `constituent`, and no right to do more",
+                        "an assistant only reads: give it the kind `organisation` or `constituent`, and no other permissions",
                     ));
                 }
                 if alerts {
@@ -180,12 +179,12 @@ pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(A
 
 pub(super) fn key_end(now: UnixSeconds, days: u64) -> Result<UnixSeconds, AccountError> {
     if !(1..=KEY_DAYS_MAX).contains(&days) {
-        return Err(AccountError::invalid(format!("a key lives 1 to {KEY_DAYS_MAX} days")));
+        return Err(AccountError::invalid(format!("a key's lifetime must be 1 to {KEY_DAYS_MAX} days")));
     }
     Ok(UnixSeconds(now.0.saturating_add(days * DAY_S)))
 }
 
-/// In canonical form. It may be written with a name, as in `Grid SOC <soc@grid.example>`.
+/// Returns the address in canonical form. Accepts a display name, as in `Grid SOC <soc@grid.example>`.
 pub(super) fn email_address(text: &str) -> Result<String, AccountError> {
     let named = text.trim().strip_suffix('>').and_then(|rest| rest.split_once('<'));
     let mailbox = Mailbox::read(named.map_or(text, |(_, address)| address).trim());

@@ -8,7 +8,7 @@ use cresset_protocol::domain;
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
-/// Characters of a key: 238 bits, so that a plain digest at rest is enough.
+/// Key length. It gives 238 bits of entropy, so storing a plain digest is safe.
 const KEY_CHARS: usize = 40;
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
@@ -16,7 +16,6 @@ const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmn
 pub(crate) struct ApiKey(Zeroizing<String>);
 
 impl ApiKey {
-    /// Generates a key.
     pub(crate) fn generate() -> Result<Self, RandomnessError> {
         let mut text = Zeroizing::new(String::with_capacity(KEY_CHARS));
         while text.len() < KEY_CHARS {
@@ -30,12 +29,11 @@ impl ApiKey {
         Ok(Self(text))
     }
 
-    /// The text, for its owner.
+    /// The plaintext key, to be shown to its owner.
     pub(crate) fn reveal(&self) -> &str {
         &self.0
     }
 
-    /// What the hub stores.
     pub(crate) fn digest(&self) -> KeyDigest {
         KeyDigest::digest(&self.0)
     }
@@ -61,7 +59,7 @@ impl Hash for KeyDigest {
 }
 
 impl KeyDigest {
-    /// Digest of a presented key; `None` if the text does not have the form of one.
+    /// Digest of a presented key; `None` if the key is malformed.
     pub(crate) fn of(text: &str) -> Option<Self> {
         let is_key = text.len() == KEY_CHARS && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
         is_key.then(|| Self::digest(text))

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use super::AccountError;
 
-/// Assets as texts, one entry each.
+/// An organisation's assets, one string per entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Encode, Decode)]
 #[serde(deny_unknown_fields)]
 #[cbor(map)]
@@ -29,7 +29,7 @@ pub struct AssetLists {
 }
 
 impl AssetLists {
-    /// In canonical form and order.
+    /// Lists the assets in canonical form and order.
     pub fn of(assets: Option<&Assets>) -> Self {
         let of_kind = |kind: AssetKind| -> Vec<String> {
             let entries = assets.into_iter().flat_map(Assets::entries);
@@ -42,7 +42,7 @@ impl AssetLists {
         }
     }
 
-    /// Each entry with its list, and its position there from 1.
+    /// Yields each entry with its kind and its one-based position in its list.
     pub fn entries(&self) -> impl Iterator<Item = (AssetKind, usize, &str)> {
         let lists = [
             (AssetKind::Network, &self.networks),

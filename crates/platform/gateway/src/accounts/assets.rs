@@ -1,7 +1,7 @@
 //! Registers a constituent's networks, domains and products.
 //!
-//! They belong to the organisation, and decide which victims all its accounts see. So only operators change them, and an account that
-//! a constituent's administrator adds has them from the start.
+//! Assets belong to the organisation and decide which victims its accounts see. Only operators can change them, and accounts added
+//! by a constituent's administrator inherit them.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +15,13 @@ use super::{Account, AccountAdmin, AccountError, AccountIndex};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AssetChange {
-    /// Add them.
+    /// Add the given assets.
     Add,
-    /// Remove them.
+    /// Remove the given assets.
     Remove,
-    /// Keep only them.
+    /// Replace all assets with the given ones.
     Replace,
-    /// Remove all, so that the organisation sees every victim that policy shows it. The request names none.
+    /// Remove all assets, so that the organisation sees every victim that policy allows. The request must list no assets.
     Clear,
 }
 
@@ -33,7 +33,7 @@ pub struct AssetRequest {
     pub order: AssetChange,
     /// Hexadecimal id of any account of the organisation.
     pub account: String,
-    /// The entries, as people write them.
+    /// The assets, not necessarily in canonical form.
     #[serde(default)]
     pub assets: AssetLists,
 }
@@ -41,9 +41,9 @@ pub struct AssetRequest {
 /// The assets of an account's organisation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OrganisationAssets {
-    /// Its name.
+    /// The organisation's name.
     pub organisation: String,
-    /// How many accounts share them.
+    /// How many accounts share the assets.
     pub accounts: usize,
     /// Whether the account has a need to know. Without one, the baseline shows it no victims at all.
     pub need_to_know: bool,
@@ -57,7 +57,7 @@ impl AccountAdmin {
         described(&self.accounts.snapshot(), account)
     }
 
-    /// Changes them for the operator with this Unix user id. It blocks.
+    /// Changes an organisation's assets on behalf of the operator with this Unix user id. This call blocks.
     pub fn change_assets(&self, uid: u32, request: &AssetRequest) -> Result<OrganisationAssets, AccountError> {
         let given = request.assets.read()?;
         let answer = self.accounts.write(|edit| {
@@ -72,12 +72,12 @@ impl AccountAdmin {
     }
 }
 
-/// Without assets an organisation sees all victims, so only [`AssetChange::Clear`] leaves none.
+/// An organisation without assets sees all victims, so only [`AssetChange::Clear`] may produce an empty set.
 fn changed(old: Option<&Assets>, order: AssetChange, given: BTreeSet<Asset>) -> Result<Assets, AccountError> {
     let kept = old.into_iter().flat_map(Assets::entries).cloned();
     let assets: Assets = match order {
         AssetChange::Clear if given.is_empty() => return Ok(Assets::default()),
-        AssetChange::Clear => return Err(AccountError::invalid("to clear the assets, name none")),
+        AssetChange::Clear => return Err(AccountError::invalid("a request to clear the assets must not list any")),
         _ if given.is_empty() => return Err(AccountError::invalid("no network, domain or product is given")),
         AssetChange::Add => kept.chain(given).collect(),
         AssetChange::Replace => given.into_iter().collect(),

@@ -8,7 +8,6 @@ use cresset_interop::spreadsheet::{heading_key, list_cell, quote};
 use super::admin::summary;
 use super::{AccountAdmin, AccountKind, AccountQuery, AccountSummary, AssetLists};
 
-/// What a column holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Column {
     Id,
@@ -87,8 +86,8 @@ impl Column {
 }
 
 impl AccountAdmin {
-    /// The constituents' accounts as CSV that [`Self::import`] reads, without keys. An organisation's assets are in its first row.
-    /// `search` is that of [`AccountQuery`].
+    /// Exports the constituents' accounts, without keys, as CSV for [`Self::import`]. An organisation's assets are in its first
+    /// row. `search` works as in [`AccountQuery`].
     pub fn export(&self, search: Option<String>) -> String {
         let query = AccountQuery { search, kind: Some(AccountKind::Constituent), ..AccountQuery::default() };
         let snapshot = self.hub.membership();

@@ -1,7 +1,7 @@
 //! Account administration that is delegated to a constituent's administrator.
 //!
-//! It cannot escalate rights: a new account gets a subset of the administrator's, and only such an account gets a new key from it.
-//! It cannot change the assets, which hold for every account of the organisation.
+//! Administrators cannot escalate privileges: they can create and rekey only accounts with a subset of their own permissions. They
+//! cannot change the assets, which apply to the whole organisation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +16,10 @@ use super::{
     KeyRequest,
 };
 
-/// Accounts of one organisation; operators may add more.
+/// Maximum number of accounts per organisation. Operators may exceed it.
 const COLLEAGUES_MAX: usize = 200;
 
 impl AccountAdmin {
-    /// The accounts that an administrator manages.
     pub(crate) fn colleagues(&self, administrator: &Account, page: AccountPage) -> AccountList {
         let snapshot = self.hub.membership();
         let accounts = self.accounts.snapshot();
@@ -89,7 +88,6 @@ impl AccountAdmin {
         Ok(self.logged(administrator, &account, "added", Some(key.reveal().to_owned())))
     }
 
-    /// Gives a colleague's account a new key.
     pub(crate) fn rekey_colleague(
         &self,
         administrator: &Account,
@@ -102,9 +100,11 @@ impl AccountAdmin {
                 "this account has more rights than yours, or is disabled: the hub's operators can give it a key",
             ));
         }
-        // Otherwise a leaked key with a day left could get one for two years, and revoke the owner's.
+        // Otherwise a leaked key that is about to expire could create a two-year key and revoke the owner's.
         if colleague.administers {
-            return Err(AccountError::invalid("this account looks after others: the hub's operators give it its keys"));
+            return Err(AccountError::invalid(
+                "this account is an administrator: only the hub's operators can give it a key",
+            ));
         }
         let now = self.hub.now();
         let (key, entry) = new_key(now, request.days, scope(request.read_only))?;
@@ -113,7 +113,7 @@ impl AccountAdmin {
         Ok(self.logged(administrator, &changed, "given a new key", Some(key.reveal().to_owned())))
     }
 
-    /// Disables a colleague's account. Only operators enable one again: they may have disabled it themselves.
+    /// Disables a colleague's account. Only operators can re-enable accounts, so that an administrator cannot overrule them.
     pub(crate) fn disable_colleague(&self, administrator: &Account, id: &str) -> Result<AccountList, AccountError> {
         let colleague = colleague(&self.accounts, administrator, id)?;
         let now = self.hub.now();

@@ -1,4 +1,4 @@
-//! Changes of accounts that are checked one by one, and take effect together.
+//! A transaction on the accounts: changes are validated one by one and committed together.
 
 use std::collections::BTreeSet;
 
@@ -9,24 +9,21 @@ use cresset_protocol::ids::ObjectUuid;
 use super::account::{KEYS_MAX, NAME_BYTES_MAX};
 use super::{Account, AccountError, AccountIndex};
 
-/// Accounts of one hub.
 const ACCOUNTS_MAX: usize = 100_000;
-/// Assets of one organisation.
 const ASSETS_MAX: usize = 20_000;
 
-/// The accounts as they would be after some changes.
+/// A working copy of the accounts with uncommitted changes.
 pub(super) struct Edit {
     index: AccountIndex,
     changed: Changed,
 }
 
-/// What differs from an earlier state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Changed {
     pub(super) accounts: BTreeSet<AccountId>,
-    /// Those whose assets differ.
+    /// Organisations whose assets changed.
     pub(super) organisations: BTreeSet<ObjectUuid>,
-    /// Whether personal data is gone, which no file may keep.
+    /// Whether personal data was removed, and so must be erased from every file.
     pub(super) erases: bool,
 }
 
@@ -41,12 +38,10 @@ impl Edit {
         Self { index: index.clone(), changed: Changed::default() }
     }
 
-    /// The accounts with the changes so far.
     pub(super) fn index(&self) -> &AccountIndex {
         &self.index
     }
 
-    /// Adds or replaces an account.
     pub(super) fn put(&mut self, account: Account) -> Result<(), AccountError> {
         check(&account)?;
         if let Some(credential) = self.index.taken_credential(&account) {
@@ -77,11 +72,10 @@ impl Edit {
         Ok(Account::clone(&removed))
     }
 
-    /// Replaces the assets of a constituent.
     pub(super) fn set_assets(&mut self, organisation: ObjectUuid, assets: Assets) -> Result<(), AccountError> {
         if assets.entries().len() > ASSETS_MAX {
             return Err(AccountError::invalid(format!(
-                "an organisation has {ASSETS_MAX} assets at most: join adjacent networks, and leave out subdomains"
+                "an organisation can have {ASSETS_MAX} assets at most: merge adjacent networks, and leave out subdomains"
             )));
         }
         let old = self.index.assets_of(&organisation).map(|old| old.entries()).unwrap_or_default();
@@ -102,12 +96,12 @@ fn check(account: &Account) -> Result<(), AccountError> {
         |name: &str| !name.trim().is_empty() && name.len() <= NAME_BYTES_MAX && !name.chars().any(char::is_control);
     if !name(&account.name) || !name(&account.organisation.name) || !account.subject.as_deref().is_none_or(name) {
         return Err(AccountError::invalid(format!(
-            "names and subjects have 1 to {NAME_BYTES_MAX} bytes and no control characters"
+            "names and subjects must have 1 to {NAME_BYTES_MAX} bytes and no control characters"
         )));
     }
     if account.keys.len() > KEYS_MAX {
         return Err(AccountError::invalid(format!(
-            "an account has {KEYS_MAX} keys at most: wait until one of them ends, or end it"
+            "an account can have {KEYS_MAX} keys at most: wait until one expires, or revoke the old keys"
         )));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Why accounts cannot be read or changed.
+//! Account errors.
 
 use cresset_crypto::RandomnessError;
 use cresset_hub::error::ServiceError;
@@ -12,15 +12,15 @@ pub enum AccountError {
     #[error(transparent)]
     File(#[from] DataDirError),
     /// No key or id can be generated.
-    #[error("this machine gives no randomness")]
+    #[error("the system's random number generator failed")]
     Randomness(#[from] RandomnessError),
     /// No such account, or none that the caller manages.
-    #[error("that account is not here")]
+    #[error("no such account")]
     NotFound,
-    /// The hub is in no such sharing group.
-    #[error("this hub is in no sharing group `{0}`")]
+    /// The hub is not a member of this sharing group.
+    #[error("this hub is not a member of the sharing group `{0}`")]
     UnknownGroup(String),
-    /// A constituent was to get the right to publish.
+    /// The request would give a constituent permission to publish.
     #[error("only accounts of the hub's own organisation can publish")]
     ConstituentPublishes,
     /// The request is invalid, or exceeds a limit or the caller's rights.
@@ -40,8 +40,10 @@ impl From<AccountError> for ServiceError {
         match error {
             AccountError::File(error) => error.into(),
             AccountError::Randomness(_) => Self::internal(message),
-            AccountError::NotFound => Self::not_found_text(message).hint("`cresset account list` shows their ids"),
-            AccountError::UnknownGroup(_) => Self::usage(message).hint("`cresset status` lists its groups"),
+            AccountError::NotFound => {
+                Self::not_found_text(message).hint("`cresset account list` shows the account ids")
+            }
+            AccountError::UnknownGroup(_) => Self::usage(message).hint("`cresset status` lists this hub's groups"),
             AccountError::ConstituentPublishes => Self::usage(message)
                 .hint("with --contributes it submits events for you to publish: `cresset contribution list`"),
             AccountError::Invalid(_) => Self::usage(message),

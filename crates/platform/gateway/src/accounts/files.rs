@@ -1,7 +1,8 @@
-//! The two files of the accounts: all of them, and on a large hub those that changed since.
+//! Stores accounts in two files: a full snapshot and, on large hubs, the changes since that snapshot.
 //!
-//! Each write replaces one file atomically. The changes name the digest of the file that they continue, and count for no other.
-//! Both hold names of people. What is removed or replaced is gone from them at once; backups must not keep it longer than it may be kept.
+//! Each write replaces one file atomically. The changes file contains its snapshot's digest and is ignored for any other snapshot.
+//! Both files contain personal data. Removed or replaced data is erased from them at once, and backups must not keep it beyond its
+//! retention period.
 
 use std::sync::Arc;
 
@@ -17,9 +18,9 @@ use super::edit::Changed;
 use super::{Account, AccountError, AccountIndex, AssetLists};
 
 const ALL: &str = "accounts.cbor";
-/// It sorts before [`ALL`], so that a backup copies it first: a newer file of all accounts has the older changes in it.
+/// Sorts before [`ALL`], so that a backup copies it first. That is safe, because a newer snapshot includes older changes.
 const CHANGES: &str = "account-changes.cbor";
-/// All accounts are written again once more than one in so many has changed.
+/// The snapshot is rewritten once more than one in this many accounts has changed.
 const ACCOUNTS_PER_CHANGE: usize = 64;
 /// The major type of a CBOR array.
 const ARRAY: u8 = 4;
@@ -30,15 +31,15 @@ const ARRAY: u8 = 4;
 struct Records {
     #[n(0)]
     accounts: Vec<Account>,
-    /// By organisation.
+    /// Keyed by organisation UUID.
     #[n(1)]
     assets: Vec<(ObjectUuid, AssetLists)>,
-    /// Of the changes: the digest of the file that they continue.
+    /// In the changes file: the digest of the snapshot that the changes apply to.
     #[cbor(n(2), with = "minicbor::bytes")]
     base: Vec<u8>,
 }
 
-/// What the file of all accounts holds.
+/// The content of the snapshot file.
 #[derive(Debug)]
 struct Base {
     digest: [u8; 32],
@@ -52,7 +53,7 @@ pub(super) struct AccountFiles {
     folder: Folder,
     /// `None` if there is no file, or after a failed write.
     base: Option<Base>,
-    /// What the file of changes holds.
+    /// The accounts and organisations in the changes file.
     changed: Changed,
 }
 
@@ -61,9 +62,9 @@ impl AccountFiles {
         Self { folder, base: None, changed: Changed::default() }
     }
 
-    /// Missing files mean no accounts. The file of all accounts is decoded only if it is another than before.
+    /// Loads the accounts; missing files mean none. The snapshot is decoded again only if its digest has changed.
     pub(super) fn read(&mut self) -> Result<Arc<AccountIndex>, DataDirError> {
-        // In this order for the same reason as in a backup.
+        // Read the changes first: if the snapshot is replaced in between, the new one already includes them.
         let changes = self.folder.read_optional(CHANGES, FILE_BYTES_MAX)?;
         let all = self.folder.read_optional(ALL, FILE_BYTES_MAX)?;
         self.changed = Changed::default();
@@ -89,13 +90,13 @@ impl AccountFiles {
         changed.accounts.extend(&self.changed.accounts);
         changed.organisations.extend(&self.changed.organisations);
         let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();
-        // Taken, so that all accounts are written after a failure, whichever content that has left.
+        // `take` clears the base, so that after a failed write the next one rewrites the whole snapshot.
         if let Some(base) = self.base.take().filter(|_| is_few) {
             let accounts = changed.accounts.iter().filter_map(|id| index.get(id));
             let mut records = Records::of(index, accounts, changed.organisations.iter());
             records.base = base.digest.to_vec();
             let bytes = codec::encode(&records);
-            // Otherwise all accounts might not fit when one is to be removed.
+            // Limit the combined size, so that the full snapshot that a removal requires always fits.
             if base.bytes + bytes.len() <= FILE_BYTES_MAX {
                 self.folder.write(CHANGES, &bytes)?;
                 (self.base, self.changed) = (Some(base), changed);
@@ -115,7 +116,7 @@ impl AccountFiles {
             )));
         }
         self.folder.write(ALL, &bytes)?;
-        // Not deleted: a backup that has listed it would fail.
+        // Empty the file instead of deleting it, because a running backup may already have listed it.
         if self.folder.has(CHANGES)? {
             self.folder.write(CHANGES, &codec::encode(&Records::default()))?;
         }

@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::{Account, AccountError, KeyDigest, KeyScope};
 
-/// One state of the accounts. A copy shares the accounts themselves.
+/// A snapshot of all accounts. Clones share the individual accounts.
 #[derive(Clone, Debug, Default)]
 pub struct AccountIndex {
     accounts: BTreeMap<AccountId, Arc<Account>>,
@@ -29,12 +29,11 @@ impl AccountIndex {
         account.keys.iter().find(|key| key.digest == *digest && now < key.expires).map(|key| (account, key.scope))
     }
 
-    /// The enabled account with this client certificate.
     pub(crate) fn by_certificate(&self, key: &SpkiDigest) -> Option<&Arc<Account>> {
         self.enabled(self.by_certificate.get(key)?)
     }
 
-    /// The same for a certificate in DER, whose key the TLS handshake has proved.
+    /// The enabled account with this DER client certificate. The TLS handshake must have proved possession of its key.
     pub fn by_client_certificate(&self, der: &[u8]) -> Option<&Arc<Account>> {
         self.by_certificate(&cresset_network::transport::spki_digest(&CertificateDer::from(der)).ok()?)
     }
@@ -49,7 +48,7 @@ impl AccountIndex {
         self.accounts.get(id)
     }
 
-    /// All accounts, by pseudonym.
+    /// All accounts, ordered by id.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Account>> {
         self.accounts.values()
     }
@@ -59,7 +58,7 @@ impl AccountIndex {
         self.accounts.len()
     }
 
-    /// The accounts of an organisation, disabled or not, by pseudonym.
+    /// An organisation's accounts, including disabled ones, ordered by id.
     pub fn of_organisation(&self, organisation: ObjectUuid) -> impl Iterator<Item = &Arc<Account>> {
         self.by_organisation.get(&organisation).into_iter().flatten().filter_map(|id| self.accounts.get(id))
     }
@@ -69,7 +68,7 @@ impl AccountIndex {
         self.assets.get(organisation)
     }
 
-    /// The account with an id, or the only one with a name.
+    /// Finds an account by id or by unique name.
     pub fn named(&self, name_or_id: &str) -> Result<&Account, AccountError> {
         if let Some(account) = AccountId::parse(name_or_id).and_then(|id| self.get(&id)) {
             return Ok(account);
@@ -82,17 +81,17 @@ impl AccountIndex {
         }
     }
 
-    /// The constituents that have assets, by UUID. An `Arc` stays the same for as long as its assets do.
+    /// All constituents' assets, ordered by UUID. Each `Arc` is replaced only when its assets change.
     pub fn all_assets(&self) -> impl Iterator<Item = (&ObjectUuid, &Arc<Assets>)> {
         self.assets.iter()
     }
 
-    /// The names of organisations and accounts, and the registered domains, that the guard protects.
+    /// The organisation names, account names and registered domains that must be kept out of block lists.
     pub(crate) fn own_names(&self) -> Arc<[String]> {
         self.own_names.clone()
     }
 
-    /// Which credential of an account another one has, enabled or not.
+    /// Returns which of this account's credentials is already used by another account, enabled or not.
     pub(super) fn taken_credential(&self, account: &Account) -> Option<&'static str> {
         let is_other = |holder: Option<&AccountId>| holder.is_some_and(|id| *id != account.id);
         if is_other(account.certificate.and_then(|key| self.by_certificate.get(&key))) {
@@ -101,7 +100,7 @@ impl AccountIndex {
         is_other(account.subject.as_ref().and_then(|subject| self.by_subject.get(subject))).then_some("subject")
     }
 
-    /// Adds or replaces an account. A constituent's gets the assets of its organisation, whatever it came with.
+    /// Adds or replaces an account, overwriting its `assets` with those of its organisation.
     pub(super) fn insert(&mut self, mut account: Account) {
         let id = account.id;
         let organisation = account.organisation.uuid;
@@ -114,7 +113,7 @@ impl AccountIndex {
         self.accounts.insert(id, Arc::new(account));
     }
 
-    /// Removes an account. A constituent's assets go with its last one.
+    /// Removes an account. Removing a constituent's last account also removes its assets.
     pub(super) fn remove(&mut self, id: &AccountId) -> Option<Arc<Account>> {
         let removed = self.unlink(id)?;
         let organisation = removed.organisation.uuid;
@@ -135,7 +134,7 @@ impl AccountIndex {
         self.assets.extend(assets.map(|assets| (organisation, assets)));
     }
 
-    /// Call it after the last change. The guard is built again whenever the names are another allocation.
+    /// Call after the last change. Reuses the `own_names` allocation if unchanged, because a new one rebuilds the block list guard.
     pub(super) fn finish(mut self) -> Arc<Self> {
         let names = super::own_names::of(self.accounts.values().map(Arc::as_ref));
         if *names.as_slice() != *self.own_names {

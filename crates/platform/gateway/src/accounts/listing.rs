@@ -1,4 +1,4 @@
-//! Finds accounts among many.
+//! Searches and pages the accounts.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::admin::{DAY_S, account_kind, summary};
 use super::{Account, AccountAdmin, AccountKind, AccountList};
 
-/// Selects accounts. The default selects all, by id; any other gives them by organisation and name.
+/// An account filter. The default selects all accounts, sorted by id. Any other query sorts by organisation and name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct AccountQuery {
@@ -17,11 +17,11 @@ pub struct AccountQuery {
     pub search: Option<String>,
     /// Only accounts of this kind.
     pub kind: Option<AccountKind>,
-    /// Only enabled accounts whose last key ends within so many days, or has ended.
+    /// Only enabled accounts whose last key has expired, or expires within this many days.
     pub expiring_days: Option<u64>,
     /// Matches to skip.
     pub offset: usize,
-    /// Most matches to give.
+    /// Maximum number of matches to return.
     pub limit: Option<usize>,
 }
 
@@ -43,7 +43,7 @@ impl AccountAdmin {
         }
     }
 
-    /// All matches, whatever the page.
+    /// Returns all matches, ignoring `offset` and `limit`.
     pub(super) fn matching(&self, query: &AccountQuery) -> Vec<Arc<Account>> {
         let search = query.search.as_deref().map(|text| (text.trim().to_lowercase(), Observable::read(text)));
         let deadline = query.expiring_days.map(|days| self.hub.now().0.saturating_add(days.saturating_mul(DAY_S)));

@@ -1,14 +1,14 @@
-//! The names from which the guard learns the constituents' domains.
+//! Collects the names from which the block list guard derives the constituents' domains.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Account;
 
-/// The registered domains, and the names of organisations, of their administrators, and of the oldest account of each, as far as they
-/// can have a domain in them.
+/// Returns the registered domains, plus the names of each organisation, its administrators and its oldest account. Only names that
+/// contain a dot are included.
 ///
-/// An operator chose those names. An organisation's administrator chooses the others, and could exempt any domain with one.
-/// Registered networks are not guarded: attacks come from a provider's networks, too.
+/// Operators chose these names. Other accounts are named by an administrator, who could exempt any domain that way. Registered
+/// networks are not exempted, because attacks also come from a provider's networks.
 pub(super) fn of<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String> {
     let mut by_organisation: BTreeMap<[u8; 16], Vec<&Account>> = BTreeMap::new();
     for account in accounts {

@@ -16,7 +16,7 @@ use super::{Account, AccountError, AccountIndex};
 #[derive(Debug)]
 pub struct Accounts {
     index: RwLock<Arc<AccountIndex>>,
-    /// Held during a change, so that none is lost.
+    /// Locked during a change, to prevent lost updates.
     files: Mutex<AccountFiles>,
     revocations: Option<RevocationFiles>,
 }
@@ -30,8 +30,8 @@ impl Accounts {
         Ok(Self { index: RwLock::new(files.read()?), files: Mutex::new(files), revocations: None })
     }
 
-    /// As [`Accounts::open`], for the process that changes accounts. It lists what is disabled, removed or ended early, also in `local`, a
-    /// directory that no restore touches, and takes it away again if a restore has brought it back.
+    /// Like [`Accounts::open`], for the process that changes accounts. It records revoked accounts and keys, with a copy in
+    /// `local`, a directory that restores do not touch. Anything that a restore has revived is revoked again.
     pub fn open_as_writer(folder: impl Into<Folder>, local: impl Into<Folder>) -> Result<Self, AccountError> {
         let files = RevocationFiles { accounts: folder.into(), local: local.into() };
         let accounts = Self::open(files.accounts.clone())?;
@@ -74,12 +74,11 @@ impl Accounts {
         self.index.read().clone()
     }
 
-    /// Adds an account; returns it with the assets of its organisation.
     pub(crate) fn add(&self, account: Account) -> Result<Account, AccountError> {
         self.write(|edit| put(edit, account))
     }
 
-    /// Changes an account. Its assets stay those of its organisation.
+    /// Changes an account. Changes to `assets` are ignored, because assets belong to the organisation.
     pub fn change(&self, id: &AccountId, change: impl FnOnce(&mut Account)) -> Result<Account, AccountError> {
         self.write(|edit| {
             let mut account = Account::clone(edit.index().get(id).ok_or(AccountError::NotFound)?);
@@ -88,7 +87,6 @@ impl Accounts {
         })
     }
 
-    /// Removes an account with its name and keys.
     pub(crate) fn remove(&self, id: &AccountId) -> Result<Account, AccountError> {
         self.write(|edit| edit.remove(id))
     }
@@ -119,7 +117,7 @@ impl Accounts {
         Ok(outcome)
     }
 
-    /// The earlier state is freed after the lock, which every request takes.
+    /// Swaps in a new snapshot. The old one is dropped outside the lock, which every request needs.
     fn publish(&self, index: Arc<AccountIndex>) {
         let earlier = std::mem::replace(&mut *self.index.write(), index);
         drop(earlier);

@@ -1,7 +1,7 @@
-//! Which accounts were disabled or removed, and which keys were ended early, so that a restore does not bring them back.
+//! Records disabled or removed accounts and revoked keys, so that restoring a backup does not revive them.
 //!
-//! The list holds pseudonyms and digests only. It is kept beside the accounts, and so in every backup, and again on the disk of the fence,
-//! which no restore touches.
+//! The list contains only ids and digests. It is stored with the accounts, and so in every backup. A second copy is stored with the
+//! checkpoint fence, which restores do not touch.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,13 @@ use super::{Account, KeyDigest};
 
 const FILE: &str = "revoked-accounts.cbor";
 const COPY: &str = "revoked-accounts.copy";
-/// Over a million accounts and keys.
+/// Enough for over a million accounts and keys.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// What was taken from each account.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Revocations(BTreeMap<AccountId, Revoked>);
 
-/// As it is stored: the maps of deterministic CBOR have numbers as keys.
+/// Stored as a list, because our deterministic CBOR allows only integer map keys.
 type Stored = Vec<(AccountId, Revoked)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
@@ -36,12 +35,12 @@ struct Revoked {
     disabled: Option<UnixSeconds>,
     #[n(2)]
     removed: bool,
-    /// Keys with the time at which they end.
+    /// Revoked keys with their shortened expiry times.
     #[n(3)]
     keys: Vec<(KeyDigest, UnixSeconds)>,
 }
 
-/// The two places of the list.
+/// The locations of the revocation list and its copy.
 #[derive(Debug)]
 pub(super) struct RevocationFiles {
     pub(super) accounts: Folder,
@@ -49,7 +48,7 @@ pub(super) struct RevocationFiles {
 }
 
 impl Revocations {
-    /// Notes what a change takes from an account. `after` is `None` if it is removed.
+    /// Records any revocations caused by a change. `after` is `None` if the account was removed.
     pub(super) fn record(&mut self, before: &Account, after: Option<&Account>) {
         let mut entry = self.0.remove(&before.id).unwrap_or_default();
         match after {
@@ -72,7 +71,7 @@ impl Revocations {
         }
     }
 
-    /// An account as it may be used; `None` if it was removed.
+    /// Applies the recorded revocations to an account; `None` if it was removed.
     pub(super) fn applied_to(&self, mut account: Account) -> Option<Account> {
         let Some(entry) = self.0.get(&account.id) else { return Some(account) };
         account.disabled = account.disabled.or(entry.disabled);
@@ -122,7 +121,7 @@ impl Revoked {
 }
 
 impl RevocationFiles {
-    /// What either of them knows. A damaged local copy must not stop the hub, or keep an account from being disabled.
+    /// Merges both lists. A damaged local copy must not stop the hub or prevent disabling an account.
     pub(super) fn read(&self) -> Result<Revocations, DataDirError> {
         let local = Revocations::read(&self.local, COPY).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the copy of the list of revoked accounts; after a restore, check the accounts");
@@ -141,7 +140,7 @@ impl RevocationFiles {
     }
 }
 
-/// Adds what the accounts folder of a backup knows of revoked accounts and keys to this machine's list in `local`.
+/// Merges a backup's list of revoked accounts and keys into this machine's list in `local`.
 pub fn learn_revocations(backup: &Folder, local: &Folder) -> Result<(), DataDirError> {
     Revocations::read(local, COPY)?.merge(Revocations::read(backup, FILE)?).write(local, COPY)
 }
@@ -195,7 +194,7 @@ mod tests {
         let working_after_restore = |machine| {
             copy(&older, &national);
             drop(open(root, machine));
-            // As a gateway process reads them.
+            // Open the accounts the way a gateway process does.
             let index = Accounts::open(&national).unwrap().snapshot();
             all.each_ref().map(|account| index.by_key(&account.keys[0].digest, NOW).is_some())
         };

@@ -14,9 +14,9 @@ pub enum AccountKind {
     Organisation,
     /// A person of the hub's own organisation.
     Person,
-    /// Somebody whom the hub serves: a national SOC, an ISAC, an operator.
+    /// An organisation that the hub serves, such as a national SOC, an ISAC or an operator.
     Constituent,
-    /// Somebody who reads the access log, and no content.
+    /// A person who may read the access log, but no content.
     Auditor,
 }
 
@@ -55,10 +55,10 @@ pub enum AccountRequest {
         /// It manages the accounts of its organisation; constituents only.
         #[serde(default)]
         administers: bool,
-        /// It has the alert role, which a person has anyway; own organisation only.
+        /// Grants the alert role, which people have by default; own organisation only.
         #[serde(default)]
         alerts: bool,
-        /// It is an assistant's, and may call only the MCP endpoint.
+        /// The account is for an AI assistant, and may call only the MCP endpoint.
         #[serde(default, skip_serializing_if = "Not::not")]
         assistant: bool,
         /// Its subject at the identity provider in `[national.oidc]`.
@@ -69,7 +69,7 @@ pub enum AccountRequest {
         /// Lifetime of the key in days.
         days: u64,
     },
-    /// Give it a new key.
+    /// Create a new key for an account.
     Key {
         /// Hexadecimal id.
         account: String,
@@ -81,38 +81,38 @@ pub enum AccountRequest {
         #[serde(default)]
         read_only: bool,
     },
-    /// Give it a role.
+    /// Grant a role to an account.
     Grant {
         /// Hexadecimal id.
         account: String,
-        /// Which.
+        /// The role to grant.
         role: AccountRole,
     },
-    /// Take a role from it.
+    /// Revoke a role from an account.
     Revoke {
         /// Hexadecimal id.
         account: String,
-        /// Which.
+        /// The role to revoke.
         role: AccountRole,
     },
-    /// Set the address for its notifications.
+    /// Set an account's notification address.
     Email {
         /// Hexadecimal id.
         account: String,
         /// The address; `None` removes it.
         email: Option<String>,
     },
-    /// Disable it.
+    /// Disable an account.
     Disable {
         /// Hexadecimal id.
         account: String,
     },
-    /// Enable it again.
+    /// Re-enable an account.
     Enable {
         /// Hexadecimal id.
         account: String,
     },
-    /// Remove it with its name and keys.
+    /// Remove an account with its name and keys.
     Remove {
         /// Hexadecimal id.
         account: String,
@@ -159,13 +159,13 @@ pub(crate) struct KeyRequest {
     pub(crate) days: u64,
 }
 
-/// A page of accounts, in the order of their ids: that of their names would tell an auditor about the names.
+/// Paging parameters. Accounts are sorted by id, because sorting by name would leak information about names to auditors.
 #[derive(Clone, Copy, Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct AccountPage {
     /// Accounts to skip.
     pub(crate) offset: Option<usize>,
-    /// Most accounts to list; all by default.
+    /// Maximum number of accounts to list; all by default.
     pub(crate) limit: Option<usize>,
 }
 
@@ -196,7 +196,7 @@ pub struct AccountList {
     /// A new key. It is shown only this once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// How many accounts match, if these are one page of them.
+    /// The total number of matches, if a page was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total: Option<usize>,
 }
@@ -205,7 +205,7 @@ pub struct AccountList {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = AccountLine)]
 pub struct AccountSummary {
-    /// Its pseudonym in every log.
+    /// The pseudonymous id that identifies the account in logs.
     pub id: String,
     /// Name of the person or system.
     pub name: String,
@@ -234,7 +234,7 @@ pub struct AccountSummary {
     /// Whether it has the alert role.
     #[serde(default)]
     pub alerts: bool,
-    /// Whether it is an assistant's, and may call only the MCP endpoint.
+    /// Whether the account is for an AI assistant, and may call only the MCP endpoint.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub assistant: bool,
     /// Its subject at the identity provider.
@@ -242,7 +242,7 @@ pub struct AccountSummary {
     pub subject: Option<String>,
     /// When it was disabled, in POSIX seconds.
     pub disabled: Option<u64>,
-    /// Where its notifications go.
+    /// The address for notifications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub email: Option<String>,
     /// How many assets its organisation has, if any.

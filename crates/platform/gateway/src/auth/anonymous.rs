@@ -1,4 +1,4 @@
-//! Limits for public routes, so that strangers cannot starve accounts.
+//! Limits for public routes, so that anonymous clients cannot starve authenticated ones.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,17 +18,16 @@ use crate::caller::Caller;
 use crate::error::HttpError;
 use crate::limits::{RateLimit, ResponseLimit, client_prefix, quota};
 
-/// Requests from one address: a mirror fetches several files for each document.
+/// Rate limit per address. It is generous, because a mirror fetches several files for each document.
 const REQUESTS: Quota = quota(100, 2_000);
-/// Requests of all strangers that are worked on at a time; the other readers are left for accounts.
+/// Maximum number of concurrent anonymous requests. The remaining read capacity is reserved for accounts.
 const CONCURRENT_REQUESTS: usize = 2;
 
-/// State of [`limit_anonymous`].
 pub(crate) struct AnonymousLimits {
     requests: RateLimit<IpNet>,
     permits: Semaphore,
     responses: ResponseLimit,
-    /// All strangers share one organisation's allowance of unread bytes. Handlers never see this account.
+    /// A dummy account, through which all anonymous clients share one quota of unread response bytes. Handlers never see it.
     everybody: Caller,
 }
 

@@ -34,14 +34,13 @@ pub use scopes::RouteScopes;
 
 /// Names a request in its response and in the log.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// Requests of one account: a server that pulls makes one for each object.
+/// Rate limit per account. It is generous, because a pulling server makes one request per object.
 const REQUESTS: Quota = quota(200, 2_000);
-/// Failed authentications from one address.
+/// Rate limit for failed authentications per address.
 const FAILURES: Quota = quota(1, 30);
-/// Concurrent requests of one account: one reader is always left for others.
+/// Maximum number of concurrent requests per account, which leaves one read slot for other accounts.
 const CONCURRENT_REQUESTS: usize = READERS_MAX - 1;
 
-/// State of [`authenticate`].
 pub(crate) struct Authenticator {
     accounts: Arc<Accounts>,
     tokens: Option<TokenVerifier>,
@@ -54,14 +53,12 @@ pub(crate) struct Authenticator {
     errors: ErrorFormats,
 }
 
-/// What a request presents.
 enum Credential {
     Key(KeyDigest),
     Token(String),
     Certificate(SpkiDigest),
 }
 
-/// The parts of a request that authentication needs.
 struct RequestInfo {
     client: Option<IpNet>,
     credential: Option<Credential>,
@@ -92,9 +89,9 @@ impl Authenticator {
             None => Ok(None),
         };
         let Ok(Some((account, scope))) = identified else {
-            // Only failures count by address, so that a neighbour who guesses does not lock out a valid key.
+            // Only failures are limited by address, so that key guessing from a shared address does not lock out valid keys.
             let may_try = info.client.is_none_or(|client| self.failures.try_acquire(&client));
-            // Within the same limit, so that strangers cannot flood the log.
+            // Log under the same rate limit, so that anonymous clients cannot flood the log.
             if let (Err(reason), true) = (identified, may_try) {
                 tracing::info!(%reason, "a bearer token was rejected");
             }
@@ -108,7 +105,7 @@ impl Authenticator {
                 Err(HttpError::forbidden("This is an assistant's account: it may only post to /mcp."))
             }
             Some(route) if !self.scopes.allows(&info.method, route, account.kind, scope) => Err(HttpError::forbidden(
-                "This account, or this key of it, may not do that. Whoever made the key can make one that may do more.",
+                "This account or key may not do that. Ask whoever created the key for one with more permissions.",
             )),
             _ => Ok((account, scope)),
         }
@@ -208,7 +205,7 @@ pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut req
 fn too_much_unread() -> HttpError {
     HttpError::new(
         StatusCode::SERVICE_UNAVAILABLE,
-        "Too many long answers wait to be read: read them to the end, or ask for pages with `limit` and `page`.",
+        "Too many large responses are still unread: read them to the end, or request pages with `limit` and `page`.",
     )
 }
 

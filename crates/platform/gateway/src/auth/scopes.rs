@@ -11,11 +11,11 @@ use crate::openapi;
 
 /// Tags of routes that show no content.
 const AUDITOR_TAGS: [&str; 3] = ["Server", "Accounts", "Records"];
-/// The tag of routes that read for an assistant.
+/// The OpenAPI tag of the routes for AI assistants.
 const ASSISTANT_TAG: &str = "Assistants";
 
-/// Derived from the OpenAPI description, so that a new route is closed to them unless it says otherwise. Read-only keys may call `GET`
-/// routes and those marked `x-only-reads`; auditors may call those tagged `Server`, `Accounts` or `Records`, and
+/// Route permissions, derived from the OpenAPI description so that restricted callers are denied by default. Read-only keys may
+/// call `GET` routes and those marked `x-only-reads`; auditors may call those tagged `Server`, `Accounts` or `Records`, and
 /// assistants those tagged `Assistants`.
 pub struct RouteScopes {
     read_only: HashSet<String>,
@@ -24,7 +24,7 @@ pub struct RouteScopes {
 }
 
 impl RouteScopes {
-    /// Reads a description.
+    /// Derives the permissions from an OpenAPI description.
     pub fn of(description: &OpenApi) -> Self {
         let mut scopes = Self { read_only: HashSet::new(), auditors: HashSet::new(), assistants: HashSet::new() };
         for (path, item) in &description.paths.paths {
@@ -57,7 +57,7 @@ impl RouteScopes {
     }
 }
 
-/// A route may also be served without its last slash.
+/// The lookup key of a route. Ignores a trailing slash, because routes may be served without it.
 fn name(method: &str, path: &str) -> String {
     format!("{method} {}", path.trim_end_matches('/'))
 }

@@ -31,7 +31,7 @@ pub fn chunked<K: Send + 'static>(chunks: mpsc::Receiver<Chunk>, kept: K) -> Bod
 #[derive(Clone, Copy, Debug)]
 pub struct Streaming;
 
-/// Response extension that marks a body which is rendered from memory or from a file while the client reads it, and writes nothing to
-/// the store. It has the number of bytes that the body keeps in memory.
+/// Response extension for a body that is rendered lazily from memory or a file, and never writes to the store. The value is the
+/// number of bytes that the body keeps in memory.
 #[derive(Clone, Copy, Debug)]
 pub struct RenderedOnDemand(pub usize);

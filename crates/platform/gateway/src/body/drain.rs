@@ -14,9 +14,8 @@ use futures::{StreamExt, stream};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// Longest time spent on discarding one body.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longest pause in it.
+/// Maximum wait for the next chunk while discarding a body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Discards what the route has not read of the body, before the response is sent.

@@ -12,7 +12,7 @@ pub use drain::drain_body;
 pub use read::read_body;
 pub use throughput::MinThroughput;
 
-/// Whether a request may carry gigabytes. Its response has no deadline: the handler ends one that stalls.
+/// Whether the path accepts very large uploads. These have no response deadline; the handler aborts them if they stall.
 pub(crate) fn is_upload(path: &str) -> bool {
     path.starts_with("/attachments/uploads/")
 }

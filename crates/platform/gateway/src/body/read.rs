@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{BoundedBuffer, MinThroughput};
 use crate::error::HttpError;
 
-/// A slower sender is cut off.
+/// Clients that send more slowly are disconnected.
 const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs(10), bytes_per_s: 512 << 10 };
 
 /// Reads a body within limits of size and time.
@@ -21,10 +21,10 @@ pub async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, HttpErro
 
 async fn read_body_at(throughput: MinThroughput, body: Body, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
     let too_large = || {
-        let message = format!("The body cannot be unpacked, or has more than {bytes_max} bytes.");
+        let message = format!("The body cannot be decompressed, or has more than {bytes_max} bytes.");
         HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     };
-    let too_slow = |_| HttpError::new(StatusCode::REQUEST_TIMEOUT, "The body comes too slowly.");
+    let too_slow = |_| HttpError::new(StatusCode::REQUEST_TIMEOUT, "The request body was sent too slowly.");
     let began = Instant::now();
     let mut pieces = body.into_data_stream();
     let mut text = BoundedBuffer::with_limit(bytes_max);

@@ -8,13 +8,13 @@ use thiserror::Error;
 
 use crate::accounts::{Account, AccountIndex};
 
-/// The account that an `account` setting chose. The connector stores it with its position.
+/// The account that a connector's `account` setting resolved to. The connector stores it with its cursor.
 ///
-/// Names are not unique, and constituents choose some. So an account stays in use when another gets its name, and one that was removed
-/// is not replaced until the setting changes.
+/// Names are not unique, and constituents can choose some. Pinning keeps the same account in use if another gets its name. A
+/// removed account is not replaced until the setting changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccountPin {
-    /// The setting at the time of the choice; empty if `id` is only preferred among accounts of one name.
+    /// The setting when the account was pinned. If empty, `id` only breaks ties between accounts with the same name.
     pub setting: String,
     /// The id of the chosen account.
     pub id: Option<String>,
@@ -26,7 +26,7 @@ pub struct AccountPin {
 pub enum PinError {
     /// Nothing matches.
     Unknown(String),
-    /// Several accounts match, and none of them is in use.
+    /// Several accounts match, and none of them is pinned.
     Ambiguous(String),
     /// The pinned account no longer exists.
     Removed(String),
@@ -52,7 +52,7 @@ impl Diagnostic for PinError {
 }
 
 impl AccountPin {
-    /// The account for `setting`, a name or an id, which is pinned from then on. The caller checks whether it is enabled.
+    /// Resolves `setting`, a name or id, and pins the result. The caller must check that the account is enabled.
     pub fn resolve(&mut self, accounts: &AccountIndex, setting: &str) -> Result<Arc<Account>, PinError> {
         let pinned = self.id.as_deref().and_then(AccountId::parse).and_then(|id| accounts.get(&id));
         if self.id.is_some() && !setting.is_empty() && self.setting == setting {

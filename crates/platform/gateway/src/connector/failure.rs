@@ -1,4 +1,4 @@
-//! Why a step failed, and how long the peer asks to be left alone.
+//! Connector errors and `Retry-After` parsing.
 
 use std::fmt::{self, Display};
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// Why a step failed. `?` converts any [`Diagnostic`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Operators see it, so it holds no content and no secret.
+    /// Shown to operators, so it must contain no shared content or secrets.
     pub problem: Problem,
     /// How long the peer asks not to be contacted.
     pub retry_after: Option<Duration>,
@@ -26,7 +26,7 @@ impl Failure {
         Self { problem: cause.problem(), retry_after: None }
     }
 
-    /// With the pause that [`retry_after`] found in the response.
+    /// Sets the delay that [`retry_after`] parsed from the response.
     #[must_use]
     pub fn with_retry_after(self, retry_after: Option<Duration>) -> Self {
         Self { retry_after, ..self }
@@ -57,7 +57,7 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let seconds = if value.bytes().all(|byte| byte.is_ascii_digit()) {
         value.parse().unwrap_or(u64::MAX)
     } else {
-        // The server's own clock, if it tells: ours may differ.
+        // Prefer the server's `Date` header, because our clock may differ.
         let now = text(DATE).and_then(date).unwrap_or_else(Timestamp::now);
         u64::try_from(date(value)?.as_second() - now.as_second()).unwrap_or(0)
     };

@@ -1,4 +1,4 @@
-//! What a connector, the runner, commands and the status share.
+//! State shared by a connector, its runner, operator commands and status reports.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ struct Shared {
 
 struct State {
     timer: Timer,
-    /// Its error is that of the last step or command.
+    /// `status.error` is the error of the last step or command.
     status: TargetStatus,
     problem: Option<Problem>,
 }
@@ -52,7 +52,7 @@ impl Handle {
         }))
     }
 
-    /// Its health. The error is that of the last attempt, or else the problem.
+    /// The connector's status, with the last attempt's error or else the one from `set_problem`.
     pub fn status(&self) -> TargetStatus {
         let state = self.0.state.lock();
         TargetStatus { error: state.status.error.clone().or_else(|| state.problem.clone()), ..state.status.clone() }
@@ -63,12 +63,13 @@ impl Handle {
         self.0.state.lock().status.error.clone()
     }
 
-    /// Sets the number of items that wait.
+    /// Sets the number of queued items.
     pub fn set_backlog(&self, backlog: u64) {
         self.0.state.lock().status.backlog = backlog;
     }
 
-    /// Sets or clears a fault of single items. It is reported like a failure, but causes no back-off, and a success does not clear it.
+    /// Sets or clears an error that affects only individual items. It is reported like a failure, but causes no back-off, and a
+    /// successful step does not clear it.
     pub fn set_problem(&self, problem: Option<Problem>) {
         self.0.state.lock().problem = problem;
     }
@@ -78,7 +79,7 @@ impl Handle {
         self.0.state.lock().status.last_success = time;
     }
 
-    /// Asks for a step now, or after the one that is running. It ends a back-off, but not the peer's `Retry-After`.
+    /// Requests a step as soon as possible. This cuts a back-off short, but still honours the peer's `Retry-After`.
     pub fn wake(&self) {
         self.0.state.lock().timer.wake();
         self.0.rescheduled.notify_one();
@@ -130,7 +131,7 @@ impl Handle {
 }
 
 impl State {
-    /// Logs changes only, so that an outage is one line.
+    /// Updates the status. Logs only changes, so that an outage produces one log line.
     fn record(&mut self, failure: Option<&Failure>, now: u64) {
         let status = &mut self.status;
         let error = failure.map(|failure| failure.problem.clone());

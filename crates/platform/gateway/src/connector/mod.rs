@@ -1,8 +1,8 @@
 //! Runs the connectors: the background work that pulls from or delivers to a system outside the consortium.
 //!
-//! A [`Connector`] implements one step. The runner decides when to take it, and keeps the health that status, console and metrics show.
-//! A gateway creates a [`Handle`] for each connector, reports [`Handle::status`] in [`HubFeature::targets`](crate::HubFeature::targets), and
-//! calls [`run`].
+//! A [`Connector`] implements one step. The runner schedules the steps and tracks their health for status, console and metrics. A
+//! gateway creates a [`Handle`] for each connector, reports [`Handle::status`] in
+//! [`HubFeature::targets`](crate::HubFeature::targets), and calls [`run`].
 
 mod account;
 mod failure;
@@ -26,11 +26,11 @@ pub use schedule::{Progress, Schedule, Trigger};
 /// How often the backlog of a failing connector is counted.
 const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The work with one outside system.
+/// Background work that exchanges data with one external system.
 pub trait Connector: Send + 'static {
     /// Does one bounded piece of work, and stores its position after the work is durable. The future may be dropped at any `await`.
     ///
-    /// A fault of one item is not a [`Failure`]: go on with the others, and report it with [`Handle::set_problem`].
+    /// An error in a single item is not a [`Failure`]: continue with the others, and report it with [`Handle::set_problem`].
     fn step(&mut self, trigger: Trigger) -> impl Future<Output = Result<Progress, Failure>> + Send;
 
     /// Called every second during a back-off, for a connector whose backlog grows meanwhile. It must not contact the peer.
@@ -39,7 +39,7 @@ pub trait Connector: Send + 'static {
 
 /// Runs each connector on a task of its own until `stop` is cancelled, and returns when all have ended.
 ///
-/// A step that blocks in `block_in_place` is waited for, so a long one has to watch `stop` itself.
+/// Shutdown waits for a step inside `block_in_place`, so a long-running step must check `stop` itself.
 pub async fn run<C: Connector>(connectors: Vec<(Handle, C)>, stop: CancellationToken) {
     let mut tasks = JoinSet::new();
     for (handle, connector) in connectors.into_iter().filter(|(handle, _)| !handle.is_manual()) {
@@ -57,7 +57,7 @@ async fn drive<C: Connector>(handle: Handle, mut connector: C) {
             let outcome = AssertUnwindSafe(connector.step(trigger)).catch_unwind().await;
             handle.record_step(trigger, outcome.unwrap_or_else(|_| Err(Failure::panic())));
             drop(turn);
-            // A step that never waits could not be stopped otherwise.
+            // Yield, so that the task can be aborted even if its steps never await.
             tokio::task::yield_now().await;
             continue;
         }

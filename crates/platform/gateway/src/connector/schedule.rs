@@ -33,23 +33,23 @@ pub enum Trigger {
 /// What a step achieved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// It succeeded, and the next one follows at once.
+    /// The step succeeded and more work remains, so the next step runs immediately.
     More,
-    /// It succeeded, and nothing is left to do.
+    /// The step succeeded and no work remains.
     Idle,
-    /// It says nothing about the peer, so the health stays as it is. The next one follows within this time.
+    /// The step was deferred, and the health status is unchanged. The next step runs within this time.
     Postponed(Duration),
 }
 
 impl Schedule {
-    /// At the start, and then this many seconds after each run; with 0, only on command. After a failure, the pause doubles from one
-    /// second up to a minute, or up to the interval if that is shorter.
+    /// Runs at start-up and then this many seconds after each run; 0 means only on command. After a failure, the delay doubles from
+    /// one second up to a minute, or up to the interval if that is shorter.
     pub fn every(seconds: u64) -> Self {
         let every = Duration::from_secs(seconds).min(PAUSE_MAX);
         Self { every, retry_max: every.clamp(RETRY_MIN, RETRY_MAX) }
     }
 
-    /// With another longest pause after a failure.
+    /// Sets the maximum back-off delay.
     #[must_use]
     pub fn with_retry_max(self, seconds: u64) -> Self {
         Self { retry_max: Duration::from_secs(seconds).clamp(RETRY_MIN, PAUSE_MAX), ..self }
@@ -60,14 +60,13 @@ impl Schedule {
     }
 }
 
-/// The state of one connector's schedule.
 pub(super) struct Timer {
     schedule: Schedule,
     due: Instant,
     /// No step begins earlier, whatever triggers it.
     not_before: Instant,
     is_woken: bool,
-    /// The pauses to come, while steps fail.
+    /// The remaining back-off delays; `Some` while steps keep failing.
     backoff: Option<ExponentialBackoff>,
 }
 
@@ -80,12 +79,11 @@ impl Timer {
         self.is_woken = true;
     }
 
-    /// When the next step may begin.
     pub(super) fn next(&self) -> Instant {
         if self.is_woken { self.not_before } else { self.due.max(self.not_before) }
     }
 
-    /// The trigger of the step that begins now, if one does.
+    /// Returns and consumes the trigger if a step is due.
     pub(super) fn take(&mut self, now: Instant) -> Option<Trigger> {
         if now < self.next() {
             return None;
@@ -117,12 +115,12 @@ impl Timer {
         self.hold(retry_after, now);
     }
 
-    /// The peer answers, so it need not be left alone any longer.
+    /// The peer is responding again, so clear the back-off and any `Retry-After`.
     pub(super) fn command_succeeded(&mut self, now: Instant) {
         (self.backoff, self.not_before) = (None, now);
     }
 
-    /// The failure is not left standing for a whole interval.
+    /// Schedules an early retry, so that the status does not show the failure for a whole interval.
     pub(super) fn command_failed(&mut self, retry_after: Option<Duration>, now: Instant) {
         self.due = self.due.min(now + self.schedule.retry_max);
         self.hold(retry_after, now);

@@ -30,8 +30,8 @@ pub(super) struct Announcement {
     secret: String,
 }
 
-/// Tells gateway processes that the listener `name` is at `host`, and makes it take their requests. It blocks. A listener without TLS is
-/// not announced.
+/// Announces to gateway processes that the listener `name` is at `host`, and makes it accept forwarded requests. A listener without
+/// TLS is not announced. This call blocks.
 pub fn announce(storage: &Storage, name: &str, host: &str, listener: Listener) -> Result<Listener, StoreError> {
     if listener.certificate().is_empty() {
         return announcements(storage).apply([(name.to_owned(), None)]).map(|()| listener);
@@ -53,7 +53,7 @@ pub(super) fn announcements(storage: &Storage) -> KeyValues {
 }
 
 impl Announcement {
-    /// Adds what the writer cannot see of the client, in place of whatever the client claims.
+    /// Sets the headers with the secret and the client's address and certificate, overwriting any that the client sent.
     pub(super) fn describe_client(&self, request: &Request, headers: &mut HeaderMap) {
         let address = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|address| address.0.to_string());
         let certificate = request.extensions().get::<Arc<TlsInfo>>().and_then(|tls| tls.peer_certificates.first());

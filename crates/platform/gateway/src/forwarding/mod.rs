@@ -1,9 +1,9 @@
-//! Between gateway processes and the writer.
+//! Forwards requests from read-only gateway processes to the writer process.
 //!
-//! A gateway process answers reads from its own view of the database, and passes every request that writes to the writer. That includes
-//! reads which write: TLP:RED goes into the access log, and what a MISP server pulls is recorded. The writer authenticates the request
-//! again. It keeps its address, its certificate and a secret in the database; the secret lets a gateway process state the client's
-//! address and certificate, and nothing else.
+//! A gateway process serves reads from its own view of the database, and forwards every request that writes. This includes reads
+//! that must be recorded, such as TLP:RED reads and MISP pulls. The writer authenticates each request again. It stores its address,
+//! its certificate and a secret in the database. The secret only lets a gateway process vouch for the client's address and
+//! certificate.
 
 mod announcement;
 mod routing;

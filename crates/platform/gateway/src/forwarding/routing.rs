@@ -18,24 +18,24 @@ use crate::body::{Streaming, read_body};
 use crate::error::{ErrorFormats, HttpError};
 use crate::feature::HubFeature;
 
-/// A read is held in memory before it is authenticated, in case the writer has to answer it. Longer ones go to the writer at once.
+/// Maximum body size of a read that is served locally. The body is buffered before authentication, in case it must be forwarded.
 const READ_BODY_BYTES_MAX: usize = 256 << 10;
 /// How long a read that has succeeded here waits for the writer to record it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("10");
 const LIVE: &str = "/health/live";
-/// Only the writer fetches the content of attachments, and knows how far uploads and fetches are.
+/// Always forwarded: only the writer fetches attachment content and tracks the progress of uploads and fetches.
 const ATTACHMENTS: &str = "/attachments";
 
-/// What a gateway process sees of the database.
+/// A gateway process's read-only view of the database.
 pub trait View: Send + Sync {
-    /// Whether it is recent enough to be served.
+    /// Whether the view is recent enough to serve requests.
     fn is_current(&self) -> bool;
 
     /// How many writes were attempted through it and refused.
     fn refused_writes(&self) -> u64;
 
-    /// Takes in what the writer has committed so far, or gives up after a moment. It blocks.
+    /// Blocks until the view includes the writer's latest commits, or a short timeout expires.
     fn catch_up(&self);
 }
 
@@ -98,15 +98,14 @@ impl Routing {
         let body = Bytes::from(read_body(body, READ_BODY_BYTES_MAX).await?);
         let request = || Request::from_parts(parts.clone(), Body::from(body.clone()));
         if !self.view.is_current() {
-            let message =
-                "This server is behind the hub's database, and could serve what was withdrawn. Try again shortly.";
+            let message = "This server's view of the database is out of date, and could include withdrawn content. Try again shortly.";
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message));
         }
         let refused = self.view.refused_writes();
         let local = next.run(request()).await;
-        // A response that is still being made may have to write later.
+        // A streaming response may still need to write later.
         let is_streaming = local.extensions().get::<Streaming>().is_some();
-        // The count includes concurrent requests; passing one on without need only costs time.
+        // The count includes concurrent requests, so we may forward unnecessarily, which only costs time.
         if !is_streaming && self.view.refused_writes() == refused {
             return Ok(local);
         }
@@ -114,7 +113,7 @@ impl Routing {
             drop(local);
             return self.writer.send(request()).await;
         }
-        // The handler could do without its write, as it does on a full disk. A read of TLP:RED never can.
+        // The handler succeeded without its write, so the local response is a valid fallback. TLP:RED reads never succeed that way.
         let recorded = tokio::time::timeout(RECORD_TIMEOUT, self.writer.send(request())).await;
         let recorded = recorded.unwrap_or_else(|_| Err(no_writer()));
         Ok(recorded.ok().filter(|response| !response.status().is_server_error()).unwrap_or(local))

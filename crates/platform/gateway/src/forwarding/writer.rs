@@ -20,14 +20,14 @@ use crate::storage::{KeyValues, Storage};
 
 /// Includes the TLS handshake, which a paused writer never finishes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Above the writer's own limit for a response to begin.
+/// Longer than the writer's own response timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(130);
 /// Idle connections count against the writer's limit for one address.
 const IDLE_CONNECTIONS_MAX: usize = 8;
 /// Headers that concern one connection (RFC 9110 section 7.6.1).
 const HOP_BY_HOP: [&str; 6] = ["connection", "expect", "keep-alive", "te", "transfer-encoding", "upgrade"];
 
-/// One listener of whichever process is the writer now.
+/// An HTTPS client for one listener of the current writer process.
 pub struct Writer {
     announcements: KeyValues,
     name: &'static str,
@@ -38,12 +38,12 @@ struct Connection {
     row: Vec<u8>,
     announcement: Announcement,
     client: Client,
-    /// Without [`READ_TIMEOUT`], which begins with the request. The writer ends an upload that stalls.
+    /// A client without [`READ_TIMEOUT`], which would include the upload time. The writer aborts stalled uploads.
     uploader: Client,
 }
 
 impl Writer {
-    /// The listener that the writer announces as `name`.
+    /// Creates a client for the listener that the writer announces as `name`.
     pub fn new(storage: &Storage, name: &'static str) -> Self {
         Self { announcements: announcements(storage), name, current: Mutex::default() }
     }
@@ -54,7 +54,7 @@ impl Writer {
         let mut headers = std::mem::take(request.headers_mut());
         HOP_BY_HOP.iter().for_each(|name| drop(headers.remove(*name)));
         connection.announcement.describe_client(&request, &mut headers);
-        // Any other form of the target could change the host.
+        // Require a leading slash, because any other request target could change the host.
         let target = request.uri().path_and_query().map(|target| target.as_str()).filter(|path| path.starts_with('/'));
         let url = format!("{}{}", connection.announcement.url, target.unwrap_or("/"));
         // Without either header, the body of a GET would be dropped, and with it the filters of a search.
@@ -68,7 +68,7 @@ impl Writer {
         }
         let response = outgoing.send().await.map_err(|error| {
             let is_unsent = error.is_connect();
-            // Paths hold values that people searched for.
+            // Do not log the URL, because paths contain values that people searched for.
             tracing::warn!(writer = connection.announcement.url, error = ?error.without_url(), "no response from the writer");
             if is_unsent { no_writer() } else { unknown_outcome() }
         })?;

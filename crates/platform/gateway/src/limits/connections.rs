@@ -16,12 +16,10 @@ use tower_http::add_extension::AddExtension;
 use super::client_prefix;
 use super::prefix::site_prefix;
 
-/// Concurrent connections, including those in their handshake.
 const CONNECTIONS_MAX: usize = 1_024;
-/// A site may have this many times the connections of one address.
+/// The connection limit per site (IPv4 /24 or IPv6 /48), as a multiple of the limit per address.
 const SITE_FACTOR: usize = 4;
 
-/// An acceptor that rejects connections beyond the limits.
 #[derive(Clone)]
 pub(crate) struct ConnectionLimit {
     permits: Arc<Semaphore>,
@@ -29,7 +27,6 @@ pub(crate) struct ConnectionLimit {
     per_address: usize,
 }
 
-/// Held for the life of a connection.
 pub(crate) struct ConnectionPermit {
     from: [IpNet; 2],
     limit: ConnectionLimit,

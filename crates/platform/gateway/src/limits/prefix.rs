@@ -4,12 +4,12 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// The least that one customer has: an IPv4 address or an IPv6 /64.
+/// The smallest allocation of one ISP customer: an IPv4 address or an IPv6 /64.
 pub(crate) fn client_prefix(address: IpAddr) -> IpNet {
     prefix(address, 32, 64)
 }
 
-/// The most that one customer usually has: an IPv4 /24 or an IPv6 /48.
+/// The largest typical allocation of one ISP customer: an IPv4 /24 or an IPv6 /48.
 pub(super) fn site_prefix(address: IpAddr) -> IpNet {
     prefix(address, 24, 48)
 }

@@ -5,13 +5,12 @@ use std::num::NonZeroU32;
 
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 
-/// Keys that are tracked; idle ones are evicted first.
+/// Maximum number of tracked keys. Idle keys are evicted at this limit.
 const KEYS_MAX: usize = 65_536;
 
-/// A token bucket for each key.
 pub(crate) struct RateLimit<K: Hash + Eq + Clone>(DefaultKeyedRateLimiter<K>);
 
-/// `per_second` requests in the long run, `burst` at once. For constants: zero does not compile.
+/// A sustained rate with a burst size. Use only in constants, where a zero argument is a compile error.
 pub(crate) const fn quota(per_second: u32, burst: u32) -> Quota {
     let per_second = NonZeroU32::new(per_second).expect("a rate is above zero");
     Quota::per_second(per_second).allow_burst(NonZeroU32::new(burst).expect("a burst is above zero"))

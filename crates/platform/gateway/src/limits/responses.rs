@@ -16,15 +16,15 @@ use super::KeyedSemaphore;
 use crate::body::{CHUNK_BYTES, Chunk, MinThroughput, RenderedOnDemand, Streaming, chunked};
 use crate::caller::Caller;
 
-/// Unread bytes of all responses together.
+/// Maximum number of unread bytes across all responses.
 const UNREAD_BYTES_MAX: usize = 512 << 20;
-/// The same for one organisation, however many accounts it has: three of the largest responses.
+/// Maximum number of unread bytes per organisation: enough for three of the largest responses.
 const UNREAD_BYTES_PER_ORGANISATION: usize = 192 << 20;
-/// What a streaming response counts as: the compressed object and the part that is being written.
+/// The memory charged for a streaming response: the compressed object plus the part being written.
 const STREAMING_BYTES: usize = 64 << 20;
-/// A slower client is cut off.
+/// Clients that read more slowly are disconnected.
 const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs(30), bytes_per_s: 256 << 10 };
-/// So is one that stops reading. Gigabytes at a good rate would otherwise earn it hours.
+/// Maximum time that a client may stop reading. Without it, a fast start on a large download would allow hours of idling.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// Permits for unread bytes.
@@ -84,8 +84,8 @@ impl ResponseLimit {
     }
 }
 
-/// Forwards chunks as the client takes them, then the end marker. `time_for` is the time that the client may take for so many bytes;
-/// waiting for the writer does not count.
+/// Forwards chunks as the client reads them, then the end marker. `time_for` gives the time allowed for a number of bytes,
+/// excluding time spent waiting for the producer.
 async fn forward(
     chunks: impl Stream<Item = Result<Bytes, axum::Error>>,
     connection: mpsc::Sender<Chunk>,
@@ -130,7 +130,7 @@ mod tests {
         Caller::new(Arc::new(Account::of_connector("a client", organisation)), Some(permit))
     }
 
-    /// More than the buffers of both ends of a connection hold.
+    /// Larger than the socket buffers at both ends of a connection.
     const LENGTH: usize = 24 << 20;
 
     async fn long_response(limit: &ResponseLimit, permits: &KeyedSemaphore<u8>) -> Option<Response> {

@@ -1,4 +1,4 @@
-//! Concurrency limits by account or organisation, so that one that asks for too much delays only itself.
+//! Concurrency limits per account or organisation, so that a greedy client delays only itself.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -14,7 +14,7 @@ pub struct KeyedSemaphore<K> {
 }
 
 impl<K: Eq + Hash> KeyedSemaphore<K> {
-    /// With so many permits for each key.
+    /// Each key gets `permits_each` permits.
     pub fn new(permits_each: usize) -> Self {
         Self { permits_each, semaphores: Mutex::default() }
     }

@@ -26,7 +26,6 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// Reads the configured files.
     pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, ListenerError> {
         Self::parse((certificate, &read(certificate)?), (key, &read(key)?))
     }
@@ -38,7 +37,7 @@ impl Identity {
         let key = match (folder.has(CERTIFICATE)?, folder.read_secret(KEY, PEM_BYTES_MAX)?) {
             (true, Some(key)) => key,
             (true, None) if !folder.is_shared() => return Err(DataDirError::Missing { path: folder.path(KEY) }.into()),
-            // On PostgreSQL the key is lost with the data keys, and nobody can put it back.
+            // On PostgreSQL, losing the data keys also loses this key for good, so generate a new one.
             _ => {
                 let (made, pair) = self_signed(domain, now)?;
                 let key = pair.serialize_pem().into_bytes();

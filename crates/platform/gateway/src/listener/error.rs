@@ -1,4 +1,4 @@
-//! Why the listener does not open.
+//! Listener errors.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use cresset_hub::state::data_dir::DataDirError;
 use thiserror::Error;
 
-/// Why the listener does not open.
+/// Why the listener could not be opened.
 #[derive(Debug, Error)]
 pub enum ListenerError {
     /// The address is in use or not local.
@@ -47,7 +47,7 @@ pub enum ListenerError {
     Tls(#[from] rustls::Error),
 
     /// The authorities of client certificates are unusable.
-    #[error("`{}` holds no authority that client certificates could be checked with", path.display())]
+    #[error("`{}` contains no usable CA certificate for verifying client certificates", path.display())]
     ClientAuthority {
         /// The file.
         path: PathBuf,
@@ -59,9 +59,9 @@ impl ListenerError {
     pub fn hint(&self) -> &'static str {
         match self {
             Self::Address { .. } => "set [national] listen to a free address of this machine",
-            Self::File { .. } | Self::Save(_) => "the hub's user must be able to read it; see [national]",
+            Self::File { .. } | Self::Save(_) => "the hub's user must be able to read the file; see [national]",
 
-            _ => "leave `certificate` and `key` out of [national], and the hub makes a certificate of its own",
+            _ => "omit `certificate` and `key` from [national] to use a self-signed certificate",
         }
     }
 }

@@ -26,11 +26,11 @@ use crate::limits::ConnectionLimit;
 pub use certificate::{certificates, self_signed_path};
 pub use error::ListenerError;
 
-/// For a client that connects and sends nothing.
+/// Timeout for a client that connects and sends nothing.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// For the headers of each request, including the idle time before it.
+/// Timeout for each request's headers, including the idle time before them.
 pub const HEADERS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest TLS handshake.
+/// Timeout for the TLS handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A bound socket with its TLS configuration.
@@ -85,7 +85,7 @@ impl Listener {
         &self.certificate
     }
 
-    /// Puts a layer around whatever it is going to serve.
+    /// Sets a function that wraps the router passed to `serve`.
     pub(crate) fn wrapping(self, wrap: impl FnOnce(Router) -> Router + Send + Sync + 'static) -> Self {
         Self { wrap: Some(Box::new(wrap)), ..self }
     }

@@ -15,7 +15,7 @@ pub const SUBJECT: &str = "analyst-7";
 pub(super) const ISSUER: &str = "https://login.cert.example";
 pub(super) const AUDIENCE: &str = "cresset";
 
-/// A provider with one key, and its published form.
+/// A mock provider with one signing key and its JWK.
 pub(super) struct Provider {
     pub(super) key: EncodingKey,
     pub(super) published: Value,
@@ -72,7 +72,7 @@ pub fn good_token() -> (TokenVerifier, String, tempfile::TempDir) {
     (tokens.unwrap(), provider.token(&header(Algorithm::ES256, "current"), &claims()), folder)
 }
 
-/// The key of a provider, for tests that play one.
+/// A signing key for tests that mock an identity provider.
 pub struct SigningKey(Provider);
 
 impl SigningKey {

@@ -13,17 +13,15 @@ use super::OidcError;
 use super::key_set::KeySet;
 use crate::outbound::{OutboundError, Remote};
 
-/// Largest key set.
 pub(super) const KEYS_BYTES_MAX: usize = 1 << 20;
 /// Age at which the keys are fetched again, so that a revoked key stops working.
 pub(super) const FRESH_FOR: Duration = Duration::from_secs(600);
 /// How long stale keys are used while fetching fails. It is bounded because whoever stole a key may also block the provider.
 pub(super) const STALE_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// Shortest time between fetches, whatever key ids tokens name.
+/// Minimum time between fetches, so that tokens with unknown key ids cannot flood the provider.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where the provider's keys come from.
 pub(super) enum Source {
     File(PathBuf),
     Server { remote: Remote, path: String, query: Option<String> },
@@ -81,20 +79,19 @@ impl KeyCache {
                 }
                 Err(error) if is_over(refresh.done, STALE_MAX) => {
                     *key_cache.keys.write() = Arc::default();
-                    tracing::error!(%error, "the identity provider's keys cannot be read: no token counts until they can");
+                    tracing::error!(%error, "the identity provider's keys cannot be read: rejecting all tokens until this is fixed");
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the identity provider's keys cannot be read: the last ones count for a day");
+                    tracing::warn!(%error, "the identity provider's keys cannot be read: using the cached keys for up to a day");
                 }
             }
         };
         // In a task of its own, so that a client that disconnects does not cancel the fetch for everybody.
         if tokio::spawn(read).await.is_err() {
-            tracing::error!("reading the identity provider's keys came to no end");
+            tracing::error!("the task that reads the identity provider's keys failed");
         }
     }
 
-    /// Simulates the passing of time.
     #[cfg(test)]
     pub(super) fn advance(&self, span: Duration) {
         let mut refresh = self.refresh.try_lock().unwrap();

@@ -5,14 +5,11 @@ use jsonwebtoken::{Algorithm, DecodingKey};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Keys of one provider.
 const KEYS_MAX: usize = 100;
 
-/// The usable keys.
 #[derive(Default)]
 pub(super) struct KeySet(Vec<SigningKey>);
 
-/// A signature verification key.
 pub(super) struct SigningKey {
     name: Option<String>,
     pub(super) algorithm: Algorithm,

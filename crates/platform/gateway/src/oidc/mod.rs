@@ -18,12 +18,11 @@ use self::key_cache::{KeyCache, Source};
 use crate::config::OidcConfig;
 use crate::outbound::{Egress, OutboundError, Remote};
 
-/// Longest token.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 /// Tolerated clock skew.
 const LEEWAY_S: u64 = 30;
-/// Claims that users enter themselves, each with the claim that says whether the provider checked it (OpenID Connect Core
-/// 1.0 section 5.1). Some providers never send the second, so its absence refuses nothing.
+/// User-supplied claims, each paired with its verification flag (OpenID Connect Core 1.0 section 5.1). Some providers never send
+/// the flag, so a missing flag is accepted.
 const VERIFIED_FLAGS: [(&str, &str); 2] = [("email", "email_verified"), ("phone_number", "phone_number_verified")];
 
 /// Verifies tokens of one issuer for one audience.
@@ -53,19 +52,18 @@ impl TokenVerifier {
         Ok(Self { settings: settings.clone(), key_cache: Arc::new(KeyCache::open(source)?) })
     }
 
-    /// The subject of a valid token.
     pub(crate) async fn subject(&self, token: &str) -> Result<String, TokenError> {
         self.subject_in(&self.claims(token).await?)
     }
 
-    /// The subject of a valid ID token that answers the sign-in with this nonce; otherwise the reason, for the operator's log.
+    /// Validates an ID token against the sign-in's nonce, and returns its subject. The error is meant for the operator's log.
     pub async fn signed_in_subject(&self, token: &str, nonce: &str) -> Result<String, String> {
         let claims = self.claims(token).await.map_err(|error| error.to_string())?;
         // OpenID Connect Core 1.0 section 3.1.3.7.
         let is_for_another_client =
             claims.get("azp").is_some_and(|party| party.as_str() != Some(self.settings.audience.as_str()));
         if is_for_another_client || claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
-            return Err("it answers another sign-in".to_owned());
+            return Err("its `nonce` or `azp` claim belongs to another sign-in".to_owned());
         }
         self.subject_in(&claims).map_err(|error| error.to_string())
     }
@@ -115,7 +113,6 @@ fn is_true(value: &Value) -> bool {
     }
 }
 
-/// Splits a URL into server and path.
 fn split(url: &str) -> Option<(&str, &str)> {
     let host = url.find("://")? + 3;
     let path = host + url.get(host..)?.find('/')?;
@@ -125,7 +122,7 @@ fn split(url: &str) -> Option<(&str, &str)> {
 /// Why the identity provider's keys are unavailable.
 #[derive(Debug, Error)]
 pub enum OidcError {
-    /// No source of keys is configured, or two.
+    /// Neither or both of `keys` and `keys_url` are set.
     #[error("[national.oidc] needs either `keys` or `keys_url`")]
     Source,
     /// `keys_url` is invalid.
@@ -140,7 +137,7 @@ pub enum OidcError {
         source: std::io::Error,
     },
     /// The key set has no usable key.
-    #[error("the identity provider's key set holds no key for signatures that this hub knows")]
+    #[error("the identity provider's key set contains no supported signing key")]
     NoKeys,
     /// The provider responds with an error.
     #[error("the identity provider responds to `keys_url` with {0}")]
@@ -150,7 +147,7 @@ pub enum OidcError {
     Outbound(#[from] OutboundError),
 }
 
-/// Why a bearer token identifies nobody. It is for the operator's log, and quotes nothing of the token; the client is not told.
+/// Why a bearer token was rejected. Logged for the operator without any token content, and never sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum TokenError {
     #[error("this hub has no [national.oidc]")]
@@ -173,7 +170,7 @@ pub(crate) enum TokenError {
     Issuer,
     #[error("its `aud` claim does not name the configured `audience` (Keycloak needs an audience mapper)")]
     Audience,
-    #[error("it has no text in the configured `claim`")]
+    #[error("the configured `claim` is missing from it, or is not a string")]
     NoSubject,
     #[error(
         "its `{0}` claim is not true: the identity provider has not verified that the subject belongs to this user"

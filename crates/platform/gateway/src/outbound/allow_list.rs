@@ -33,7 +33,7 @@ const NON_PUBLIC_V4: [Ipv4Net; 15] = [
 
 /// Global unicast. Everything else is blocked, including NAT64 (64:ff9b::/96).
 const GLOBAL_V6: Ipv6Net = v6(0x2000, 0, 3);
-/// Blocked within it: IETF protocol assignments with Teredo, documentation (two blocks), 6to4.
+/// Blocked ranges within global unicast: IETF protocol assignments (including Teredo), two documentation blocks and 6to4.
 const NON_PUBLIC_V6: [Ipv6Net; 4] = [v6(0x2001, 0, 23), v6(0x2001, 0x0db8, 32), v6(0x2002, 0, 16), v6(0x3fff, 0, 20)];
 
 const fn v4([a, b, c, d]: [u8; 4], prefix_len: u8) -> Ipv4Net {
@@ -50,9 +50,8 @@ const fn v6(a: u16, b: u16, prefix_len: u8) -> Ipv6Net {
 pub struct AllowList(#[serde(deserialize_with = "networks")] pub Vec<IpNet>);
 
 impl AllowList {
-    /// Whether a request may go to an address.
     pub(super) fn allows(&self, address: IpAddr) -> bool {
-        // `::ffff:127.0.0.1` is 127.0.0.1 to the system.
+        // The OS treats `::ffff:127.0.0.1` as 127.0.0.1.
         let address = address.to_canonical();
         let is_public = match address {
             IpAddr::V4(address) => !NON_PUBLIC_V4.iter().any(|network| network.contains(&address)),
@@ -109,7 +108,7 @@ impl Resolve for Resolver {
 
 /// A name that resolves to blocked addresses only.
 #[derive(Debug, Error)]
-#[error("`{0}` leads to no public address")]
+#[error("`{0}` does not resolve to a public address")]
 pub(super) struct BlockedName(pub(super) String);
 
 /// Deserialises a list of networks or single addresses.

@@ -19,7 +19,7 @@ use super::{AllowList, Egress};
 pub struct TestServer {
     /// Where it listens.
     pub address: SocketAddr,
-    /// Whether it admits only the client certificate in its folder.
+    /// Whether the server requires the client certificate in `folder`.
     is_closed: bool,
     folder: tempfile::TempDir,
     routes: Router,
@@ -33,7 +33,7 @@ impl TestServer {
         Self::serve(routes, false)
     }
 
-    /// The same, only for the client certificate that [`TestServer::egress`] names.
+    /// Like `start`, but requires the client certificate from [`TestServer::egress`].
     pub fn start_closed(routes: Router) -> Self {
         Self::serve(routes, true)
     }

@@ -1,8 +1,8 @@
 //! Requests and connections to servers outside the consortium. All of them go through this module.
 //!
-//! URLs are written by people and names are resolved by machines that others control, so a [`Remote`] guards against request forgery: it is
-//! bound to one server, uses HTTPS (but see [`Remote::for_signed_responses`]), checks the [`AllowList`] when it connects, and follows no redirect. A key that is meant for one
-//! host cannot reach another.
+//! URLs and DNS responses are untrusted, so a [`Remote`] guards against server-side request forgery: it is bound to one server,
+//! uses HTTPS (but see [`Remote::for_signed_responses`]), checks the [`AllowList`] when it connects, and follows no redirects.
+//! Credentials for one host therefore cannot reach another.
 
 mod allow_list;
 mod secret;
@@ -35,16 +35,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest pause within a response body. Before its headers a server may take all of [`RESPONSE_TIMEOUT`], for example to save a large
 /// event.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// For a whole response, so that a server cannot trickle it for ever.
+/// Timeout for a whole response, so that a server cannot trickle it for ever.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 const USER_AGENT: &str = "Cresset";
-/// Longest quote of a server's text in an error.
 const QUOTE_CHARS_MAX: usize = 200;
 
-/// How a server is reached.
+/// TLS, proxy and allow-list settings for connecting to a server.
 #[derive(Clone, Debug, Default)]
 pub struct Egress {
-    /// Its certificate or authority in PEM; the system's authorities if absent.
+    /// The server's certificate or CA in PEM; the system's CAs if absent.
     pub ca: Option<PathBuf>,
     /// Whether the system's authorities are trusted besides `ca`.
     pub adds_system_authorities: bool,
@@ -52,14 +51,14 @@ pub struct Egress {
     pub certificate: Option<PathBuf>,
     /// The client certificate's key in PEM.
     pub key: Option<PathBuf>,
-    /// Non-public networks that it may be in.
+    /// Non-public networks that the server may be in.
     pub allow_list: AllowList,
     /// HTTP proxy to use.
     pub proxy: Option<String>,
 }
 
 impl Egress {
-    /// Without a client certificate. A connector gets its settings from [`outbound_section!`](crate::outbound_section).
+    /// Creates settings without a client certificate. Connectors use [`outbound_section!`](crate::outbound_section) instead.
     pub fn new(ca: Option<&Path>, networks: &[IpNet], proxy: Option<&str>) -> Self {
         let ca = ca.map(Path::to_owned);
         let proxy = proxy.map(str::to_owned);
@@ -161,7 +160,7 @@ impl Remote {
         self.request_with_query(method, path, None)
     }
 
-    /// The same with a query string, which is sent as it is.
+    /// Like `request`, with a query string that is sent unchanged.
     pub fn request_with_query(&self, method: Method, path: &str, query: Option<&str>) -> RequestBuilder {
         let mut url = self.base.clone();
         url.set_query(query);
@@ -208,7 +207,7 @@ impl Remote {
     }
 }
 
-/// Whether a host, as a URL writes it, is this machine.
+/// Whether a URL's host is `localhost` or a loopback address.
 pub fn is_loopback(host: &str) -> bool {
     match Host::parse(host) {
         Ok(Host::Domain(name)) => name == "localhost",
@@ -224,7 +223,7 @@ fn proxy(address: &str) -> Result<Url, OutboundError> {
     url.ok_or_else(|| OutboundError::Proxy(redacted(address)))
 }
 
-/// A URL, valid or not, without its login and query. Errors reach the log and the status, and those parts hold passwords and tokens.
+/// Removes the userinfo and query from a possibly invalid URL. They may contain secrets, and errors appear in logs and status.
 fn redacted(url: &str) -> String {
     let scheme = url.split_once("://").filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()));
     let (scheme, rest) = url.split_at(scheme.map_or(0, |(scheme, _)| scheme.len() + "://".len()));
@@ -234,15 +233,15 @@ fn redacted(url: &str) -> String {
     [scheme, login.map_or("", |_| "..."), shown, query.map_or("", |_| "?...")].concat()
 }
 
-/// Why there is no response.
+/// Why an outbound request failed.
 #[derive(Debug, Error)]
 #[error("{}", self.problem())]
 pub enum OutboundError {
     /// The server's URL is invalid.
-    #[error("`{0}` is not an address like https://misp.example, without user, `?` and `#`")]
+    #[error("invalid URL `{0}`: expected one like https://misp.example, without user, `?` or `#`")]
     Address(String),
     /// The proxy's URL is invalid.
-    #[error("`{0}` is not the address of a proxy like http://proxy.example:3128")]
+    #[error("invalid proxy URL `{0}`: expected one like http://proxy.example:3128")]
     Proxy(String),
     /// The host is invalid.
     #[error("invalid host `{0}`: expected a name or an IP address")]
@@ -254,7 +253,7 @@ pub enum OutboundError {
     #[error("`{}` and `{}` must hold a client certificate and its key in PEM", .0.display(), .1.display())]
     Identity(PathBuf, PathBuf),
     /// Only one of the client certificate and its key is configured.
-    #[error("`certificate` and `key` need each other")]
+    #[error("`certificate` and `key` must be set together")]
     IncompleteIdentity,
     /// The address is not on the allow-list.
     Blocked(String),
@@ -272,7 +271,7 @@ pub enum OutboundError {
     #[error("the server did not answer in time")]
     Timeout,
     /// The response exceeds its limit.
-    #[error("the answer has more than {0} bytes")]
+    #[error("the response has more than {0} bytes")]
     TooLarge(usize),
     /// The server redirects.
     Redirect(String),
@@ -297,7 +296,7 @@ impl Diagnostic for OutboundError {
             }
             Self::Redirect(url) => Problem::hinted(
                 format!("the server redirects to `{url}`, which is not followed"),
-                "use the address that it is really at",
+                "configure the server's final URL",
             ),
             Self::Address(..)
             | Self::Proxy(..)

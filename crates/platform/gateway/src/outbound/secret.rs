@@ -24,7 +24,7 @@ pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, SecretError> {
     Ok(Zeroizing::new(secret.to_owned()))
 }
 
-/// Why a file yields no secret. It never quotes the file.
+/// Why a secret could not be read. The error never includes the file's content.
 #[derive(Debug, Error)]
 pub enum SecretError {
     /// The file cannot be read.

@@ -76,7 +76,7 @@ impl AllowList {
     }
 }
 
-/// URLs write IPv6 addresses in brackets.
+/// Strips the brackets that URLs put around IPv6 addresses.
 fn without_brackets(host: &str) -> &str {
     host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host)
 }

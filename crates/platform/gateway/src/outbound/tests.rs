@@ -121,7 +121,7 @@ async fn every_spelling_of_a_blocked_address_is_rejected() {
     }
 }
 
-/// A name is judged again by the resolver of the connection. Only a listener of this test could be reached.
+/// The resolver checks the name again when connecting. The only reachable target is this test's listener.
 #[tokio::test]
 async fn a_name_of_a_blocked_address_is_not_connected_to() {
     let canary = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -252,7 +252,7 @@ async fn a_server_is_known_by_its_certificate() {
     assert!(matches!(Remote::new(&server.url(), &missing).map(drop), Err(OutboundError::Authority(_))));
 }
 
-/// A proxy would go anywhere, so closed addresses are refused before it is asked. Proxy and target are listeners of this test.
+/// Blocked addresses must be rejected before the proxy is contacted. Proxy and target are this test's listeners.
 #[tokio::test]
 async fn a_proxy_is_asked_for_allowed_addresses_only() {
     let proxy = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -29,8 +29,8 @@ impl Egress {
         builder.with_client_auth_cert(chain, key).map_err(|_| unusable())
     }
 
-    /// Authenticates a server by the chain that it presented, its own certificate first, for a client library that
-    /// takes no TLS settings. That library must have verified the handshake's signature.
+    /// Verifies a server's certificate chain (leaf first), for client libraries that accept no TLS configuration. The library must
+    /// already have verified the handshake signature.
     pub fn verify_server(&self, host: &str, chain: Vec<Vec<u8>>) -> Result<(), OutboundError> {
         let name = ServerName::try_from(host).map_err(|_| OutboundError::Host(host.to_owned()))?;
         let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(CertificateDer::from).collect();

@@ -16,7 +16,6 @@ use super::BuiltIn;
 use crate::caller::Caller;
 use crate::error::HttpError;
 
-/// Entries in one response.
 const ENTRIES_MAX: usize = 1_000;
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -47,7 +46,7 @@ struct AccessEntry {
     at: u64,
     /// The account's pseudonym.
     account: String,
-    /// What it did: `read`, which is for TLP:RED only, `published` or `downloaded`.
+    /// The action: `read` (recorded for TLP:RED only), `published` or `downloaded`.
     act: String,
     /// A truncated digest of the object's UUID.
     object: String,

@@ -18,7 +18,7 @@ use crate::caller::Caller;
 use crate::error::HttpError;
 use crate::limits::quota;
 
-/// Changes of accounts that one organisation may make at once; after that, one a second.
+/// Burst size for account changes per organisation. The sustained rate is one per second.
 pub const ACCOUNT_CHANGES_BURST: u32 = 60;
 pub(super) const CHANGES: Quota = quota(1, ACCOUNT_CHANGES_BURST);
 
@@ -43,7 +43,7 @@ pub(super) async fn list(
 /// The networks, domains and products that the hub's operators have registered for the caller's organisation.
 #[utoipa::path(
     get, path = "/accounts/assets", tag = "Accounts",
-    responses((status = 200, description = "The assets. With any, the caller sees victims only inside them.", body = AssetLists))
+    responses((status = 200, description = "The assets. If there are any, the caller sees only victims within them.", body = AssetLists))
 )]
 pub(super) async fn assets(caller: Caller) -> Json<AssetLists> {
     Json(AssetLists::of(caller.assets.as_deref()))
@@ -52,7 +52,7 @@ pub(super) async fn assets(caller: Caller) -> Json<AssetLists> {
 /// Adds an account to the caller's organisation, with a subset of the caller's rights.
 #[utoipa::path(
     post, path = "/accounts", tag = "Accounts", request_body = ColleagueRequest,
-    responses((status = 200, description = "The account, and its key, once.", body = AccountList))
+    responses((status = 200, description = "The account and its key, which is shown only once.", body = AccountList))
 )]
 pub(super) async fn add(
     State(state): State<Arc<BuiltIn>>,
@@ -66,8 +66,8 @@ pub(super) async fn add(
 /// Gives an account of the caller's organisation a new key.
 #[utoipa::path(
     post, path = "/accounts/{account}/key", tag = "Accounts",
-    params(("account" = String, Path, description = "Its pseudonym")), request_body = KeyRequest,
-    responses((status = 200, description = "The account, and its new key, once.", body = AccountList))
+    params(("account" = String, Path, description = "The account id")), request_body = KeyRequest,
+    responses((status = 200, description = "The account and its new key, which is shown only once.", body = AccountList))
 )]
 pub(super) async fn key(
     State(state): State<Arc<BuiltIn>>,
@@ -82,7 +82,7 @@ pub(super) async fn key(
 /// Disables an account of the caller's organisation.
 #[utoipa::path(
     post, path = "/accounts/{account}/disable", tag = "Accounts",
-    params(("account" = String, Path, description = "Its pseudonym")),
+    params(("account" = String, Path, description = "The account id")),
     responses((status = 200, description = "The account.", body = AccountList))
 )]
 pub(super) async fn disable(
@@ -110,7 +110,7 @@ async fn change(
 }
 
 fn check_administrator(caller: &Account) -> Result<(), HttpError> {
-    let message = "This account does not look after others. The hub's operators decide who does.";
+    let message = "This account is not an administrator. The hub's operators can grant that permission.";
     if caller.administers { Ok(()) } else { Err(HttpError::forbidden(message)) }
 }
 

@@ -26,10 +26,9 @@ pub use accounts::ACCOUNT_CHANGES_BURST;
 pub use incomplete::RESULT_COUNT;
 pub(crate) use incomplete::flag_incomplete;
 
-/// State of the authenticated routes.
 pub(crate) struct BuiltIn {
     admin: AccountAdmin,
-    /// By organisation: each change is written to disk at once.
+    /// Rate limit per organisation, because each change is written to disk immediately.
     account_changes: RateLimit<ObjectUuid>,
     context: GatewayContext,
     gateways: Vec<Arc<dyn HubFeature>>,
@@ -59,19 +58,19 @@ pub(crate) fn authenticated() -> OpenApiRouter<Arc<BuiltIn>> {
         .routes(routes!(description))
 }
 
-/// Whether the server runs.
-#[utoipa::path(get, path = "/health/live", tag = "Server", security(()), responses((status = 200, description = "It runs.", body = String)))]
+/// Liveness check.
+#[utoipa::path(get, path = "/health/live", tag = "Server", security(()), responses((status = 200, description = "The server is running.", body = String)))]
 async fn live() -> &'static str {
     "live\n"
 }
 
 /// For load balancers: whether the store can be read.
-#[utoipa::path(get, path = "/health/ready", tag = "Server", security(()), responses((status = 200, description = "It can.", body = String), (status = 503, description = "It cannot.")))]
+#[utoipa::path(get, path = "/health/ready", tag = "Server", security(()), responses((status = 200, description = "The store is readable.", body = String), (status = 503, description = "The store cannot be read.")))]
 async fn ready(State(access): State<Arc<Access>>) -> Result<&'static str, StatusCode> {
     access.is_ready().then_some("ready\n").ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 
-/// This description.
+/// Returns this OpenAPI description.
 #[utoipa::path(get, path = "/openapi.json", tag = "Server", responses((status = 200, description = "OpenAPI 3.1.", body = Value)))]
 async fn description(State(state): State<Arc<BuiltIn>>) -> Response {
     Json(&state.description).into_response()

@@ -38,13 +38,13 @@ pub(super) struct NewWithdrawal {
 pub(super) struct Withdrawal {
     /// UUID of the object.
     uuid: String,
-    /// The class.
+    /// The withdrawal class, as in the request.
     class: &'static str,
-    /// Versions that are withdrawn.
+    /// The number of withdrawn versions.
     versions: usize,
-    /// Country and domain of the hubs that had one.
+    /// Country and domain of each hub that received a version.
     hubs: Vec<String>,
-    /// Those of them that are not sent the withdrawal, because they are blocked, suspended, removed or have left; each with the reason.
+    /// Recipients that are not sent the withdrawal because they are blocked, suspended, removed or have left, each with the reason.
     undelivered: Vec<String>,
     /// Whether it is signed. Otherwise other hubs learn of it as soon as this hub can sign again.
     signed: bool,
@@ -62,7 +62,9 @@ pub(super) async fn add(
 ) -> Result<Json<Withdrawal>, HttpError> {
     let started = Instant::now();
     if !caller.may_write() {
-        return Err(HttpError::forbidden("This account reads. The hub's operator can let it contribute or publish."));
+        return Err(HttpError::forbidden(
+            "This account is read-only. The hub's operator can let it contribute or publish.",
+        ));
     }
     let body = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await;
     let body = body.map_err(|_| HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "The request is too long."))?;
@@ -93,7 +95,7 @@ pub(super) async fn add(
     };
     let withdrawal = tokio::task::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))??;
     let Some(withdrawal) = withdrawal else {
-        // The same for an object that is absent, hidden or somebody else's.
+        // Respond identically whether the object is absent, hidden or owned by somebody else.
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "Your organisation has published no such object here."));
     };

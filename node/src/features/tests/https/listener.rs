@@ -183,7 +183,7 @@ async fn a_client_that_is_refused_while_it_sends_gets_the_refusal() {
     let reader = served.bench.account(AccountKind::Person, &[]);
     for (key, path, expected) in [
         (reader.as_str(), "events/add", "This account is read-only"),
-        (reader.as_str(), "nowhere", "does not offer"),
+        (reader.as_str(), "nowhere", "no such route"),
         (reader.as_str(), "attributes/restSearch", "has more than"),
         ("unknown", "events/add", "Authentication failed"),
     ] {

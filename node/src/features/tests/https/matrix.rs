@@ -53,10 +53,7 @@ async fn an_assistants_account_calls_nothing_but_its_endpoint() {
     for Call { method, target, body, .. } in calls(STRICT).into_iter().filter(|call| call.target != "/mcp") {
         let (parts, text) = bench.ask(&key, &method, &target, &body).await;
         assert!([403, 404].contains(&parts.status.as_u16()), "{method} {target}: {text}");
-        assert!(
-            text.contains("an assistant's account") || text.contains("does not offer"),
-            "{method} {target}: {text}"
-        );
+        assert!(text.contains("an assistant's account") || text.contains("no such route"), "{method} {target}: {text}");
     }
     assert_eq!(bench.ask(&key, "GET", "/mcp", &Value::Null).await.0.status, StatusCode::METHOD_NOT_ALLOWED);
 }

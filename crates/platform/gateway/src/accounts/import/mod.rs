@@ -1,7 +1,7 @@
-//! Creates and updates constituents' accounts from a table, all or none.
+//! Atomically creates and updates constituents' accounts from a table.
 //!
-//! A column that the table has says how things are, also with an empty cell; one that it lacks changes nothing. Where an empty cell
-//! would widen access, it changes nothing either: it enables no account, and takes no organisation's last asset.
+//! A column in the table overwrites the stored value, even if the cell is empty; a missing column changes nothing. As an exception,
+//! an empty cell never widens access: it neither enables an account nor removes an organisation's last asset.
 
 mod plan;
 mod table;
@@ -14,22 +14,22 @@ use super::{AccountAdmin, AccountError};
 use plan::Plan;
 use table::Table;
 
-/// Largest file.
+/// Maximum size of an import file.
 pub const IMPORT_BYTES_MAX: usize = 64 << 20;
 
-/// How a table is imported. It is the query of `POST /v1/accounts/import`.
+/// Import options: the query parameters of `POST /v1/accounts/import`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ImportOptions {
-    /// Only says what would change.
+    /// Report the changes without applying them.
     pub dry_run: bool,
     /// Lifetime of new keys in days.
     pub days: u64,
     /// New keys are read-only.
     pub read_only: bool,
-    /// Also gives each enabled account that exists a new key. Its old ones last two more weeks.
+    /// Also give each existing enabled account a new key. Old keys stay valid for two more weeks.
     pub new_keys: bool,
-    /// Headings of columns to leave out, with commas between them.
+    /// Comma-separated headings of columns to ignore.
     pub ignore_columns: String,
 }
 
@@ -46,15 +46,15 @@ pub struct ImportReport {
     pub dry_run: bool,
     /// How many accounts are new.
     pub created: usize,
-    /// How many others differ, also in their assets or keys.
+    /// How many existing accounts change, including their assets or keys.
     pub updated: usize,
-    /// How many are as the table says already.
+    /// How many accounts already match the table.
     pub unchanged: usize,
-    /// How many get a key.
+    /// How many accounts get a new key.
     pub keys: usize,
     /// How many enabled accounts of the table have a need to know and no assets, and so see every victim.
     pub without_assets: usize,
-    /// The new and the updated ones, in the order of the table.
+    /// The created and updated accounts, in table order.
     pub accounts: Vec<ImportedAccount>,
 }
 
@@ -65,13 +65,13 @@ pub struct ImportedAccount {
     pub line: usize,
     /// Whether it is new.
     pub created: bool,
-    /// Its pseudonym; `None` for a new one in a dry run.
+    /// The account id; `None` for a new account in a dry run.
     pub id: Option<String>,
     /// Name of the person or system.
     pub name: String,
     /// Name of its organisation.
     pub organisation: String,
-    /// Where its notifications go.
+    /// The address for notifications.
     pub email: Option<String>,
     /// Its new key, which is shown only this once; never in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,7 +95,7 @@ impl ImportReport {
 }
 
 impl AccountAdmin {
-    /// Imports a file for the operator with this Unix user id. It blocks.
+    /// Imports a file on behalf of the operator with this Unix user id. This call blocks.
     pub fn import(&self, uid: u32, file: Vec<u8>, options: &ImportOptions) -> Result<ImportReport, AccountError> {
         let table = Table::read(file, &options.ignore_columns)?;
         let apply = |edit: &mut Edit| Plan::new(self, &table, options, edit).apply(edit);

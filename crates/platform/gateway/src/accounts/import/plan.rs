@@ -17,7 +17,7 @@ use crate::accounts::columns::Column;
 use crate::accounts::edit::Edit;
 use crate::accounts::{Account, AccountAdmin, AccountError, AccountIndex, Organisation};
 
-/// As spreadsheets write a truth value in English, German and French.
+/// Spreadsheet spellings of true in English, German and French.
 const YES: [&str; 9] = ["yes", "y", "true", "1", "x", "ja", "wahr", "oui", "vrai"];
 const NO: [&str; 9] = ["", "no", "n", "false", "0", "nein", "falsch", "non", "faux"];
 
@@ -27,13 +27,13 @@ pub(super) struct Plan<'a> {
     options: &'a ImportOptions,
     now: UnixSeconds,
     before: AccountIndex,
-    /// The constituents by name, and their accounts by organisation and name.
+    /// Constituent organisations by normalised name.
     organisations: HashMap<String, BTreeSet<ObjectUuid>>,
     names: HashMap<(ObjectUuid, String), BTreeSet<AccountId>>,
     listed: BTreeMap<AccountId, Listed>,
 }
 
-/// An account that the table has, in one row or in several.
+/// An account that appears in one or more rows of the table.
 struct Listed {
     line: usize,
     organisation: ObjectUuid,
@@ -73,7 +73,7 @@ impl<'a> Plan<'a> {
         self.names.entry((*uuid, name_key(&account.name))).or_default().insert(account.id);
     }
 
-    /// A further row of an account adds assets, and must not contradict the first.
+    /// Applies one row. Later rows for the same account add assets, and must not contradict the first.
     fn row(&mut self, edit: &mut Edit, row: &Row) -> Result<(), Fault> {
         let of_row = |error: AccountError| Fault { line: row.line, column: None, reason: error.to_string() };
         let mut account = self.account_of(edit.index(), row)?;
@@ -105,14 +105,16 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// The account that a row names by its id, or else by organisation and name; a new one if there is none.
+    /// Finds a row's account by id, or else by organisation and name. Creates a new account if the name is unknown.
     fn account_of(&self, index: &AccountIndex, row: &Row) -> Result<Account, Fault> {
         let filled = |column: Column| self.table.filled(row, column);
         let of_row = |reason: String| Fault { line: row.line, column: None, reason };
         let stored = |id: &AccountId| index.get(id).filter(|it| it.is_constituent()).map(|it| Account::clone(it));
         if let Some(cell) = filled(Column::Id) {
             return AccountId::parse(cell.text).and_then(|id| stored(&id)).ok_or_else(|| {
-                cell.fault("no constituent's account has this id: empty the cell to go by organisation and name")
+                cell.fault(
+                    "no constituent's account has this id: leave the cell empty to match by organisation and name",
+                )
             });
         }
         let name = filled(Column::Name);
@@ -130,7 +132,7 @@ impl<'a> Plan<'a> {
                 known.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes()))
             }
         };
-        // An earlier row may have renamed one.
+        // Check the name again, because an earlier row may have renamed the account.
         let named = self.names.get(&(uuid, name_key(name.text))).into_iter().flatten().filter_map(stored);
         let mut named = named.filter(|account| name_key(&account.name) == name_key(name.text));
         match (named.next(), named.next()) {
@@ -148,7 +150,7 @@ impl<'a> Plan<'a> {
 
     fn set(&self, account: &mut Account, cell: Cell<'_>) -> Result<(), AccountError> {
         let (text, stated) = (cell.text, Some(cell.text).filter(|text| !text.is_empty()));
-        // Its assets and what it has sent belong to the organisation.
+        // Accounts cannot move, because their assets and submissions belong to the organisation.
         let moved =
             || AccountError::invalid("an import neither renames an organisation nor moves an account to another");
         match cell.column {
@@ -175,7 +177,7 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// A group that the hub has left is exported by its id, and stays.
+    /// Resolves sharing groups. Keeps a group that the hub has left, which exports list by id.
     fn groups(&self, account: &Account, cell: &str) -> Result<BTreeSet<GroupId>, AccountError> {
         let mut groups = BTreeSet::new();
         for name in list_items(cell) {
@@ -187,7 +189,8 @@ impl<'a> Plan<'a> {
         Ok(groups)
     }
 
-    /// Accounts that differ in their assets may be of two organisations with one name, so theirs are not joined.
+    /// Sets each organisation's assets. Conflicting lists are an error, because they may belong to two organisations with the same
+    /// name.
     fn set_assets(&self, edit: &mut Edit) -> Vec<Fault> {
         let mut with_assets = Vec::from_iter(self.listed.values().filter(|listed| !listed.assets.is_empty()));
         with_assets.sort_unstable_by_key(|listed| (listed.organisation, listed.line));

@@ -7,7 +7,7 @@ use super::IMPORT_BYTES_MAX;
 use crate::accounts::AccountError;
 use crate::accounts::columns::{COLUMNS, Column};
 
-/// Faults that one refusal lists.
+/// Maximum number of row errors in one error message.
 const FAULTS_LISTED_MAX: usize = 20;
 
 pub(super) struct Table {
@@ -16,10 +16,9 @@ pub(super) struct Table {
     pub(super) rows: Vec<Row>,
 }
 
-/// What is wrong with a row, or with one of its cells.
 pub(super) struct Fault {
     pub(super) line: usize,
-    /// From 1.
+    /// One-based.
     pub(super) column: Option<usize>,
     pub(super) reason: String,
 }
@@ -29,7 +28,7 @@ pub(super) struct Cell<'t> {
     line: usize,
     number: usize,
     pub(super) column: Column,
-    /// Empty also where the table has a placeholder.
+    /// Empty if the cell contains a placeholder such as `-` or `n/a`.
     pub(super) text: &'t str,
 }
 
@@ -40,7 +39,7 @@ impl Cell<'_> {
 }
 
 impl Table {
-    /// An unknown column is refused: under a misspelt `networks`, accounts would be created that see every victim.
+    /// Rejects unknown columns, because ignoring a misspelt `networks` would create accounts that see every victim.
     pub(super) fn read(file: Vec<u8>, ignored: &str) -> Result<Self, AccountError> {
         let table = read_rows(file, IMPORT_BYTES_MAX, |heading| Column::of_heading(heading).is_some())
             .map_err(|error| AccountError::invalid(format!("nothing was imported: {error}: {}", error.hint)))?;
@@ -59,7 +58,7 @@ impl Table {
             let quoted = heading.escape_debug();
             let reason = match column {
                 Some(Column::Assets(_)) => None,
-                Some(_) => columns.contains(&column).then(|| format!("`{quoted}` is the second column of its kind")),
+                Some(_) => columns.contains(&column).then(|| format!("duplicate column `{quoted}`")),
                 None if is_ignored || !is_filled() => None,
                 None if heading_key(heading).is_empty() => Some("it has no heading: name or delete it".to_owned()),
                 None => Some(format!(
@@ -81,7 +80,7 @@ impl Table {
         self.columns.contains(&Some(column))
     }
 
-    /// A cell for each column, also beyond the end of the row.
+    /// Yields a cell for each column, padding short rows with empty cells.
     pub(super) fn cells<'t>(&'t self, row: &'t Row) -> impl Iterator<Item = Cell<'t>> {
         self.columns.iter().enumerate().filter_map(move |(at, column)| {
             let is_placeholder = |text: &str| text == "-" || text.eq_ignore_ascii_case("n/a");
@@ -90,13 +89,12 @@ impl Table {
         })
     }
 
-    /// The cell of a column, unless it is missing or empty.
     pub(super) fn filled<'t>(&'t self, row: &'t Row, column: Column) -> Option<Cell<'t>> {
         self.cells(row).find(|cell| cell.column == column && !cell.text.is_empty())
     }
 }
 
-/// Fails if there is any fault, and lists the first ones.
+/// Returns an error that lists the first few `faults`, if there are any.
 pub(super) fn refuse(mut faults: Vec<Fault>) -> Result<(), AccountError> {
     if faults.is_empty() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Assets, imports and the files of many accounts, at a hub.
+//! Tests of account assets, imports and storage against a running hub.
 
 mod importing;
 mod reading;

@@ -41,7 +41,7 @@ fn values(view: &VerifiedView) -> Values {
     Values(values)
 }
 
-/// The addresses that a reader gets, alike by opening, from the cache and by search.
+/// The addresses that a reader sees. Direct reads, the cache and search must agree.
 fn addresses(reader: &Reader<'_>) -> Vec<&'static str> {
     let handle = reader.current(&OBJECT).unwrap().unwrap();
     let opened = reader.open(&handle).unwrap().map(|shown| values(shown.view()).0).unwrap_or_default();
@@ -189,7 +189,7 @@ async fn an_assistant_gets_nothing_that_is_for_the_own_organisation_only() {
     );
 }
 
-/// A TLP:GREEN event with a further tag, and addresses that each have one.
+/// A TLP:GREEN event with an extra tag, and one tag on each address.
 fn tagged_event(tag: &str, addresses: &[(&str, &str)]) -> String {
     let attributes = addresses.iter().zip(2_u8..).map(|((address, tag), number)| {
         let uuid = ObjectUuid([number; 16]).hyphenated();

@@ -52,7 +52,7 @@ async fn a_large_hub_writes_only_its_changes_until_something_must_be_erased() {
         let text = String::from_utf8_lossy(&read(directory, name)).into_owned();
         assert!(!text.contains("soc@town7.example") && !text.contains("seventh.example"), "{name}");
     }
-    // As after a crash between the two writes, or a restore of a missing file.
+    // Simulate a crash between the two writes, or the restore of a missing file.
     std::fs::write(directory.join("account-changes.cbor"), changes).unwrap();
     follower.reload().unwrap();
     assert_eq!((follower.snapshot().count(), follower.snapshot().get(&town.id)), (10_000, None));

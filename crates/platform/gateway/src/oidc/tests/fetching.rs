@@ -73,7 +73,7 @@ async fn key_rotation_is_followed() {
     tokens.key_cache.advance(RETRY_INTERVAL);
     assert!(is_accepted(&tokens, &new).await && is_accepted(&tokens, &old).await);
 
-    // No token names a new key, and one was revoked.
+    // A key is revoked, and no token with an unknown key id triggers a refresh.
     online.answer(StatusCode::OK, key_set(&[&new, &newest]));
     tokens.key_cache.advance(RETRY_INTERVAL);
     assert!(is_accepted(&tokens, &old).await);
@@ -150,7 +150,7 @@ async fn keys_are_fetched_through_the_proxy() {
         proxy: Some(format!("http://{}", proxy.local_addr().unwrap())),
         ..config_for(&online.server, "/keys")
     };
-    // One tunnel, to the mock provider whatever the client asks for.
+    // The proxy opens one tunnel, always to the mock provider.
     let (connected, mut requested) = tokio::sync::oneshot::channel();
     let tunnel = tokio::spawn(async move {
         let mut client = BufReader::new(proxy.accept().await.unwrap().0);
