@@ -1,6 +1,6 @@
-//! Replay of leaves without openings on one core, beside the SHA-256 work that no replay can avoid, in the same run.
+//! Benchmarks the replay of leaves without openings on one core, against the cost of the SHA-256 hashing alone.
 //!
-//! The floor hashes what a replay must: every file once against its digest, every leaf, every inner node.
+//! The baseline hashes only what a replay must hash: each file, leaf and inner node once.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "benches fail loudly")]
 
 #[path = "../tests/support/mod.rs"]

@@ -82,7 +82,7 @@ fn grow(traffic: &mut Traffic, leaves: u64) {
     }
 }
 
-/// Another hub's release as a mirror has it: a PRIVATE leaf, and a PUBLISH with its header.
+/// Appends another hub's release as it appears in a mirror: a PRIVATE leaf, and a PUBLISH leaf with its header.
 fn mirrored_release(traffic: &mut Traffic, hub: usize) {
     let log = &mut traffic.story.logs[hub];
     log.noise(1);
@@ -98,7 +98,7 @@ fn mirrored_release(traffic: &mut Traffic, hub: usize) {
     traffic.waiting[0].push(Statement::Receive { target, outcome: Outcome::Admitted, at: leaf.time, reason: None });
 }
 
-/// Seconds and peak resident MiB of one run, which must come out WITNESSED.
+/// Returns the seconds and peak resident MiB of one run, whose verdict must be WITNESSED.
 fn measure(arguments: &[&str], archive: &Path, consortium: &str, result: &Path) -> (f64, u64) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-audit"));
     command.args(arguments).arg(archive).args(["--consortium", consortium]);

@@ -11,17 +11,16 @@ use serde::Serialize;
 use crate::names::Names;
 use crate::words::plain;
 
-/// Steps kept of one log: the latest.
+/// Maximum number of alert steps kept per log. The oldest are dropped first.
 const STEPS_MAX: usize = 20_000;
-/// Releases that a step is matched with: a hub logs it right after its release, but a feed may come between.
+/// How many recent releases are searched for the one behind a step. A feed import may be logged between the two.
 const RELEASES_MAX: usize = 65_536;
 
-/// The alerts of a replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct AlertReport {
-    /// By their first step.
+    /// Sorted by the time of their first step.
     pub(crate) timelines: Vec<Timeline>,
-    /// Older steps, and those that this auditor cannot read.
+    /// The number of steps that were dropped as too old or could not be decoded.
     pub(crate) steps_omitted: u64,
 }
 
@@ -30,34 +29,32 @@ pub(crate) struct AlertReport {
 pub(crate) struct Timeline {
     pub(crate) alert: String,
     pub(crate) exercise: bool,
-    /// The time of awareness, as the sender claims it.
+    /// When the sender claims to have become aware of the incident.
     pub(crate) aware: Option<u64>,
-    /// In order of time.
+    /// Sorted by time.
     pub(crate) steps: Vec<Step>,
 }
 
-/// One step of a timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Step {
-    /// Of the RELEASE where one is shown, otherwise of the step's own leaf.
+    /// The time of the RELEASE record if the bundle has it, otherwise the time of the step's own leaf.
     pub(crate) time: u64,
-    /// Seconds since awareness.
+    /// Seconds since the sender became aware of the incident.
     pub(crate) elapsed_s: Option<u64>,
     /// `sent`, `updated`, `cleared`, `acknowledged` or `delivered`.
     pub(crate) step: &'static str,
     /// The early warning, if the step is about one.
     pub(crate) warning: Option<String>,
-    /// The same for people.
+    /// A human-readable description of the step.
     pub(crate) what: String,
-    /// Domain of the hub whose log says so.
+    /// The domain of the hub that logged the step.
     pub(crate) by: String,
-    /// The leaf that says so.
+    /// The index of the leaf that records the step.
     pub(crate) index: u64,
-    /// The RELEASE leaf of that log that carries it out.
+    /// The index of the matching RELEASE leaf in the same log.
     pub(crate) release: Option<u64>,
 }
 
-/// What one log says of alerts.
 #[derive(Default)]
 pub(crate) struct AlertRecords {
     steps: VecDeque<Logged>,
@@ -90,7 +87,7 @@ impl AlertRecords {
         self.releases.push_back(Release { object, index, time, has_recipients });
     }
 
-    /// Steps inform and decide no verdict, so one that cannot be read is only counted.
+    /// Records an alert step. Steps do not affect the verdict, so one that fails to decode is only counted.
     pub(crate) fn note_step(&mut self, index: u64, time: u64, share: &[u8]) {
         let Ok(share) = AlertShare::decode(share) else {
             self.omitted += 1;
@@ -114,7 +111,7 @@ impl AlertRecords {
 }
 
 impl AlertReport {
-    /// Joins the records of all logs, each with its hub.
+    /// Merges the alert records of all logs into timelines.
     pub(crate) fn of<'r>(logs: impl Iterator<Item = (HubId, &'r AlertRecords)>, chain: &RosterChain) -> Self {
         let names = Names::of(chain);
         let mut alerts = BTreeMap::<_, Vec<_>>::new();
@@ -133,7 +130,7 @@ impl AlertReport {
     }
 }
 
-/// `45 s`, `12 min 5 s`, `3 h 20 min`.
+/// Formats a duration, such as `45 s`, `12 min 5 s` or `3 h 20 min`.
 pub(crate) fn elapsed(seconds: u64) -> String {
     match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
         (0, 0, seconds) => format!("{seconds} s"),
@@ -145,7 +142,7 @@ pub(crate) fn elapsed(seconds: u64) -> String {
 fn timeline(alert: ObjectUuid, mut logged: Vec<(HubId, &Logged)>, names: &Names) -> Timeline {
     let time = |step: &Logged| step.release.map_or(step.time, |release| release.time);
     logged.sort_by_key(|(hub, step)| (time(step), step.share.warning, step.share.step, *hub, step.index));
-    // Both hubs log an acknowledgement. Where the one that gave it has shown its records, its own word is enough.
+    // Both hubs log an acknowledgement. Drop the sender's record if the acknowledging hub's own record is available.
     let acknowledgement = |share: &AlertShare| (share.warning, share.version, share.hub);
     let own_words = logged.iter().filter(|(hub, step)| step.share.hub == Some(*hub));
     let own_words: BTreeSet<_> = own_words.map(|(_, step)| acknowledgement(&step.share)).collect();

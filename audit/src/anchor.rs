@@ -1,4 +1,4 @@
-//! Confirmations: how much of a log others have signed, and whether that is what was demanded.
+//! Computes how much of a log other hubs have confirmed, and whether that meets the auditor's requirement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,28 +17,28 @@ use crate::replicas::Replica;
 /// Who has confirmed a log, up to which size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Anchoring {
-    /// What was demanded, in a word.
+    /// The name of the confirmation requirement, such as `majority`.
     pub demand: String,
-    /// Votes in ascending name: Member States, or witnesses of the policy file.
+    /// The votes of the Member States, or of the policy file's witnesses, sorted by name.
     pub votes: Vec<Vote>,
-    /// Other Member States with an active hub.
+    /// The number of other Member States with an active hub.
     pub of: usize,
     /// Votes needed; none if there are too few Member States for a quorum, or a policy file decides.
     pub needed: Option<usize>,
-    /// The log is confirmed as demanded up to this size.
+    /// The largest log size that has the required confirmations.
     pub confirmed_size: u64,
 }
 
-/// One vote.
+/// The confirmation of a log by one Member State or witness.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Vote {
     /// Country code, or name of a witness.
     pub by: String,
-    /// Largest size whose root it signed.
+    /// The largest log size whose root hash the voter signed.
     pub size: u64,
 }
 
-/// Judges one log by the HEADS of all others.
+/// Computes the confirmations of `log` from the HEADS leaves of all other logs.
 pub(crate) fn anchoring(
     log: &LogReplay,
     all: &BTreeMap<LogId, LogReplay>,
@@ -51,8 +51,8 @@ pub(crate) fn anchoring(
     }
 }
 
-/// The time up to which everything in a log is confirmed: a second before the earliest later leaf that is not HEADS, or else the time of
-/// the last leaf. `None` if no leaf is confirmed. The leaves are read again, so that a replay need not keep their times.
+/// Returns the time up to which a log is confirmed: one second before the earliest unconfirmed leaf other than HEADS, or else the
+/// time of the last leaf. `None` if no leaf is confirmed. Reads the leaves again, so that a replay need not store their times.
 pub(crate) fn confirmed_until(replica: &Replica<'_>, confirmed_size: u64) -> Option<u64> {
     let paths = LogPaths(replica.listed.log);
     let size = replica.listed.size;
@@ -113,7 +113,7 @@ fn by_policy(
             votes.iter().filter(|(_, at)| **at >= size).map(|(name, _)| name.as_str()).collect();
         policy.is_quorum(&witnesses)
     };
-    // The whole log counts only if nobody at all is needed; else some vote's size is the answer.
+    // If the policy needs no witness, the whole log is confirmed. Otherwise use the largest voted size that has a quorum.
     let mut sizes: Vec<u64> = votes.values().copied().collect();
     sizes.sort_unstable_by(|a, b| b.cmp(a));
     let confirmed_size = if policy.is_quorum(&BTreeSet::new()) {

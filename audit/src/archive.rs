@@ -13,18 +13,18 @@ use thiserror::Error;
 use crate::source::{Source, SourceError, may_be_in_bundle};
 use crate::words::plain;
 
-/// Entries of an archive: the files of a bundle, their directories, and what archivers add.
+/// Maximum number of archive entries. Leaves room for directories and for entries that archivers add.
 const ENTRIES_MAX: usize = 2 * BUNDLE_FILES_MAX;
-/// Longest name that can be a bundle's file.
+/// Maximum length of a file name. Entries with longer names are ignored.
 const NAME_BYTES_MAX: usize = 512;
-/// Headers of one entry, with long names and extended attributes, which the tar library reads into memory.
+/// Maximum size of an entry's headers, including long names and extended attributes. The tar library buffers them.
 const HEADER_BYTES_MAX: usize = 64 << 10;
 
 /// A bundle in an uncompressed tar file.
 #[derive(Debug)]
 pub struct Archive {
     file: File,
-    /// Ascending by path, relative to the manifest's directory.
+    /// Sorted by path, relative to the manifest's directory.
     members: Vec<Member>,
 }
 
@@ -39,7 +39,7 @@ impl Archive {
     /// Reads the archive's table of contents. The bundle may be in any directory of it.
     ///
     /// # Errors
-    /// An [`ArchiveError`].
+    /// Fails if the file is unreadable or damaged, or does not contain exactly one bundle.
     pub fn open(path: &Path) -> Result<Self, ArchiveError> {
         let file = File::open(path).map_err(|error| ArchiveError::Io(error.kind()))?;
         let mut members = regular_files(&file)?;
@@ -56,7 +56,7 @@ impl Archive {
             member.path.split('/').enumerate().all(|(depth, name)| may_be_in_bundle(name, depth))
         });
         members.sort_unstable_by(|a, b| a.path.cmp(&b.path));
-        // Tools disagree on which of two entries counts.
+        // Reject duplicate paths, because tar tools disagree on which entry wins.
         if let Some([twice, ..]) = members.chunk_by(|a, b| a.path == b.path).find(|same| same.len() > 1) {
             return Err(ArchiveError::Duplicate(plain(&twice.path)));
         }
@@ -137,20 +137,20 @@ impl Seek for Budgeted<'_> {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ArchiveError {
-    /// The medium fails.
+    /// An I/O error occurred.
     #[error("cannot be read: {0}")]
     Io(io::ErrorKind),
     /// A header is broken, or the file ends inside an entry.
     #[error("is damaged or cut short after byte {0}")]
     Damaged(u64),
-    /// Hubs write the manifest last.
+    /// The manifest is missing. Hubs write it last, so the archive may be truncated.
     #[error("is cut short, or is not a bundle: it has no {MANIFEST_PATH}")]
     NoManifest,
     /// More than one manifest.
-    #[error("holds several bundles")]
+    #[error("contains several bundles")]
     SeveralBundles,
-    /// One path, two entries.
-    #[error("holds `{0}` twice")]
+    /// Two entries have the same path.
+    #[error("contains `{0}` twice")]
     Duplicate(String),
     /// More entries than a bundle can have.
     #[error("has more than {ENTRIES_MAX} entries")]

@@ -1,5 +1,4 @@
-//! What one log says of attachments: who was given their manifests, and who was served their content
-//! (`protocol-spec/20-attachments.md`).
+//! Tracks which hubs received an attachment's manifest and which fetched its content (`protocol-spec/20-attachments.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,48 +8,47 @@ use crate::facts::{Hubs, intern};
 
 const MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
 
-/// A RELEASE by its object and leaf.
+/// Identifies a RELEASE record by its object and leaf index.
 type Key = (ObjectUuid, u64);
 
-/// The releases that may be of attachments, and the Fetch records.
+/// A log's Fetch records, and the releases that may concern attachments.
 #[derive(Default)]
 pub(crate) struct AttachmentRecords {
     /// A release stays here unless one of its views shows another format.
     releases: BTreeMap<Key, Given>,
-    /// Their views that are not withdrawn, by leaf.
+    /// Maps the leaf index of each view that is not withdrawn to its release.
     views: BTreeMap<u64, Key>,
     hub_sets: BTreeSet<Hubs>,
     pub(crate) fetches: Vec<Fetch>,
 }
 
 struct Given {
-    /// `None` where another finding says why that is unknown.
+    /// The recipients, or `None` if they are unknown. A separate finding then reports why.
     hubs: Option<Hubs>,
-    /// Views that are not withdrawn.
+    /// The number of views that are not withdrawn.
     standing: u32,
 }
 
-/// A Fetch record.
 #[derive(Clone, Copy)]
 pub(crate) struct Fetch {
     pub(crate) leaf: u64,
     pub(crate) time: u64,
     pub(crate) object: ObjectUuid,
     pub(crate) hub: HubId,
-    /// By the leaves before it in its own log; `None` if they have no release of the attachment.
+    /// The best justification among the earlier leaves of the same log; `None` if none of them releases the attachment.
     pub(crate) ground: Option<Ground>,
-    /// Whether every private opening before it is shown.
+    /// Whether the bundle contains the private openings of all earlier leaves.
     pub(crate) is_all_shown: bool,
 }
 
-/// The release that speaks most for a fetch.
+/// The release that best justifies a fetch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ground {
     pub(crate) standing: Standing,
     pub(crate) release: u64,
 }
 
-/// What a release means for a fetch, worst first.
+/// Whether a release permits a fetch, ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Standing {
     NotGiven,
@@ -66,7 +64,7 @@ impl AttachmentRecords {
         }
     }
 
-    /// Takes a view, with its media type if its opening is shown.
+    /// Records a view. `media_type` is `None` if the bundle lacks the view's opening.
     pub(crate) fn note_view(&mut self, key: Key, leaf: u64, media_type: Option<&str>) {
         if media_type.is_some_and(|media_type| media_type != MEDIA_TYPE) {
             self.releases.remove(&key);
@@ -81,7 +79,7 @@ impl AttachmentRecords {
         }
     }
 
-    /// What the releases so far say to serving a hub.
+    /// Returns the release recorded so far that best justifies serving `object` to `hub`.
     pub(crate) fn ground(&self, object: ObjectUuid, hub: &HubId) -> Option<Ground> {
         let standing = |given: &Given| {
             if given.hubs.as_ref().is_some_and(|hubs| !hubs.contains(hub)) {

@@ -1,4 +1,4 @@
-//! Audiences: the hubs that were granted the key of a view, against the hubs that its decision table gives it to.
+//! Checks that the key of each view was granted to exactly the hubs that its decision table permits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,26 +13,25 @@ use crate::verdict::Verdict;
 use crate::views::PermittedView;
 use crate::words::chain;
 
-/// By leaf index, the hubs that may have a view; `None` where another finding says why that is unknown.
+/// The permitted recipients of each view, by leaf index. `None` means unknown; a separate finding then reports why.
 pub(crate) type Recipients = BTreeMap<u64, Option<Rc<BTreeSet<HubId>>>>;
 
-/// Key grants and views of one log.
 pub(crate) struct Audiences {
     consortium: ConsortiumId,
     log: LogId,
     /// `None` if no roster lists the log.
     origin: Option<HubId>,
-    /// Members other than the origin.
+    /// The members of each audience, excluding the log's own hub.
     grants: BTreeMap<AudienceId, Rc<BTreeSet<HubId>>>,
-    /// An urgent view can overtake its grant in the writer's queue.
+    /// Views that precede their key grant. An urgent view can overtake its grant in the writer's queue.
     before_grant: Vec<Announced>,
     recipients: Recipients,
-    /// A million views have a handful of distinct audiences.
+    /// Deduplicated hub sets: a million views share only a handful of audiences.
     interned: BTreeSet<Rc<BTreeSet<HubId>>>,
     confirmed: u64,
 }
 
-/// A view under an audience key.
+/// A view that is encrypted with an audience key.
 struct Announced {
     index: u64,
     audience: AudienceId,
@@ -54,7 +53,6 @@ impl Audiences {
         }
     }
 
-    /// Takes an opened KEYGRANT.
     pub(crate) fn grant(&mut self, index: u64, header: Option<&[u8]>, share: KeyGrantShare, findings: &mut Findings) {
         let Some(header) = header.and_then(|wire| self.header(index, wire, findings)) else { return };
         if !matches!(header.terms().addressing, Addressing::Grant { audience, .. } if audience == share.audience) {
@@ -76,7 +74,7 @@ impl Audiences {
         self.recipients.insert(index, None);
     }
 
-    /// Takes a view that can be any of `permitted`. A TLP:RED view has no header in the log: only receipts show where it went.
+    /// Checks that a view matches one of `permitted`. TLP:RED views have no header in the log, so only receipts can check them.
     pub(crate) fn view(
         &mut self,
         index: u64,
@@ -95,14 +93,14 @@ impl Audiences {
                 Verdict::Invalid,
                 &self.log,
                 index,
-                "the header of this PUBLISH is not that of a view for an audience",
+                "the envelope header of this PUBLISH is not addressed to an audience",
             );
         };
         let view = Announced { index, audience, relay: header.terms().relay, permitted };
         if self.grants.contains_key(&audience) { self.check(&view, findings) } else { self.before_grant.push(view) }
     }
 
-    /// Checks what is left. Returns the recipients of every view, and how many audiences were as decided.
+    /// Checks the deferred views. Returns the recipients of every view, and how many audiences matched their decision.
     pub(crate) fn finish(&mut self, period: &Range<u64>, findings: &mut Findings) -> (Recipients, u64) {
         for view in std::mem::take(&mut self.before_grant) {
             // Outside the audited period, a grant may be missing.
@@ -121,8 +119,8 @@ impl Audiences {
         let Some(decided) = view.permitted.iter().find(|permitted| permitted.hubs == **members) else {
             let surplus = members.iter().find(|hub| !view.permitted.iter().any(|view| view.hubs.contains(hub)));
             let what = match surplus {
-                Some(hub) => format!("its audience includes hub {hub}, to which its RELEASE does not give this view"),
-                None => "its audience is not the set of hubs to which its RELEASE gives this view".to_owned(),
+                Some(hub) => format!("the view's audience includes hub {hub}, which its RELEASE does not permit"),
+                None => "the view's audience is not the set of hubs that its RELEASE permits".to_owned(),
             };
             return report(Verdict::Invalid, &what);
         };

@@ -1,4 +1,4 @@
-//! An opened bundle: its manifest is sound, and every file that it lists is there.
+//! Opens a bundle and verifies its files against the manifest.
 
 use aws_lc_rs::digest;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX as POLICY_BYTES_MAX;
@@ -21,7 +21,7 @@ use crate::progress::{Observer, Progress, Stage};
 use crate::source::{Source, SourceError};
 use crate::verdict::Verdict;
 
-/// A bundle whose every file is the one that its manifest digests.
+/// A bundle whose files all match the digests in its manifest.
 pub struct Bundle<'s> {
     source: &'s dyn Source,
     manifest: BundleManifest,
@@ -30,10 +30,10 @@ pub struct Bundle<'s> {
 }
 
 impl<'s> Bundle<'s> {
-    /// Opens a bundle: manifest, list of files, digest of every file.
+    /// Opens a bundle, and verifies its manifest, its list of files and the digest of every file.
     ///
     /// # Errors
-    /// A [`BundleFault`] names the first thing that is not as the manifest says.
+    /// Returns a [`BundleFault`] for the first mismatch with the manifest.
     pub fn open(source: &'s dyn Source) -> Result<Self, BundleFault> {
         Self::open_observed(source, None)
     }
@@ -74,20 +74,19 @@ impl<'s> Bundle<'s> {
         }
     }
 
-    /// Whether a file belongs to the layout and the manifest leaves it out. Other unlisted files are never read, so harmless.
+    /// Whether `path` belongs to the bundle layout but is missing from the manifest. Other unlisted files are harmless.
     fn is_withheld(&self, path: &str) -> bool {
         let log = path.strip_prefix("logs/").and_then(|rest| rest.strip_suffix("/checkpoint"));
         let is_of_a_log = log.is_some_and(|id| LogId::from_hex(id).is_ok());
         self.manifest.file(path).is_none() && (is_of_a_log || self.bytes_max(path).is_some())
     }
 
-    /// The exporting hub's log, if the bundle proves it. The manifest's `own` flag is a mere claim; an
-    /// audit part is a secret of the log's hub, and the replay verifies it against its leaf.
+    /// Returns the exporting hub's log, if the bundle proves it. The manifest's `own` flag is only a claim. The proof is an audit
+    /// part, which only the log's hub knows and which the replay verifies against its leaf.
     pub(crate) fn proven_own_log(&self) -> Option<&BundledLog> {
         self.manifest.logs.iter().find(|listed| listed.own && self.has_audit_parts(&listed.log))
     }
 
-    /// Whether any audit part of a log is listed.
     pub(crate) fn has_audit_parts(&self, log: &LogId) -> bool {
         self.below(&format!("logs/{log}/audit/")).next().is_some()
     }
@@ -97,7 +96,7 @@ impl<'s> Bundle<'s> {
         &self.manifest
     }
 
-    /// Digest of the manifest file: the bundle's name.
+    /// The digest of the manifest file, which identifies the bundle.
     pub fn digest(&self) -> [u8; 32] {
         self.digest
     }
@@ -107,7 +106,7 @@ impl<'s> Bundle<'s> {
         self.signature.as_deref()
     }
 
-    /// A file that the manifest does not list, so that nothing vouches for it. `None` if there is none.
+    /// Reads a file that the manifest does not list, and that is therefore unauthenticated. `None` if it does not exist.
     pub(crate) fn unlisted(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, SourceError> {
         match self.source.read(path, bytes_max) {
             Err(SourceError::Io { kind: std::io::ErrorKind::NotFound, .. }) => Ok(None),
@@ -115,10 +114,10 @@ impl<'s> Bundle<'s> {
         }
     }
 
-    /// A listed file, digested anew at every read, since it may have changed. `None` if the bundle has none of this path.
+    /// Reads a file and verifies its digest again, since it may have changed. `None` if the manifest does not list it.
     ///
     /// # Errors
-    /// A [`BundleFault`] if it is not what the manifest says.
+    /// Returns a [`BundleFault`] if the file is unreadable or does not match the manifest.
     pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleFault> {
         let Some(file) = self.manifest.file(path) else { return Ok(None) };
         let max = self.bytes_max(path).ok_or_else(|| BundleFault::Unknown(path.to_owned()))?;
@@ -126,7 +125,7 @@ impl<'s> Bundle<'s> {
         if matches(file, &content) { Ok(Some(content)) } else { Err(BundleFault::Digest(path.to_owned())) }
     }
 
-    /// A listed file that must be there.
+    /// Reads a file that the manifest must list.
     ///
     /// # Errors
     /// As [`Bundle::read`], and [`BundleFault::Missing`].
@@ -134,14 +133,14 @@ impl<'s> Bundle<'s> {
         self.read(path)?.ok_or_else(|| BundleFault::Missing(path.to_owned()))
     }
 
-    /// Listed paths that begin so, ascending.
+    /// Returns the listed paths that start with `prefix`, in ascending order.
     pub fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
         let from = self.manifest.files.partition_point(|file| file.path.as_str() < prefix);
         let files = self.manifest.files.get(from..).unwrap_or_default();
         files.iter().map(|file| file.path.as_str()).take_while(move |path| path.starts_with(prefix))
     }
 
-    /// The limit for a path of the layout; `None` for anything else, so that nothing rides along unverified.
+    /// Returns the size limit for `path`, or `None` if it is outside the bundle layout and so would never be verified.
     fn bytes_max(&self, path: &str) -> Option<usize> {
         if path == SUSPENSIONS_PATH {
             return Some(SUSPENSIONS_BYTES_MAX);
@@ -164,7 +163,7 @@ impl<'s> Bundle<'s> {
     }
 }
 
-/// [`BundledFile::matches`] with the assembly SHA-256 of aws-lc: every file is digested twice, which is a large part of a replay.
+/// Like [`BundledFile::matches`], but with aws-lc's faster SHA-256. Hashing every file twice is a large part of a replay.
 fn matches(file: &BundledFile, content: &[u8]) -> bool {
     let mut hash = digest::Context::new(&digest::SHA256);
     hash.update(domain::BUNDLE.as_bytes());
@@ -206,12 +205,12 @@ fn bytes_max_in_log(path: &str, size: TreeSize) -> Option<usize> {
     }
 }
 
-/// An opening backup with header, stanzas and tags. A replay does not open it.
+/// Maximum size of an encrypted backup of openings, including header, stanzas and tags. A replay does not decrypt it.
 const KEPT_BACKUP_BYTES_MAX: usize = BACKUP_BYTES_MAX + (1 << 20);
-/// Array head, blinding and length around the bytes of an audit part.
+/// Encoding overhead of an audit part: array header, blinding value and length.
 pub(crate) const AUDIT_FRAME_BYTES: usize = 64;
 
-/// `<version>.twin-<number>.cbor`
+/// Whether `name` is the file name of a conflicting roster: `<version>.twin-<number>.cbor`.
 fn is_twin(name: &str) -> bool {
     let Some((version, number)) = name.split_once(".twin-") else { return false };
     numbered(&format!("{version}.cbor"), 8) && numbered(number, 1)
@@ -222,37 +221,37 @@ fn numbered(name: &str, digits: usize) -> bool {
     number.is_some_and(|number| number.len() == digits && number.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// Why a directory is no sound bundle.
+/// An error in opening or reading a bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BundleFault {
-    /// A file cannot be had.
+    /// A file cannot be read.
     #[error(transparent)]
     Source(#[from] SourceError),
     /// The manifest, or another file of the layout, is malformed.
     #[error(transparent)]
     Layout(#[from] BundleError),
-    /// Listed, but not there.
+    /// A file that the manifest lists is missing.
     #[error("`{0}` is missing")]
     Missing(String),
-    /// Several files are listed, but not there.
+    /// Several files that the manifest lists are missing.
     #[error("`{first}` is missing, and {more} more files")]
     SeveralMissing {
-        /// The first of them.
+        /// The path of the first missing file.
         first: String,
-        /// How many others.
+        /// The number of other missing files.
         more: usize,
     },
-    /// Part of the layout, but not listed.
+    /// A file belongs to the bundle layout, but the manifest does not list it.
     #[error("`{0}` is not listed in the manifest: it was left out, or two exports were copied into one directory")]
     Surplus(String),
-    /// Listed, but no part of the layout, or not of a log of this size.
-    #[error("`{0}` has no place in a bundle like this")]
+    /// A listed path is not part of the bundle layout, or does not match the size of its log.
+    #[error("unexpected file `{0}` in the bundle")]
     Unknown(String),
-    /// Not the content that was digested.
-    #[error("`{0}` is not the file that the manifest digests")]
+    /// A file does not match its digest.
+    #[error("`{0}` does not match its digest in the manifest")]
     Digest(String),
-    /// One bundle is of one hub.
+    /// The manifest marks more than one log as the exporting hub's own.
     #[error("two logs claim to be the exporting hub's own")]
     TwoOwners,
 }
@@ -266,7 +265,7 @@ impl BundleFault {
         )
     }
 
-    /// INCOMPLETE for what is absent, INVALID for what is there and wrong.
+    /// Returns INCOMPLETE for missing data, and INVALID for incorrect data.
     pub(crate) fn verdict(&self) -> Verdict {
         let is_absent = matches!(self, Self::Missing(_) | Self::SeveralMissing { .. } | Self::Surplus(_));
         if is_absent || self.is_unreadable() { Verdict::Incomplete } else { Verdict::Invalid }

@@ -1,4 +1,4 @@
-//! Command line: what to replay, what to demand, where the result goes. stdout is data, stderr is talk.
+//! The command line interface. Results go to stdout, diagnostics to stderr.
 
 mod questions;
 mod replay;
@@ -72,7 +72,7 @@ enum Command {
     /// Exit codes: 0 WITNESSED, 10 SIGNED-ONLY, 11 STALE, 12 INCOMPLETE, 13 RECOVERED, 20 UNANCHORED, 30 DIVERGED,
     /// 40 INVALID; 1 if the replay itself fails, 2 for wrong usage, such as a path that is not a readable bundle.
     Replay(Replay),
-    /// List who gave what to whom, and what became of it.
+    /// List the objects that hubs released to each other, and the state of each copy.
     ///
     /// Releases are in the sender's bundle, receipts in the recipient's. The exit code is the verdict, as for `replay`.
     Releases(Releases),
@@ -81,22 +81,23 @@ enum Command {
     /// Needs its owner's bundle, and each recipient's for that hub's statements; with `--partner-bundle` it follows the
     /// object into another consortium. The exit code is the verdict, as for `replay`, or 5 if no bundle shows the object.
     Journey(Journey),
-    /// List what left for other consortia and isolated networks, and what arrived.
+    /// List exports to and imports from other consortia and isolated networks.
     ///
     /// Needs the own bundle of each hub that sends or imports. The exit code is the verdict, as for `replay`.
     Transfers(Transfers),
-    /// List who asked whom in private matching, when, and how much.
+    /// List the messages of private matching, with their hubs, times and sizes.
     ///
-    /// Queries are in the asker's bundle; offers, answers and refusals in the holder's. No bundle has values or results. The exit code is
-    /// the verdict, as for `replay`.
+    /// Queries are in the querying hub's bundle; offers, responses and rejections are in the queried hub's. No bundle contains
+    /// values or results. The exit code is the verdict, as for `replay`.
     Matches(Matches),
-    /// List the hubs, associates and officers, and when their standing changed.
+    /// List the hubs, associates and officers, and when their status changed.
     Members(Members),
     /// List the policies that each hub had in force.
     Policies(Policies),
     /// Verify a bundle's RFC 3161 time stamps, and list the gaps.
     ///
-    /// Exit codes: 0 if every leaf was stamped in time, 12 for gaps, 40 for a time stamp that is damaged or is over other leaves.
+    /// Exit codes: 0 if every leaf was stamped in time, 12 for gaps, 40 for a time stamp that is damaged or does not match the
+    /// leaves.
     Timestamps(Timestamps),
     /// Verify a static log: the signatures of its checkpoint, every leaf and every tile.
     ///
@@ -107,7 +108,7 @@ enum Command {
     /// Verify proof that a hub signed two different histories of its log.
     #[command(subcommand)]
     Evidence(Evidence),
-    /// Turn single bits of a bundle and demand that each changes the verdict.
+    /// Flip single bits of a bundle, and check that each flip changes the verdict.
     #[command(hide = true)]
     FlipTest(FlipTest),
 }
@@ -143,22 +144,21 @@ struct FlipTest {
     bundle: PathBuf,
     #[command(flatten)]
     terms: Terms,
-    /// Bits to turn at least.
+    /// Minimum number of bits to flip.
     #[arg(long, default_value_t = 2_000)]
     flips: u64,
-    /// Positions of every file, besides its first and last octet.
+    /// Positions to flip in each file, in addition to its first and last byte.
     #[arg(long, default_value_t = POSITIONS_PER_FILE)]
     per_file: u64,
-    /// Seed of the positions.
+    /// Seed for the random positions.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Digest the damaged file anew, so that only its content can give it away.
+    /// Update the manifest after each flip, so that only content checks can detect it.
     #[arg(long)]
     resealed: bool,
 }
 
 impl Cli {
-    /// Runs the command and returns its exit code.
     pub(crate) fn run(self) -> Result<u8> {
         match self.command {
             Command::Replay(args) => args.run(self.json),

@@ -17,12 +17,12 @@ use crate::signature::Signed;
 use crate::suspensions::Suspensions;
 use crate::tiles::ReplayedTree;
 
-/// What every log of a replay is judged by.
+/// The read-only inputs against which every log of a replay is checked.
 pub(crate) struct Context<'a> {
     pub(crate) consortium: ConsortiumId,
     pub(crate) chain: Option<RosterChain>,
     pub(crate) scope: Scope,
-    /// Logs whose own hub's bundle is at hand.
+    /// The logs whose owner's bundle, with the private records, is available.
     pub(crate) opened: BTreeSet<LogId>,
     /// The longest replica of every log, which other logs' statements are compared with.
     pub(crate) trees: BTreeMap<LogId, ReplayedTree<'a>>,
@@ -30,7 +30,6 @@ pub(crate) struct Context<'a> {
     pub(crate) suspensions: Suspensions,
     pub(crate) agreements: Agreements,
     pub(crate) public_only: bool,
-    /// The audited period.
     pub(crate) period: Period,
     /// See [`crate::replay::Options::concerning`].
     pub(crate) concerning: Vec<HubId>,
@@ -41,13 +40,13 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Whether the verdict vouches that no private record of a log is missing.
+    /// Whether the verdict covers the completeness of the log's private records.
     pub(crate) fn is_audited(&self, log: &LogId) -> bool {
         !self.public_only && self.scope.contains(log)
     }
 }
 
-/// What all logs of a replay add to.
+/// The results accumulated across all logs of a replay.
 #[derive(Default)]
 pub(crate) struct Gathered {
     pub(crate) findings: Findings,
@@ -55,7 +54,6 @@ pub(crate) struct Gathered {
     pub(crate) statements: Statements,
 }
 
-/// Whose log it is, as the roster says.
 #[derive(Clone, Debug)]
 pub(crate) struct Owner {
     pub(crate) hub: HubId,

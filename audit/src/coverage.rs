@@ -1,4 +1,4 @@
-//! Whether the bundles show everything in scope that signed data prove to exist.
+//! Checks that the bundles are complete: nothing in scope may be missing if signed data proves that it exists.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,12 @@ use crate::replicas::{Replica, Replicas};
 use crate::verdict::Verdict;
 use crate::words::when;
 
-/// A log that grows no more for so long before the bundle was made is stale, in seconds.
+/// A log is stale if its newest checkpoint is more than this many seconds older than the bundle.
 pub const STALE_SECONDS: u64 = 30 * 60;
 
 type Replays = BTreeMap<LogId, LogReplay>;
 
-/// Names what is missing of the logs in scope, and the logs that stood still.
+/// Reports missing parts of the logs in scope, and stale logs.
 pub(crate) fn check(cx: &Context<'_>, replicas: &Replicas<'_>, replays: &mut Replays, findings: &mut Findings) {
     for (log, origin) in &cx.scope.logs {
         let Some(longest) = replicas.longest(log) else {
@@ -43,7 +43,7 @@ pub(crate) fn check(cx: &Context<'_>, replicas: &Replicas<'_>, replays: &mut Rep
             findings.of_log(Verdict::Incomplete, log, what);
         }
     }
-    // The manifest's time is unsigned; a checkpoint of any log proves that the time had come.
+    // The manifest's time is unsigned. The newest checkpoint of any log gives a signed lower bound for the current time.
     let signed = replays.values().map(|replay| replay.newest_anywhere).max().unwrap_or_default();
     let signed = cx.period.until.map_or(signed, |until| signed.min(until));
     for primary in replicas.primaries() {
@@ -66,19 +66,19 @@ fn only_a_replica(replay: &LogReplay) -> String {
         count => format!(" and {count} private openings are missing (leaves {})", replay.records.unopened),
     };
     format!(
-        "its own hub's bundle is not among these, so no decision was replayed{missing}: ask that hub for the bundle \
-         of this log, or audit the public part with `--public-only`"
+        "the bundle of the log's own hub was not provided, so no decision was replayed{missing}: ask that hub for the \
+         bundle of this log, or audit the public part with `--public-only`"
     )
 }
 
-/// Leaves that another bundle has and the hub's own lacks. HEADS leaves hide nothing: a running hub adds one every few minutes.
+/// Reports leaves that another bundle has and the hub's own lacks. Ignores HEADS leaves, which a hub adds every few minutes.
 fn later_leaves(cx: &Context<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
     let end = replay.listed.size.0;
     let paths = LogPaths(replay.listed.log);
     let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
     let mut earliest = UnixSeconds(u64::MAX);
     for (number, width) in leaf_bundles(longest.listed.size).filter(|(n, width)| n * TILE_WIDTH + width > end) {
-        // What cannot be read has a finding from the replay of that replica.
+        // Read errors are already reported by the replay of that replica.
         let leaves = decode_leaves(&longest.bundle.require(&paths.leaves(number, width)).ok()?).ok()?;
         for (_, leaf) in (number * TILE_WIDTH..).zip(leaves).filter(|(index, _)| *index >= end) {
             let harmless = leaf.kind == LeafKind::Heads || (cx.public_only && leaf.kind == LeafKind::Private);
@@ -100,16 +100,16 @@ fn later_leaves(cx: &Context<'_>, replay: &LogReplay, longest: &Replica<'_>) -> 
     })
 }
 
-/// Another hub confirmed more of the log than any bundle has.
+/// Reports if another hub confirmed more of the log than any bundle contains.
 fn later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &Replays) -> Option<String> {
     let named = replays.values().filter_map(|other| Some((*other.named_anywhere.get(&replay.listed.log)?, other)));
     let (size, other) = named.max_by_key(|(size, _)| *size).filter(|(size, _)| *size > longest.listed.size.0)?;
     let by = other.listed.origin.domain();
     let end = longest.listed.size;
-    Some(format!("{by} knows it at size {size}, the bundle ends before, at size {end}: ask for a newer bundle"))
+    Some(format!("{by} has seen this log at size {size}, but the bundle ends at size {end}: ask for a newer bundle"))
 }
 
-/// Other hubs received leaves beyond the hub's own bundle. Their clocks count here, so a hub gains nothing by post-dating leaves.
+/// Reports receipts for leaves beyond the hub's own bundle. Uses the receivers' clocks, so post-dating a leaf cannot hide it.
 fn later_receipts(cx: &Context<'_>, replay: &LogReplay, replays: &Replays) -> Option<String> {
     let all = replays.values().flat_map(|other| other.records.receipts.iter().map(move |receipt| (other, receipt)));
     let mut later = all.filter(|(_, receipt)| {
@@ -118,7 +118,7 @@ fn later_receipts(cx: &Context<'_>, replay: &LogReplay, replays: &Replays) -> Op
     });
     let (other, first) = later.next()?;
     Some(format!(
-        "{} receipts are of leaves that its bundle lacks; {} received leaf {} at {}: ask for a newer bundle",
+        "{} receipts refer to leaves that its bundle lacks; {} received leaf {} at {}: ask for a newer bundle",
         later.count() + 1,
         other.listed.origin.domain(),
         first.index,
@@ -129,14 +129,15 @@ fn later_receipts(cx: &Context<'_>, replay: &LogReplay, replays: &Replays) -> Op
 fn ends_before_period(cx: &Context<'_>, replay: &LogReplay) -> Option<String> {
     let until = cx.period.until?.0;
     let newest = replay.newest_anywhere.0;
-    (should_grow(replay) && until.saturating_sub(newest) > STALE_SECONDS)
-        .then(|| format!("it is shown up to {}, and the period under audit ends at {}", when(newest), when(until)))
+    (should_grow(replay) && until.saturating_sub(newest) > STALE_SECONDS).then(|| {
+        format!("the log is available only up to {}, but the period under audit ends at {}", when(newest), when(until))
+    })
 }
 
-/// A hub holds what its HEADS leaves name. A replica that is absent or shorter could hide a conflicting head or evidence.
+/// Reports replicas that are missing or shorter than the hub's HEADS leaves state. They could hide evidence of a fork.
 fn short_replicas(cx: &Context<'_>, replay: &LogReplay, replicas: &Replicas<'_>, replays: &Replays) -> Vec<String> {
     let fault = |(log, named): (&LogId, &u64)| {
-        // Hubs cut a log back to where its next generation continues it.
+        // Hubs truncate a log at the point from which its next generation continues.
         let cut = replays.values().filter_map(|other| other.prologue.as_ref()).find(|before| before.log == *log);
         let needed = cut.map_or(*named, |before| before.size.0.min(*named));
         let shown = replicas.longest(log).map_or(0, |replica| replica.listed.size.0);

@@ -1,4 +1,4 @@
-//! What only several logs show of transfers: exports against their origins' releases, and imports against the senders' records.
+//! Checks transfers across logs: exports against the origins' releases, and imports against the senders' records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::transfers::{Abroad, Export, Identity, Import, Ledger, LogTransfers, S
 use crate::verdict::Verdict;
 use crate::words::count;
 
-/// Takes the transfers out of the replays, and checks them against each other and against the partners' own replays.
+/// Moves the transfer records out of `replays`, and checks them against each other and against the partners' records.
 pub(crate) fn check(
     cx: &Context<'_>,
     replays: &mut BTreeMap<LogId, LogReplay>,
@@ -74,7 +74,7 @@ fn ledger(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>) -> Ledger 
     Ledger { consortium: cx.consortium, logs, partners: named.into_iter().map(abroad).collect() }
 }
 
-/// A Transfer record has no labels, so only the origin's own bundle shows what could not cross.
+/// Checks that each object sent over a bridge was allowed to leave. Needs the origin's bundle, as Transfer records have no labels.
 fn check_exports(ledger: &Ledger, findings: &mut Findings) {
     for (log, sender) in &ledger.logs {
         for export in sender.records.exports.iter().filter(|export| export.link == Link::Bridge) {
@@ -84,27 +84,27 @@ fn check_exports(ledger: &Ledger, findings: &mut Findings) {
             let fault = match container.filter(|tlp| *tlp > ceiling) {
                 Some(tlp) => format!("it is {tlp}, above the ceiling, {ceiling}"),
                 None if origin.imports.contains_key(&(export.object, export.version, *root)) => {
-                    "it had arrived by transfer, and a bridge is one hop".to_owned()
+                    "it was itself imported, and a bridge allows only one hop".to_owned()
                 }
                 None => continue,
             };
             let object = export.object.hyphenated();
             let partner = ledger.name(&export.receiver.consortium);
-            let what = format!("object {object} left for `{partner}`, but {fault}");
+            let what = format!("object {object} was exported to `{partner}`, but {fault}");
             findings.of_leaf(Verdict::Invalid, log, export.leaf, what);
         }
     }
 }
 
-/// What one consortium's logs say that it sent to another.
+/// The exports from one consortium to another, according to the sender's logs.
 struct Sending {
     consortium: ConsortiumId,
-    /// By the receiving hub and the object, the first file first.
+    /// The exported views by receiving hub and object, earliest file first.
     views: BTreeMap<(HubId, Identity), Vec<SentView>>,
     hubs: Vec<HubId>,
-    /// Its hubs that its rosters name for the other.
+    /// The hubs that the sender's rosters assign to the receiving consortium.
     bridges: BTreeSet<HubId>,
-    /// Its hubs with every private record shown, and up to when.
+    /// The sender's hubs whose private records are all available, and up to which time.
     complete: BTreeMap<HubId, u64>,
 }
 
@@ -114,7 +114,6 @@ struct SentView {
     ceiling: Tlp,
 }
 
-/// A finding about an import.
 struct Fault {
     verdict: Verdict,
     log: LogId,
@@ -138,7 +137,7 @@ impl Sending {
         Self { consortium: ledger.consortium, views, hubs, bridges, complete: complete.clone() }
     }
 
-    /// Finds the file of every import from this consortium, which findings call `name`.
+    /// Matches each import in `receiving` with an export of this consortium. `name` denotes this consortium in findings.
     fn compare(&self, name: &str, receiving: &mut Ledger, public_only: bool) -> Vec<Fault> {
         let mut faults = Vec::new();
         for (log, importer) in &mut receiving.logs {
@@ -175,7 +174,7 @@ impl Sending {
         faults
     }
 
-    /// Whether every hub that could have sent an import has shown all that it logged before.
+    /// Whether the records of every possible sender of `import` are complete up to the time of the import.
     fn shows_all_before(&self, import: &Import) -> bool {
         let senders: Vec<HubId> = match import.sender {
             Some(sender) => vec![sender],

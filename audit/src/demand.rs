@@ -1,4 +1,4 @@
-//! What confirmations are demanded: a fraction of the Member States, or a C2SP tlog-policy file.
+//! The confirmations that the auditor requires: a fraction of the Member States, or a C2SP tlog-policy file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,19 +7,19 @@ use thiserror::Error;
 
 use crate::vkey::NamedKey;
 
-/// When a leaf counts as witnessed.
+/// The confirmations that a leaf needs to count as witnessed.
 #[derive(Clone, Debug)]
 pub enum Demand {
-    /// By a fraction of the other Member States with an active hub, one vote each.
+    /// A fraction of the other Member States with an active hub. Each has one vote.
     Fraction(Fraction),
-    /// By the quorum of a policy file.
+    /// The quorum of a witness policy file.
     Policy(WitnessPolicy),
 }
 
-/// A fraction of m votes.
+/// The fraction of the votes that is required.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Fraction {
-    /// One.
+    /// At least one.
     Any,
     /// More than half.
     Majority,
@@ -27,11 +27,11 @@ pub enum Fraction {
     Full,
 }
 
-/// With fewer other Member States than this nothing but `any` can be reached.
+/// Minimum number of other Member States for the `majority` and `full` thresholds.
 const QUORUM_STATES_MIN: usize = 3;
 
 impl Fraction {
-    /// Votes needed of `m`; `None` if so few make no quorum.
+    /// Returns how many of `m` votes are needed, or `None` if `m` is too small for a quorum.
     pub fn needed(self, m: usize) -> Option<usize> {
         match self {
             Self::Any => (m >= 1).then_some(1),
@@ -40,7 +40,7 @@ impl Fraction {
         }
     }
 
-    /// The word of the command line.
+    /// The name used on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Any => "any",
@@ -50,7 +50,7 @@ impl Fraction {
     }
 }
 
-/// A parsed policy file. A witness is a member's log: its HEADS leaves, under both its keys, are its cosignatures.
+/// A parsed witness policy file. Each witness is a member's log, whose signed HEADS leaves act as cosignatures.
 #[derive(Clone, Debug)]
 pub struct WitnessPolicy {
     logs: Vec<NamedKey>,
@@ -59,9 +59,9 @@ pub struct WitnessPolicy {
     quorum: Option<String>,
 }
 
-/// Size of a policy file.
+/// Maximum size of a policy file.
 pub const POLICY_FILE_BYTES_MAX: usize = 1 << 20;
-/// Lines of a policy file that define something.
+/// Maximum number of logs, witnesses and groups in a policy file.
 const DEFINITIONS_MAX: usize = 4_096;
 const NOBODY: &str = "none";
 
@@ -69,7 +69,7 @@ impl WitnessPolicy {
     /// Parses a policy file (C2SP tlog-policy).
     ///
     /// # Errors
-    /// The first line that breaks a rule of the format.
+    /// Fails if the file is too large, has an invalid line, or has no quorum line.
     pub fn parse(text: &str) -> Result<Self, DemandError> {
         let mut parser = Parser::default();
         if text.len() > POLICY_FILE_BYTES_MAX {
@@ -91,24 +91,24 @@ impl WitnessPolicy {
         Ok(Self { logs: parser.logs, witnesses: parser.witnesses, groups: parser.groups, quorum })
     }
 
-    /// Whether the file names logs at all, and whether this is one of them.
+    /// Whether the policy lists this log; `None` if it lists no logs at all.
     pub fn names_log(&self, origin: &str, keys: &LogKeys) -> Option<bool> {
         (!self.logs.is_empty()).then(|| self.logs.iter().any(|log| log.is_of(origin, keys)))
     }
 
-    /// The witness that a log with these keys is.
+    /// Returns the name of the witness with this origin and these keys.
     pub fn witness_of(&self, origin: &str, keys: &LogKeys) -> Option<&str> {
         self.witnesses.iter().find(|(_, key)| key.is_of(origin, keys)).map(|(name, _)| name.as_str())
     }
 
-    /// Whether these witnesses are the quorum.
+    /// Whether these witnesses form a quorum.
     pub fn is_quorum(&self, witnesses: &BTreeSet<&str>) -> bool {
         self.quorum.as_deref().is_none_or(|name| self.has_witnessed(name, witnesses))
     }
 
     fn has_witnessed(&self, name: &str, witnesses: &BTreeSet<&str>) -> bool {
         match self.groups.get(name) {
-            // Groups name earlier lines only, so this ends.
+            // The recursion terminates, because a group can refer only to earlier definitions.
             Some((needed, members)) => {
                 members.iter().filter(|member| self.has_witnessed(member, witnesses)).count() >= *needed
             }
@@ -133,16 +133,16 @@ impl Parser {
         }
         match words {
             ["log", key] | ["log", key, _] => {
-                let key = NamedKey::parse(key).ok_or("not a verifier key")?;
+                let key = NamedKey::parse(key).ok_or("invalid verifier key")?;
                 if self.logs.iter().any(|log| log.key == key.key) {
-                    return Err("a log twice");
+                    return Err("duplicate log key");
                 }
                 self.logs.push(key);
             }
             ["witness", name, key] | ["witness", name, key, _] => {
-                let key = NamedKey::parse(key).ok_or("not a verifier key")?;
+                let key = NamedKey::parse(key).ok_or("invalid verifier key")?;
                 if self.witnesses.values().any(|witness| witness.key == key.key) {
-                    return Err("a witness twice");
+                    return Err("duplicate witness key");
                 }
                 self.free(name)?;
                 self.witnesses.insert((*name).to_owned(), key);
@@ -154,8 +154,8 @@ impl Parser {
                 }
                 self.quorum = Some((*name).to_owned());
             }
-            ["quorum", _] => return Err("a second quorum"),
-            _ => return Err("not a line of a policy"),
+            ["quorum", _] => return Err("duplicate quorum line"),
+            _ => return Err("expected a valid `log`, `witness`, `group` or `quorum` line"),
         }
         Ok(())
     }
@@ -164,7 +164,7 @@ impl Parser {
         let needed = match needed {
             "all" => members.len(),
             "any" => 1,
-            number => number.parse().ok().filter(|n: &usize| n.to_string() == number).ok_or("not a threshold")?,
+            number => number.parse().ok().filter(|n: &usize| n.to_string() == number).ok_or("invalid threshold")?,
         };
         if needed == 0 || needed > members.len() {
             return Err("threshold out of bounds");
@@ -173,9 +173,9 @@ impl Parser {
             if !self.is_known(member) {
                 return Err("unknown name");
             }
-            // In one group only, so that nobody counts in two ways.
+            // Allow each member in only one group, so that no witness is counted twice.
             if !self.members.insert((*member).to_owned()) {
-                return Err("a member of two groups");
+                return Err("the member already belongs to a group");
             }
         }
         self.free(name)?;
@@ -188,26 +188,26 @@ impl Parser {
     }
 
     fn free(&self, name: &str) -> Result<(), &'static str> {
-        if name == NOBODY || self.is_known(name) { Err("name is taken") } else { Ok(()) }
+        if name == NOBODY || self.is_known(name) { Err("the name is reserved or already defined") } else { Ok(()) }
     }
 }
 
-/// Why text is no policy file.
+/// An error in parsing a witness policy file.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DemandError {
-    /// Over the limit.
+    /// The file exceeds the size limit.
     #[error("policy file of {0} bytes is over the limit of {POLICY_FILE_BYTES_MAX}")]
     TooLarge(usize),
-    /// A line breaks a rule.
+    /// A line is invalid.
     #[error("line {number} of the policy file: {reason}")]
     Line {
-        /// From 1.
+        /// The line number, starting at 1.
         number: usize,
-        /// Which rule.
+        /// Why the line is invalid.
         reason: &'static str,
     },
-    /// There must be one.
+    /// The required `quorum` line is missing.
     #[error("policy file has no quorum line")]
     NoQuorum,
 }
@@ -259,20 +259,20 @@ mod tests {
             other => panic!("{rest}: {other:?}"),
         };
         check("quorum W9\n", "unknown name");
-        check("quorum W1\nquorum W2\n", "a second quorum");
+        check("quorum W1\nquorum W2\n", "duplicate quorum line");
         check("group X 0 W1\nquorum X\n", "threshold out of bounds");
         check("group X 3 W1 W2\nquorum X\n", "threshold out of bounds");
-        check("group X 02 W1 W2\nquorum X\n", "not a threshold");
+        check("group X 02 W1 W2\nquorum X\n", "invalid threshold");
         check("group X any none\n", "unknown name");
         check("group X any X\n", "unknown name");
-        check("group X any W1\ngroup Y any W1\n", "a member of two groups");
-        check("group W1 any W2\n", "name is taken");
-        check("group none any W2\n", "name is taken");
-        check("group X any\n", "not a line of a policy");
-        check("witness W9 junk\n", "not a verifier key");
+        check("group X any W1\ngroup Y any W1\n", "the member already belongs to a group");
+        check("group W1 any W2\n", "the name is reserved or already defined");
+        check("group none any W2\n", "the name is reserved or already defined");
+        check("group X any\n", "expected a valid `log`, `witness`, `group` or `quorum` line");
+        check("witness W9 junk\n", "invalid verifier key");
         check("quorum\x07 W1\n", "control character");
         let twice = format!("witness W9 {}\n", vkey::to_text(&origin(1), &keys(1)));
-        check(&twice, "a witness twice");
+        check(&twice, "duplicate witness key");
         assert_eq!(policy("").unwrap_err(), DemandError::NoQuorum);
     }
 

@@ -1,4 +1,4 @@
-//! A hub that left: what it declares to all, against what its slots state of every object that it took in.
+//! Checks a departing hub's public declaration against its logged statements about each object that it received.
 
 use std::collections::BTreeSet;
 
@@ -9,32 +9,32 @@ use serde::Serialize;
 
 use crate::verdict::Verdict;
 
-/// Objects that are followed one by one.
+/// Maximum number of objects tracked in each set.
 const OBJECTS_MAX: usize = 1 << 20;
 
-/// A hub's last word, as the replay found it.
+/// The declaration that a hub logged when it left the consortium.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Departure {
     /// Index of the CLOSE leaf.
     pub index: u64,
-    /// Whether it declares that it keeps some of what it held of others, on legal grounds.
+    /// Whether the hub declares that it keeps some objects of other hubs on legal grounds.
     pub some_kept: bool,
-    /// What its slots say, where the bundle shows them.
+    /// Totals of the hub's logged statements, if the bundle contains them.
     pub account: Option<Account>,
 }
 
-/// Objects of others by what became of them.
+/// Counts of what a departing hub did with the objects that it had received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Account {
-    /// Stated as destroyed.
+    /// Objects reported as destroyed.
     pub destroyed: u64,
-    /// Stated as kept on a legal ground.
+    /// Objects reported as kept on a legal ground.
     pub kept: u64,
-    /// Taken in, and neither.
+    /// Objects that were received, but reported as neither destroyed nor kept.
     pub unaccounted: u64,
 }
 
-/// Collects a log's statements about objects of others.
+/// Collects a log's statements about objects received from other hubs.
 #[derive(Default)]
 pub(crate) struct Accounts {
     taken: BTreeSet<(LogId, LeafIndex)>,
@@ -56,7 +56,7 @@ impl Accounts {
         }
     }
 
-    /// Compares a declaration with the statements. `gaps` says that some of them are not shown.
+    /// Compares the hub's declaration with its statements. `gaps` is true if the bundle lacks some statements.
     pub(crate) fn judge(&self, declared: Destruction, gaps: bool) -> (Account, Vec<(Verdict, String)>) {
         let is_open = |target: &&(LogId, LeafIndex)| !self.destroyed.contains(target) && !self.kept.contains(target);
         let mut open = self.taken.iter().filter(is_open);
@@ -71,15 +71,15 @@ impl Accounts {
         if let Some((log, index)) = first {
             let count = account.unaccounted;
             let what = format!(
-                "the hub left, and does not say what became of {count} objects that it took in, the first of them leaf {index} of log {log}"
+                "the hub left without accounting for {count} objects that it received; the first is leaf {index} of log {log}"
             );
             let is_partial = gaps || self.taken.len() == OBJECTS_MAX;
             faults.push((if is_partial { Verdict::Incomplete } else { Verdict::Invalid }, what));
         }
         let keeps = declared == Destruction::SomeKept;
         if keeps != (kept > 0) && !gaps {
-            let declares = if keeps { "keeps some objects of others" } else { "keeps nothing of others" };
-            let what = format!("CLOSE declares that the hub {declares}, and its slots say that it keeps {kept}");
+            let declares = if keeps { "keeps some objects of other hubs" } else { "keeps no objects of other hubs" };
+            let what = format!("CLOSE declares that the hub {declares}, but its statements show that it keeps {kept}");
             faults.push((Verdict::Invalid, what));
         }
         (account, faults)
@@ -87,16 +87,15 @@ impl Accounts {
 }
 
 impl Departure {
-    /// In words, for the report.
     pub(crate) fn words(&self) -> String {
         let declares = if self.some_kept {
-            "declares that it destroyed what it held of others, but for some that it keeps on a legal ground"
+            "declares that it destroyed the objects of other hubs, except some that it keeps on a legal ground"
         } else {
-            "declares that it destroyed everything that it held of others"
+            "declares that it destroyed all objects of other hubs"
         };
         let account = self.account.as_ref().map_or("its statements are not in this bundle".to_owned(), |account| {
             let Account { destroyed, kept, unaccounted } = account;
-            format!("its log states {destroyed} objects destroyed, {kept} kept, and is silent on {unaccounted}")
+            format!("its log states {destroyed} objects destroyed, {kept} kept, {unaccounted} unaccounted for")
         });
         format!("left with leaf {}: {declares}; {account}", self.index)
     }

@@ -1,4 +1,4 @@
-//! Fork evidence by itself: whether a file proves that a log signed two histories.
+//! Verifies a standalone evidence file, which should prove that a hub signed two histories of its log.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -24,23 +24,23 @@ use crate::membership;
 use crate::source::Source;
 use crate::words::chain as words;
 
-/// There is no clock here: a roster is judged as if its time had come.
+/// A time far in the future. The verifier has no clock, so it rejects no roster as not yet valid.
 const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX >> 1);
 
-/// What a piece of evidence comes to.
+/// The result of verifying an evidence file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct EvidenceReport {
     /// SHA-256 of the file.
     pub file: String,
-    /// Whether it proves that the log signed two histories.
+    /// Whether the file proves that two histories of the log were signed.
     pub proven: bool,
-    /// Why it does not.
+    /// Why verification failed.
     pub reason: Option<String>,
-    /// The log that it is about, as far as it can be read.
+    /// The accused log, if it could be identified.
     pub log: Option<AccusedLog>,
-    /// The two checkpoints, the smaller first; only if both signatures of both hold.
+    /// The two conflicting checkpoints, the smaller first. Empty unless the fork is proven.
     pub checkpoints: Vec<Signed>,
-    /// What both histories have in common, if the evidence shows it: these leaves go on to count.
+    /// The common prefix of both histories, if the evidence shows it. These leaves remain valid.
     pub common: Option<Tree>,
 }
 
@@ -49,7 +49,7 @@ pub struct EvidenceReport {
 pub struct AccusedLog {
     /// Hexadecimal log id.
     pub id: String,
-    /// Origin, as the roster has it.
+    /// The log's origin string from the roster.
     pub origin: String,
     /// Country of its hub.
     pub country: String,
@@ -57,28 +57,28 @@ pub struct AccusedLog {
     pub domain: String,
 }
 
-/// A checkpoint that both keys signed.
+/// A checkpoint signed with both of the log's keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Signed {
-    /// POSIX seconds, under the signatures.
+    /// The signed time stamp, in POSIX seconds.
     pub time: u64,
-    /// What was signed.
+    /// The signed tree size and root hash.
     pub tree: Tree,
 }
 
-/// Size and root.
+/// The size and root hash of a Merkle tree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Tree {
-    /// Leaves.
+    /// The number of leaves.
     pub size: u64,
     /// Hexadecimal root.
     pub root: String,
 }
 
-/// The roster chain of a bundle.
+/// Verifies and returns the roster chain of a bundle.
 ///
 /// # Errors
-/// In words: why there is none.
+/// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn chain_of_bundle(source: &dyn Source, consortium: &ConsortiumId) -> Result<RosterChain, String> {
     let bundle = Bundle::open(source).map_err(|error| words(&error))?;
     let mut findings = Findings::default();
@@ -86,19 +86,19 @@ pub fn chain_of_bundle(source: &dyn Source, consortium: &ConsortiumId) -> Result
     membership::verify(&bundle, consortium, &mut findings).ok_or_else(|| why(findings).unwrap_or_default())
 }
 
-/// The roster chain of a roster file.
+/// Verifies and returns the roster chain of a roster file.
 ///
 /// # Errors
-/// Why it is refused, as a message.
+/// Returns a message if the file is malformed or fails verification.
 pub fn chain_of_file(bytes: &[u8], consortium: &ConsortiumId) -> Result<RosterChain, String> {
     let file = RosterFile::from_bytes(bytes).map_err(|error| words(&error))?;
     RosterChain::verify_file(consortium, &file, ANY_TIME, &Verifier).map_err(|error| words(&error))
 }
 
-/// The roster chain of a roster file, of whichever consortium it founds. Only a comparison of that id makes it anybody's.
+/// Verifies a roster file against the consortium id derived from its own first roster. The caller must check that id.
 ///
 /// # Errors
-/// Why it is refused, as a message.
+/// Returns a message if the file is malformed or fails verification.
 pub fn chain_of_any_file(bytes: &[u8]) -> Result<RosterChain, String> {
     let file = RosterFile::from_bytes(bytes).map_err(|error| words(&error))?;
     let founding = file.rosters.first().ok_or("the roster file is empty")?;
@@ -141,14 +141,14 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
 }
 
 impl EvidenceReport {
-    /// The JSON: the same file and rosters give the same bytes.
+    /// Renders the report as deterministic JSON.
     pub fn to_json(&self) -> String {
         let mut text = serde_json::to_string_pretty(self).unwrap_or_default();
         text.push('\n');
         text
     }
 
-    /// The same for people.
+    /// Renders the report as human-readable text.
     pub fn to_text(&self) -> String {
         let mut out = String::new();
         // Writing to a String cannot fail.

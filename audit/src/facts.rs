@@ -1,4 +1,4 @@
-//! What one log's records say about objects, kept for questions. Unlike the journeys of a report, nothing is left out.
+//! Collects a log's releases and events for the query commands. Unlike the journeys in a report, they have no size limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use cresset_protocol::object::marking::Tlp;
 use crate::matching::Message;
 use crate::words::plain;
 
-/// What a replay keeps for questions.
+/// The data that a replay retains for later queries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Keep {
     /// Nothing.
@@ -24,13 +24,13 @@ pub enum Keep {
     Nothing,
     /// Rosters and policies.
     Rosters,
-    /// Every release, and what became of it.
+    /// Every release, with its receipts, withdrawals and erasures.
     Releases,
     /// The releases of one object, with the rules behind each decision.
     Object(ObjectUuid),
 }
 
-/// A set of hubs. Many releases have the same one.
+/// A set of hubs, shared because many releases have the same recipients.
 pub(crate) type Hubs = Rc<BTreeSet<HubId>>;
 
 /// One decision to share a version of an object.
@@ -40,25 +40,25 @@ pub(crate) struct Release {
     pub(crate) object: ObjectUuid,
     pub(crate) version: ObjectVersion,
     pub(crate) units: u64,
-    /// As its views state it; `None` if the opening of none is shown.
+    /// The format stated by the views; `None` if the bundle has the opening of no view.
     pub(crate) format: Option<Rc<str>>,
-    /// If every view is the same message of private matching.
+    /// Set if all views are the same private-matching message.
     pub(crate) message: Option<Message>,
-    /// Hubs that the publisher named.
+    /// The hubs that the publisher explicitly named as recipients.
     pub(crate) named: Hubs,
     pub(crate) portions: Vec<Portion>,
-    /// Leaves that carry it out, with their TLP where the opening is shown.
+    /// The leaf index of each view, with its TLP label if the bundle has its opening.
     pub(crate) views: Vec<(u64, Option<Tlp>)>,
     pub(crate) reasons: Option<Box<Reasons>>,
 }
 
 impl Release {
-    /// Whether it gives nobody anything but a message of private matching.
+    /// Whether the release contains only a private-matching message.
     pub(crate) fn is_message(&self) -> bool {
         self.message.is_some() && self.portions.iter().all(|portion| portion.tlp == Tlp::AmberStrict)
     }
 
-    /// The strictest label in what any hub got.
+    /// The strictest label released to any hub.
     pub(crate) fn tlp(&self) -> Option<Tlp> {
         self.portions.iter().map(|portion| portion.tlp).max()
     }
@@ -67,46 +67,46 @@ impl Release {
 /// The part of an object that some hubs get.
 pub(crate) struct Portion {
     pub(crate) hubs: Hubs,
-    /// The strictest label in it.
+    /// The strictest label among these units.
     pub(crate) tlp: Tlp,
     pub(crate) units: u64,
 }
 
-/// Why a release came out as it did.
+/// The approvals, overrides and rules behind a release.
 pub(crate) struct Reasons {
-    /// Whether every decision came out as logged.
+    /// Whether re-evaluation reproduced every logged decision.
     pub(crate) is_confirmed: bool,
     pub(crate) approval: Option<Approval>,
     pub(crate) overrides: Option<Interventions>,
-    /// For every hub that was decided on, the rules that withheld something from it.
+    /// For each candidate recipient, the rules that withheld units from it.
     pub(crate) withheld: BTreeMap<HubId, BTreeSet<String>>,
 }
 
-/// What a hub says about a leaf, its own or another's.
+/// A hub's logged statement about a leaf of its own or another hub's log.
 pub(crate) struct Event {
     pub(crate) target: u64,
     pub(crate) by: HubId,
-    /// The leaf of `by` that says so.
+    /// The index of the leaf in the log of `by` that records the event.
     pub(crate) leaf: u64,
     pub(crate) time: u64,
     pub(crate) kind: EventKind,
 }
 
 pub(crate) enum EventKind {
-    /// With the rule or fault, if it was not admitted.
+    /// The hub received the view. The text names the rule or error if the view was not admitted.
     Received(Outcome, Option<Box<str>>),
-    /// With the owner's reason.
+    /// The owner withdrew the view, optionally with a reason.
     Withdrawn(WithdrawReason, Option<Box<str>>),
     StoppedServing,
-    /// With the legal ground.
+    /// The hub keeps its copy on the given legal ground.
     Kept(Box<str>),
     Destroyed(EraseCause),
-    /// The content of an attachment, to this hub. Its target is a RELEASE.
+    /// The content of an attachment was served to this hub. The event's target is a RELEASE leaf.
     Served(HubId),
 }
 
 impl EventKind {
-    /// What a statement says, and when it happened.
+    /// Converts a statement into an event kind and its time.
     pub(crate) fn of(statement: &Statement) -> (Self, u64) {
         match statement {
             Statement::Receive { outcome, at, reason, .. } => {
@@ -119,13 +119,12 @@ impl EventKind {
     }
 }
 
-/// The facts of one log.
 #[derive(Default)]
 pub(crate) struct Facts {
     keep: Keep,
-    /// Ascending by leaf.
+    /// Sorted by leaf index.
     pub(crate) releases: Vec<Release>,
-    /// By the log that they are about.
+    /// Keyed by the log that contains the event's target.
     pub(crate) events: BTreeMap<LogId, Vec<Event>>,
     hub_sets: BTreeSet<Hubs>,
     formats: BTreeSet<Rc<str>>,
@@ -136,7 +135,7 @@ impl Facts {
         Self { keep, ..Self::default() }
     }
 
-    /// Takes a RELEASE at this leaf and time.
+    /// Records a RELEASE. `at` is its leaf index and time.
     pub(crate) fn release(&mut self, at: (u64, u64), share: &ReleaseShare, table: &Table<'_>) {
         let reasons = match self.keep {
             Keep::Releases => None,
@@ -166,7 +165,7 @@ impl Facts {
         self.releases.push(release);
     }
 
-    /// Takes a view of the RELEASE at this leaf, with its label and format if its opening is shown.
+    /// Records a view of the RELEASE at index `release`. `shown` has its label and format if the bundle has its opening.
     pub(crate) fn view(&mut self, release: u64, leaf: u64, shown: Option<(Tlp, &str)>, message: Option<Message>) {
         let at = self.releases.binary_search_by_key(&release, |release| release.leaf);
         if let Some(release) = at.ok().and_then(|at| self.releases.get_mut(at)) {
@@ -179,14 +178,14 @@ impl Facts {
         }
     }
 
-    /// Takes what this log says about a leaf of that one.
+    /// Records an event whose target is in the log `about`.
     pub(crate) fn event(&mut self, about: LogId, event: Event) {
         if matches!(self.keep, Keep::Releases | Keep::Object(_)) {
             self.events.entry(about).or_default().push(event);
         }
     }
 
-    /// Forgets what the leaves from this index on say, because no valid checkpoint covers them.
+    /// Discards the data of leaves from index `size` on, because no valid checkpoint covers them.
     pub(crate) fn truncate(&mut self, size: u64) {
         self.releases.retain(|release| release.leaf < size);
         self.events.values_mut().for_each(|events| events.retain(|event| event.leaf < size));
@@ -197,7 +196,7 @@ impl Facts {
     }
 }
 
-/// The one copy of a set of hubs.
+/// Returns the shared copy of `hubs`, adding it to `known` if necessary.
 pub(crate) fn intern(known: &mut BTreeSet<Hubs>, hubs: BTreeSet<HubId>) -> Hubs {
     known.get(&hubs).cloned().unwrap_or_else(|| {
         let hubs = Rc::new(hubs);
@@ -206,7 +205,6 @@ pub(crate) fn intern(known: &mut BTreeSet<Hubs>, hubs: BTreeSet<HubId>) -> Hubs 
     })
 }
 
-/// The decision table of a RELEASE.
 pub(crate) struct Table<'t> {
     pub(crate) audit: &'t ReleaseAudit,
     pub(crate) bytes: &'t [u8],

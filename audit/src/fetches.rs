@@ -1,4 +1,4 @@
-//! The hubs that were served the content of an attachment, against the hubs that its releases give it to.
+//! Checks that the content of an attachment was served only to hubs to which it was released.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::log::LogReplay;
 use crate::names::Names;
 use crate::verdict::Verdict;
 
-/// Judges every Fetch record, and adds it to the journey of its object.
+/// Checks every Fetch record, and adds it to the journey of its object.
 pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, gathered: &mut Gathered) {
     let Some(names) = cx.chain.as_ref().map(Names::of) else { return };
     let mut events = Vec::new();
@@ -41,7 +41,7 @@ pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, 
     }
 }
 
-/// The release that speaks most for a fetch, with its log: the fetch's own, or an earlier generation of it.
+/// Finds the release that best justifies a fetch, in the same log or an earlier generation. Also returns that log's id.
 fn ground(replay: &LogReplay, fetch: &Fetch, replays: &BTreeMap<LogId, LogReplay>) -> Option<(Ground, LogId)> {
     let hub = |replay: &LogReplay| replay.owner.as_ref().map(|owner| owner.hub);
     let earlier = replays.values().filter(|other| {
@@ -57,12 +57,11 @@ fn fault(replay: &LogReplay, fetch: &Fetch, standing: Option<Standing>) -> Optio
     let is_proven = fetch.is_all_shown && replay.prologue.is_none();
     match (standing, is_proven) {
         (Some(Standing::Given), _) => None,
-        (Some(Standing::Withdrawn), true) => Some((Verdict::Invalid, "it was withdrawn before")),
-        (Some(Standing::NotGiven) | None, true) => Some((Verdict::Invalid, "no RELEASE before gives it to that hub")),
+        (Some(Standing::Withdrawn), true) => Some((Verdict::Invalid, "it had already been withdrawn")),
+        (Some(Standing::NotGiven) | None, true) => Some((Verdict::Invalid, "no earlier RELEASE gives it to that hub")),
         (_, false) if !replay.records.selection.period.contains(&fetch.leaf) => None,
-        (_, false) => Some((
-            Verdict::Incomplete,
-            "no RELEASE that is shown permits that: ask for the records from the time of its release on",
-        )),
+        (_, false) => {
+            Some((Verdict::Incomplete, "no RELEASE in the bundle permits that: ask for all records since its release"))
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Findings: what weighs on the verdict, with the place.
+//! Findings: the problems that determine the verdict, with their locations.
 
 use std::collections::BTreeMap;
 
@@ -7,19 +7,19 @@ use serde::Serialize;
 
 use crate::verdict::Verdict;
 
-/// Findings kept in a report; the rest are counted. The worst verdict counts either way.
+/// Maximum number of findings listed in a report. Further findings are only counted, but still affect the verdict.
 pub const FINDINGS_MAX: usize = 1_000;
 
-/// One finding.
+/// A problem found during a replay.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Finding {
     /// The verdict that it leads to.
     pub verdict: &'static str,
-    /// The log, where it is about one.
+    /// The id of the affected log, if any.
     pub log: Option<String>,
-    /// The leaf, where it is about one.
+    /// The index of the affected leaf, if any.
     pub index: Option<u64>,
-    /// What is wrong, in words.
+    /// A description of the problem.
     pub what: String,
 }
 
@@ -33,45 +33,45 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// About the bundle or the consortium as a whole.
+    /// Adds a finding about a bundle or the consortium as a whole.
     pub fn of_bundle(&mut self, verdict: Verdict, what: impl Into<String>) {
         self.bundles = self.bundles.max(Some(verdict));
         self.push(verdict, None, None, what.into());
     }
 
-    /// About a log.
+    /// Adds a finding about a log.
     pub fn of_log(&mut self, verdict: Verdict, log: &LogId, what: impl Into<String>) {
         self.weigh(verdict, log);
         self.push(verdict, Some(log), None, what.into());
     }
 
-    /// About a leaf.
+    /// Adds a finding about a leaf.
     pub fn of_leaf(&mut self, verdict: Verdict, log: &LogId, index: u64, what: impl Into<String>) {
         self.weigh(verdict, log);
         self.push(verdict, Some(log), Some(index), what.into());
     }
 
-    /// Lets a finding about one log count even if that log is not in scope.
+    /// Applies `verdict` to the overall result, even if the affected log is not in scope.
     pub(crate) fn weigh_in_any_scope(&mut self, verdict: Verdict) {
         self.bundles = self.bundles.max(Some(verdict));
     }
 
-    /// The worst about bundles.
+    /// Returns the worst verdict among the findings about whole bundles.
     pub fn worst_of_bundles(&self) -> Option<Verdict> {
         self.bundles
     }
 
-    /// The worst about one log.
+    /// Returns the worst verdict among the findings about `log`.
     pub fn worst_of(&self, log: &LogId) -> Option<Verdict> {
         self.logs.get(log).copied()
     }
 
-    /// The worst about any log.
+    /// Returns the worst verdict among the findings about any log.
     pub fn worst_of_logs(&self) -> Option<Verdict> {
         self.logs.values().max().copied()
     }
 
-    /// Findings in the order of the replay, and how many more there are.
+    /// Returns the findings in the order in which they were added, and the number omitted.
     pub fn into_parts(self) -> (Vec<Finding>, u64) {
         (self.list, self.omitted)
     }

@@ -1,4 +1,4 @@
-//! Damage test: single bits turned in every file of a bundle must change the verdict.
+//! Bit-flip test: flipping a single bit in any file of a bundle must change the verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,49 +12,49 @@ use crate::report::Report;
 use crate::source::{Altered, InMemory, Source, SourceError};
 use crate::verdict::Verdict;
 
-/// What a damage test turns in every file, besides the first and last octet, unless told otherwise.
+/// Default number of positions to flip in each file, in addition to its first and last byte.
 pub const POSITIONS_PER_FILE: u64 = 50;
-/// A bundle is held in memory for this test; larger ones are refused.
+/// Maximum bundle size. The test holds the whole bundle in memory.
 const BUNDLE_BYTES_MAX: usize = 1 << 30;
 
-/// What to turn.
+/// The parameters of a bit-flip test.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// At least so many positions altogether.
+    /// Minimum total number of bits to flip.
     pub flips: u64,
-    /// Positions of every file, besides its first and last octet.
+    /// Positions to flip in each file, in addition to its first and last byte.
     pub per_file: u64,
-    /// Of the positions and bits.
+    /// Seed for the random choice of positions and bits.
     pub seed: u64,
-    /// Who turned the bit also digested the file anew, so that only what the file says can give it away.
+    /// Whether to update the manifest after each flip, so that only content checks can detect it.
     pub resealed: bool,
 }
 
-/// What came of it.
+/// The result of a bit-flip test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FlipReport {
     /// Verdict on the untouched bundle.
     pub untouched: &'static str,
-    /// Name of its result, the same twice.
+    /// The report digest of the untouched bundle, which was identical in two replays.
     pub result: String,
-    /// Files of the bundle, the manifest among them.
+    /// The number of files in the bundle, including the manifest.
     pub files: u64,
-    /// Bits turned, one at a time.
+    /// The number of bits flipped, one per replay.
     pub flips: u64,
-    /// Verdicts on the damaged bundles.
+    /// How often each verdict occurred for the damaged bundles.
     pub verdicts: BTreeMap<&'static str, u64>,
     /// Positions whose damage did not change the verdict.
     pub unnoticed: Vec<Flip>,
 }
 
-/// One bit.
+/// The position of a flipped bit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Flip {
-    /// File.
+    /// The path of the file.
     pub path: String,
-    /// Octet.
+    /// The byte offset in the file.
     pub offset: u64,
-    /// Bit, from the lowest.
+    /// The bit number; 0 is the least significant.
     pub bit: u8,
 }
 
@@ -69,7 +69,7 @@ pub fn flip_test(
 ) -> Result<FlipReport, FlipError> {
     let mut memory = InMemory::load(source, BUNDLE_FILES_MAX + 2, BUNDLE_BYTES_MAX)?;
     if plan.resealed {
-        // The signature would give every change away, and leave the content untested.
+        // Remove the signature: it would detect every change, so the content checks would go untested.
         memory.0.remove(SIGNATURE_PATH);
     }
     let untouched = replay(&memory);
@@ -156,7 +156,7 @@ fn reseal(memory: &InMemory, path: &str, content: &[u8]) -> Option<Vec<u8>> {
     Some(manifest.to_bytes())
 }
 
-/// The generator of Steele, Lea and Flood: seeded, so that a failure can be repeated; nothing here is secret.
+/// The `SplitMix64` generator of Steele, Lea and Flood. It is seeded to make failures reproducible, and is not cryptographic.
 struct SplitMix(u64);
 
 impl SplitMix {
@@ -169,14 +169,14 @@ impl SplitMix {
     }
 }
 
-/// Why there is no damage test.
+/// An error that prevents a bit-flip test.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum FlipError {
     /// The bundle cannot be read.
     #[error(transparent)]
     Source(#[from] SourceError),
-    /// There is nothing left to change the verdict to.
+    /// The untouched bundle is already INVALID, so no flip can worsen the verdict.
     #[error("the untouched bundle is INVALID; hint: `cresset-audit replay` says why")]
     Invalid,
     /// Two replays of the same bytes differ.

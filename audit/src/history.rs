@@ -1,4 +1,4 @@
-//! The facts of all logs joined: for each release, what every hub got and what it says became of it.
+//! Joins the records of all logs to show, for each release, what every hub received and what it did with its copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,33 +16,31 @@ use crate::log::LogReplay;
 use crate::names::Names;
 use crate::transfers::Ledger;
 
-/// What the bundles of one replay say about objects and members.
+/// The history of objects and members, reconstructed from the bundles of one replay.
 pub struct History {
     pub(crate) chain: RosterChain,
     pub(crate) names: Names,
     pub(crate) policies: BundleSet,
-    /// The logs whose own bundle is at hand.
+    /// The logs whose owner's bundle is available.
     pub(crate) logs: BTreeMap<LogId, LogHistory>,
-    /// Hubs with every private record shown, and up to when.
+    /// The hubs whose private records are all available, and up to which time.
     pub(crate) complete: BTreeMap<HubId, u64>,
     pub(crate) transfers: Ledger,
-    /// What the bundles of other consortia say.
+    /// The histories of partner consortia, from their own bundles.
     pub(crate) partners: Vec<History>,
 }
 
-/// The releases of one log.
 pub(crate) struct LogHistory {
     pub(crate) id: LogId,
     pub(crate) hub: HubId,
-    /// Whether the verdict vouches that no record of it is missing.
+    /// Whether the verdict covers the completeness of this log's private records.
     is_audited: bool,
     releases: Vec<Release>,
     recipients: Recipients,
-    /// What any hub says about its leaves, ascending by target.
+    /// The events of all hubs that refer to this log's leaves, sorted by target index.
     events: Vec<Event>,
 }
 
-/// What one hub has of one release.
 pub(crate) struct Holding<'h> {
     pub(crate) hub: HubId,
     pub(crate) tlp: Tlp,
@@ -58,7 +56,7 @@ pub(crate) struct Holding<'h> {
     pub(crate) state: State,
 }
 
-/// The last that is known of a copy. The greatest one speaks for several copies of an object.
+/// The last known state of a copy. If a hub has several copies of an object, the greatest state is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     NoReceipt,
@@ -89,7 +87,7 @@ impl State {
     }
 }
 
-/// The hubs whose own bundles show every private record of all their logs, and up to when.
+/// Returns the hubs whose private records are available for all their logs, and up to which time.
 pub(crate) fn shown_until(
     chain: &RosterChain,
     opened: &BTreeSet<LogId>,
@@ -145,12 +143,12 @@ impl History {
         Self { complete, names: Names::of(&chain), chain, policies, logs, transfers, partners }
     }
 
-    /// What a hub's silence about something at this time means: nothing, if its bundle is partial or ends before.
+    /// Interprets a missing statement: returns `meaning` if the hub's records are complete beyond `time`, otherwise `Unknown`.
     fn silence(&self, hub: &HubId, time: u64, meaning: State) -> State {
         if self.complete.get(hub).is_some_and(|until| time < *until) { meaning } else { State::Unknown }
     }
 
-    /// The hubs, or generations of their logs, whose own bundle is not at hand.
+    /// Returns the hubs, or single log generations, whose own bundle is not available.
     pub(crate) fn without_records(&self) -> Vec<String> {
         let roster = self.chain.current();
         let mut missing = Vec::new();
@@ -165,7 +163,7 @@ impl History {
         missing
     }
 
-    /// The hubs whose releases were audited, by name. "Nothing was given" can be said only of them.
+    /// Returns the hubs whose releases were audited, sorted by name. Only for these is the absence of a release meaningful.
     pub(crate) fn senders(&self) -> Vec<HubId> {
         let mut hubs = self.names.all();
         hubs.retain(|hub| self.logs.values().any(|log| log.is_audited && log.hub == *hub));
@@ -179,7 +177,7 @@ impl History {
         releases
     }
 
-    /// Every release of those hubs with its log, oldest first.
+    /// Returns every release in the audited logs, oldest first.
     pub(crate) fn all_releases(&self) -> Vec<(&LogHistory, &Release)> {
         let of_logs = self
             .logs
@@ -191,7 +189,7 @@ impl History {
         releases
     }
 
-    /// The hubs that a release gives something to, and those that logged receiving it all the same.
+    /// Returns the copies of a release: those of its recipients, and those of any other hub that logged a receipt.
     pub(crate) fn holdings<'h>(&'h self, log: &'h LogHistory, release: &'h Release) -> Vec<Holding<'h>> {
         let new = |hub, tlp, units: Option<u64>| Holding {
             hub,
@@ -210,7 +208,7 @@ impl History {
         for portion in &release.portions {
             holdings.extend(portion.hubs.iter().map(|hub| (*hub, new(*hub, portion.tlp, Some(portion.units)))));
         }
-        // A view that is not shown may be the strictest.
+        // Assume the strictest label for a view whose opening is missing.
         let strictest = release.tlp().unwrap_or(Tlp::Red);
         for (leaf, tlp) in &release.views {
             let may_have =
@@ -246,7 +244,7 @@ impl History {
 }
 
 impl LogHistory {
-    /// What is said about a release or its views.
+    /// Returns the events that refer to a release or its views.
     pub(crate) fn events_of<'h>(&'h self, release: &'h Release) -> impl Iterator<Item = &'h Event> {
         let leaves = release.views.iter().map(|(leaf, _)| *leaf).chain([release.leaf]);
         leaves.flat_map(|leaf| self.events_about(leaf))
@@ -267,7 +265,7 @@ impl LogHistory {
 }
 
 impl<'h> Holding<'h> {
-    /// Statements may repeat after a restore and share a second, so the first time counts and the order does not.
+    /// Applies an event. Statements may repeat after a restore or have equal times, so keep the first time and ignore their order.
     fn note(&mut self, event: &'h Event) {
         let mut state = self.state;
         match &event.kind {
@@ -277,7 +275,7 @@ impl<'h> Holding<'h> {
                     Outcome::Held => State::Held,
                     Outcome::RefusedByPolicy | Outcome::RefusedInvalid => State::Refused,
                 };
-                // A review ends in admission or refusal.
+                // A held copy is later admitted or rejected.
                 if self.received.is_none() || state == State::Held || stated == State::Received {
                     state = stated;
                 }

@@ -1,13 +1,13 @@
-//! What happened to an object, step by step, as far as the openings tell.
+//! An object's journey: the logged steps from its release to its erasure, as far as the bundles reveal them.
 
 use std::collections::BTreeMap;
 
 use cresset_protocol::ids::{LogId, ObjectUuid, ObjectVersion, UnixSeconds};
 use serde::Serialize;
 
-/// Objects in one report; further ones are counted.
+/// Maximum number of objects in a report. Further ones are only counted.
 pub const JOURNEYS_MAX: usize = 10_000;
-/// Steps kept of one journey; further ones are counted.
+/// Maximum number of steps in a journey. Further ones are only counted.
 pub const STEPS_MAX: usize = 512;
 
 /// The journey of one version of an object.
@@ -19,26 +19,26 @@ pub struct Journey {
     pub version: u64,
     /// The log that publishes it.
     pub log: String,
-    /// What happened, in the order of the logs, the owner's first.
+    /// The steps, grouped by log, starting with the owner's.
     pub steps: Vec<Step>,
-    /// Steps left out.
+    /// The number of steps omitted because of the limit.
     pub steps_omitted: u64,
 }
 
-/// One leaf, or one statement under a leaf.
+/// One step of a journey, from a leaf or from a statement that a leaf commits to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Step {
-    /// Hub that says so: its domain, or the log id where no roster names it.
+    /// The domain of the hub that logged the step, or the log id if no roster lists the log.
     pub by: String,
-    /// Leaf in that hub's log.
+    /// The leaf index in that hub's log.
     pub index: u64,
-    /// When, by that hub's clock.
+    /// The time of the step, by that hub's clock.
     pub time: u64,
-    /// What.
+    /// A description of the step.
     pub what: String,
 }
 
-/// Journeys by log, object and version, and which leaf belongs to which.
+/// All journeys, indexed by object version and by leaf.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journeys {
     by_object: BTreeMap<ObjectKey, Journey>,
@@ -78,12 +78,11 @@ impl Journeys {
         }
     }
 
-    /// The object that a leaf publishes.
     pub(crate) fn object_of(&self, log: &LogId, index: u64) -> Option<ObjectKey> {
         self.by_leaf.get(&(*log, index)).copied()
     }
 
-    /// Adds what another hub, or a later leaf, says about a leaf of the owner.
+    /// Adds a step to the journey of the object that leaf `target` of `log` publishes.
     pub(crate) fn about(&mut self, log: &LogId, target: u64, step: Step) {
         let key = self.object_of(log, target);
         if let Some(journey) = key.and_then(|key| self.by_object.get_mut(&key)) {
@@ -91,7 +90,7 @@ impl Journeys {
         }
     }
 
-    /// In order, and how many are left out.
+    /// Returns the sorted journeys, and the number of leaves omitted.
     pub(crate) fn into_parts(self) -> (Vec<Journey>, u64) {
         (self.by_object.into_values().collect(), self.omitted)
     }
@@ -114,7 +113,6 @@ pub(crate) struct Statements {
     pub(crate) omitted: u64,
 }
 
-/// Statements kept for journeys.
 const STATEMENTS_MAX: usize = 200_000;
 
 impl Statements {

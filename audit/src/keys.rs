@@ -1,4 +1,4 @@
-//! The logs of a consortium as lines of a policy file, to choose from.
+//! Formats the consortium's log keys as lines for a witness policy file.
 
 use std::fmt::Write as _;
 
@@ -10,10 +10,10 @@ use crate::membership;
 use crate::source::Source;
 use crate::vkey;
 
-/// `log` and `witness` lines for every log that active hubs write, as the bundle's verified roster has them.
+/// Returns `log` and `witness` lines for the current log of each active hub in the bundle's verified roster.
 ///
 /// # Errors
-/// In words: why there is no such roster.
+/// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn policy_lines(source: &dyn Source, consortium: &ConsortiumId) -> Result<String, String> {
     let bundle = Bundle::open(source).map_err(|e| crate::words::chain(&e))?;
     let mut findings = Findings::default();

@@ -1,14 +1,14 @@
-//! Offline verifier of provenance bundles: what `cresset-audit` does, as a library for its tests and benches.
+//! Offline verifier of audit bundles. This is the library behind `cresset-audit`.
 //!
-//! [`replay::replay`] takes bundles, the consortium id and the demand on confirmations, and gives a [`report::Report`] with
-//! one [`verdict::Verdict`]. [`replay::examine`] also keeps what the records say, for [`questions`] and the [`page`].
+//! [`replay::replay`] takes bundles, the consortium id and the required confirmations, and returns a [`report::Report`] with one
+//! [`verdict::Verdict`]. [`replay::examine`] also retains the records for [`questions`] and the HTML [`page`].
 //! [`replay::examine_across`] adds the rosters and bundles of other consortia.
 //!
-//! Invariants: nothing in a bundle is believed before it is digested, signed or committed to; every read is bounded; the
-//! same bundles and demands give the same bytes of JSON on every machine; what could not be replayed is never a pass.
+//! Invariants: no data is trusted before its digest, signature or commitment is verified; every read is bounded; the same input
+//! produces identical JSON on every machine; data that could not be replayed never passes.
 //!
-//! Deliberately absent: network, clock (a bundle's own time stamps are all there is), database, tokens, private keys, and
-//! decryption: an auditor sees openings, never payloads.
+//! By design, the crate uses no network, system clock, database, tokens or private keys. It decrypts nothing: an auditor sees the
+//! openings of log entries, never payloads.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

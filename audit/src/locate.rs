@@ -1,4 +1,4 @@
-//! From a path on the command line to a bundle, or to the mistake and its remedy.
+//! Resolves a command-line path to a bundle, or to a usage error with a hint.
 
 use std::io::{ErrorKind, Read};
 use std::path::Path;
@@ -9,15 +9,15 @@ use cresset_audit::source::{Directory, Source, SourceError};
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
-/// Directory entries that are looked at in search of a bundle nearby.
+/// Maximum number of entries inspected per directory when searching for bundles to suggest.
 const ENTRIES_MAX: usize = 256;
 /// Levels below a directory that are searched: unpacking often adds one.
 const DEPTH_MAX: usize = 2;
-/// Bundles that a hint names.
+/// Maximum number of bundles listed in a hint.
 const NAMED_MAX: usize = 8;
 /// Offset and magic bytes of tar.
 const TAR: (usize, &[u8]) = (257, b"ustar");
-/// The same of zip, gzip, zstd, xz, bzip2, 7z and RAR.
+/// Offsets and magic bytes of zip, gzip, zstd, xz, bzip2, 7z and RAR.
 const COMPRESSED: [(usize, &[u8]); 7] = [
     (0, b"PK"),
     (0, b"\x1f\x8b"),
@@ -27,14 +27,14 @@ const COMPRESSED: [(usize, &[u8]); 7] = [
     (0, b"7z\xbc\xaf"),
     (0, b"Rar!"),
 ];
-const UNPACK: &str = "unpack it, and name each bundle that comes out of it";
+const UNPACK: &str = "unpack it, and specify each extracted bundle";
 const PERMISSIONS: &str = "check the permissions: `cresset export` writes as the hub's user";
 
 /// From the table of exit codes that all programs share.
 const USAGE: u8 = 2;
 const NOT_FOUND: u8 = 5;
 
-/// A mistake of the person at the keyboard. It ends the program without a verdict.
+/// A usage error. It ends the program without a verdict.
 #[derive(Debug, Error)]
 #[error("{cause}")]
 pub(crate) struct Misuse {
@@ -60,12 +60,11 @@ impl Misuse {
         self.exit_code
     }
 
-    /// What to do about it.
     pub(crate) fn hint(&self) -> &str {
         &self.hint
     }
 
-    /// A bundle that was found and cannot be read.
+    /// Creates the error for a bundle that exists but cannot be read.
     pub(crate) fn unreadable(path: &Path, fault: &BundleFault) -> Self {
         let hint = match fault {
             BundleFault::Source(SourceError::Io { kind: ErrorKind::PermissionDenied, .. }) => PERMISSIONS,
@@ -77,7 +76,6 @@ impl Misuse {
     }
 }
 
-/// The bundle at this path.
 pub(crate) fn locate(path: &Path) -> Result<Box<dyn Source>, Misuse> {
     let failed = |error: std::io::Error| match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory => Misuse::new(
@@ -98,7 +96,7 @@ pub(crate) fn locate(path: &Path) -> Result<Box<dyn Source>, Misuse> {
         let mut start = Vec::new();
         std::fs::File::open(path).and_then(|file| file.take(512).read_to_end(&mut start)).map_err(failed)?;
         let has = |(at, magic): (usize, &[u8])| start.get(at..).is_some_and(|rest| rest.starts_with(magic));
-        // A tar file begins with a name, which may look like any magic.
+        // A tar file starts with a file name, which may look like another format's magic bytes.
         if !has(TAR) && COMPRESSED.into_iter().any(has) {
             return Err(Misuse::new(path, "is an archive in another format than plain tar", UNPACK));
         }
@@ -149,7 +147,7 @@ fn open_archive(path: &Path) -> Result<Box<dyn Source>, Misuse> {
     }
 }
 
-/// File names come out of the hub's archive, and go to a terminal.
+/// Strips control characters, because file names from an untrusted archive are printed to the terminal.
 fn printable(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).collect()
 }

@@ -34,16 +34,16 @@ pub(crate) struct LogReplay {
     pub(crate) checkpoints: u64,
     /// Time stamp of the newest checkpoint.
     pub(crate) newest: UnixSeconds,
-    /// The same over all replicas of the log.
+    /// Time stamp of the newest checkpoint in any replica of the log.
     pub(crate) newest_anywhere: UnixSeconds,
-    /// Largest size of every other log that any replica of this log names.
+    /// For each other log, the largest size recorded in the HEADS leaves of any replica of this log.
     pub(crate) named_anywhere: BTreeMap<LogId, u64>,
-    /// The generation that it continues.
+    /// The previous log generation, which this log continues.
     pub(crate) prologue: Option<Prologue>,
     pub(crate) records: RecordsReplay,
 }
 
-/// Replays a log; `None` if it cannot be followed to its end, for a reason that is among the findings.
+/// Replays a log. Adds a finding and returns `None` if it cannot be replayed to its end.
 pub(crate) fn replay<'a>(
     cx: &Context<'a>,
     bundle: &'a Bundle<'a>,
@@ -75,7 +75,7 @@ struct Replay<'a, 'c> {
     tree: TreeBuilder<'a>,
     checkpoints: u64,
     newest: Option<(SignedCheckpoint, Vec<u8>)>,
-    /// The last checkpoint that counts for nothing.
+    /// The last checkpoint that was ignored because it was signed with superseded keys.
     late: Option<Vec<u8>>,
 }
 
@@ -92,7 +92,7 @@ impl<'a, 'c> Replay<'a, 'c> {
             return Err(LogFault::Genesis("its manifest names another consortium"));
         }
         if manifest.origin != listed.origin || !manifest.is_coherent() {
-            return Err(LogFault::Genesis("its manifest does not fit its origin"));
+            return Err(LogFault::Genesis("its manifest is inconsistent or does not match its origin"));
         }
         let rostered = cx.chain.as_ref().and_then(|chain| log_entry(chain, &listed.log));
         let mut owner = None;
@@ -100,7 +100,7 @@ impl<'a, 'c> Replay<'a, 'c> {
         if let Some((hub, log)) = rostered {
             let first = log.keys.first().map(|period| &period.keys);
             if log.origin != listed.origin.as_str() || hub.id != manifest.hub || first != Some(&manifest.keys) {
-                return Err(LogFault::Genesis("roster and manifest do not agree on it"));
+                return Err(LogFault::Genesis("its manifest does not match the roster"));
             }
             let current = cx.chain.as_ref().map(RosterChain::current);
             let is_active = |hub: &HubEntry| {
@@ -161,7 +161,7 @@ impl<'a, 'c> Replay<'a, 'c> {
         let (checkpoint, note) = self.newest.take().ok_or(LogFault::NoCheckpoint)?;
         let covered = checkpoint.checkpoint.size;
         if self.late.as_ref() == Some(&newest) {
-            let what = format!("leaves from {covered} on stand under no checkpoint that was signed in time");
+            let what = format!("leaves from {covered} on are covered only by checkpoints signed with superseded keys");
             gathered.findings.of_log(Verdict::Incomplete, &self.listed.log, what);
         } else if note != newest || covered != self.listed.size {
             return Err(LogFault::NoCheckpoint);
@@ -182,7 +182,7 @@ impl<'a, 'c> Replay<'a, 'c> {
         })
     }
 
-    /// A stored checkpoint: both signatures by the keys of its time, over the root of exactly the leaves so far.
+    /// Verifies that a checkpoint is signed with both keys valid at its time, and covers exactly the leaves read so far.
     fn checkpoint(&mut self, path: &str) -> Result<(), LogFault> {
         let refused = |source| LogFault::Checkpoint { path: path.to_owned(), source };
         let bytes = self.bundle.require(path)?;
@@ -208,13 +208,13 @@ impl<'a, 'c> Replay<'a, 'c> {
         Ok(())
     }
 
-    /// More leaves under keys that have been succeeded: whoever stole them could date checkpoints back.
+    /// Whether a checkpoint extends the log with superseded keys. Someone who stole the old keys could backdate checkpoints.
     fn is_backdated(&self, time: UnixSeconds) -> bool {
         let known = self.newest.as_ref().zip(self.entry.as_ref());
         known.is_some_and(|((newest, _), entry)| !LogKeyPeriod::may_extend(&entry.keys, newest.timestamp, time))
     }
 
-    /// Signed with keys whose time was over: the hub had not heard of the change. Such a checkpoint counts for nothing.
+    /// Whether a checkpoint was signed with expired keys, as by a hub that missed a key change. Such a checkpoint is ignored.
     fn came_too_late(&self, note: &str, time: UnixSeconds) -> bool {
         let periods = self.entry.iter().flat_map(|entry| &entry.keys);
         let mut ended = periods.filter(|period| period.until.is_some_and(|until| until <= time));
@@ -224,7 +224,7 @@ impl<'a, 'c> Replay<'a, 'c> {
     fn keys_at(&self, time: UnixSeconds) -> Option<&LogKeys> {
         match &self.entry {
             Some(entry) => entry.keys_at(time),
-            // Unanchored: the log's word for its own keys is all there is.
+            // No roster lists the log, so only the keys in its own manifest are available.
             None => Some(&self.manifest.keys),
         }
     }
@@ -234,7 +234,7 @@ fn size_of(path: &str) -> Option<u64> {
     path.rsplit('/').next()?.parse().ok()
 }
 
-/// The manifest out of the first leaf. That the opening is the leaf's is checked with all others.
+/// Reads the log manifest from the first leaf's opening. The opening is verified later, with all others.
 fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogFault> {
     let paths = LogPaths(listed.log);
     let Some((number, width)) = leaf_bundles(listed.size).next() else {
@@ -242,17 +242,17 @@ fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogF
     };
     let sidecar = Sidecar::decode(&bundle.require(&paths.sidecar(number, width))?)?;
     let opening = sidecar.get(0).and_then(|item| item.opening.as_ref());
-    let opening = opening.ok_or(LogFault::Genesis("its first leaf does not open"))?;
+    let opening = opening.ok_or(LogFault::Genesis("the opening of its first leaf is missing"))?;
     let share: GenesisShare = codec::decode(&opening.share, SHARE_BYTES_MAX)
         .map_err(|_| LogFault::Genesis("its first leaf is not a GENESIS"))?;
     if log_id_of(&share.manifest) != listed.log {
-        return Err(LogFault::Genesis("its manifest is another log's"));
+        return Err(LogFault::Genesis("its manifest belongs to another log"));
     }
     let manifest = LogManifest::decode(&share.manifest);
     Ok(manifest.map_err(|_| LogFault::Genesis("its manifest cannot be read"))?.into_value())
 }
 
-/// Why a log cannot be followed to its end.
+/// An error that stops the replay of a log.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub(crate) enum LogFault {
@@ -262,16 +262,16 @@ pub(crate) enum LogFault {
     Layout(#[from] BundleError),
     #[error(transparent)]
     Tree(#[from] TreeFault),
-    #[error("log does not begin as it must: {0}")]
+    #[error("invalid start of the log: {0}")]
     Genesis(&'static str),
     #[error("checkpoint `{path}`")]
     Checkpoint { path: String, source: NoteError },
     #[error("checkpoint `{path}` is dated {time}, outside every key period")]
     NoKeys { path: String, time: UnixSeconds },
-    #[error("checkpoint `{0}` is not over these leaves")]
+    #[error("checkpoint `{0}` does not match the root of the leaves")]
     Root(String),
-    #[error("`{0}` is the checkpoint of no size that the log has")]
+    #[error("checkpoint `{0}` does not match any size of the log")]
     StrayCheckpoint(String),
-    #[error("the newest checkpoint is not over all leaves")]
+    #[error("the newest checkpoint does not cover all leaves")]
     NoCheckpoint,
 }

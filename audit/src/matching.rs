@@ -1,19 +1,17 @@
-//! What the share of a message of private matching tells an auditor (`protocol-spec/19-matching.md`): its kind and its size class.
+//! Derives the kind and size class of a private-matching message from its PUBLISH record (`protocol-spec/19-matching.md`).
 
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::publish_share::PublishShare;
 
 const MEDIA_TYPE: &str = "application/vnd.cresset.match+json";
-/// Tags in each attribute of an offer.
 const TAGS_PER_ATTRIBUTE: u64 = 1_024;
-/// Padded count of the smallest offers, whose other fields outnumber their attributes with tags.
+/// The padded attribute count of the smallest offers, in which the other fields outnumber the tag attributes.
 const SMALLEST_OFFER: u64 = 16;
 
-/// One message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Message {
     pub(crate) kind: Kind,
-    /// Elements of a query or an answer, and the most tags that an offer can have, padding included; 0 for a refusal.
+    /// The element count of a query or response, or an offer's maximum tag count, including padding. 0 for a rejection.
     pub(crate) size: u64,
 }
 
@@ -26,7 +24,7 @@ pub(crate) enum Kind {
 }
 
 impl Message {
-    /// `None` unless format and marking are those of a message, so that nothing else can pass for one and drop out of the lists.
+    /// Requires the exact format and marking of a message, so that no other object can pose as one and escape the release lists.
     pub(crate) fn of(share: &PublishShare) -> Option<Self> {
         let marking = &share.marking;
         if share.media_type != MEDIA_TYPE || marking.tlp != Tlp::AmberStrict || marking.purposes.len() != 1 {
@@ -35,7 +33,7 @@ impl Message {
         let name = marking.purposes.first()?.strip_prefix("match-")?;
         let kind =
             [Kind::Offer, Kind::Query, Kind::Answer, Kind::Refusal].into_iter().find(|kind| kind.name() == name)?;
-        // The other fields double the unit's region, and the system leaves double the tree.
+        // The padded count is four times the number of data attributes: the other fields double it, and so do the system leaves.
         let attributes = share.padded_count / 4;
         let size = match kind {
             Kind::Offer if share.padded_count <= SMALLEST_OFFER => 2 * TAGS_PER_ATTRIBUTE,

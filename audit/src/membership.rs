@@ -1,4 +1,4 @@
-//! The roster chain of a bundle, from the consortium id on.
+//! Verifies a bundle's roster chain, with the consortium id as the trust anchor.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(crate) fn verify(bundle: &Bundle<'_>, consortium: &ConsortiumId, findings: &
     let mut chain: Option<RosterChain> = None;
     for path in bundle.below("roster/") {
         let next = chain.as_ref().map_or(RosterVersion(0), |chain| RosterVersion(chain.current().version().0 + 1));
-        // Twins follow the first roster of their version, which then is the newest.
+        // Conflicting rosters sort right after the first roster of their version, so they do not trigger this gap check.
         if path > roster_path(next).as_str() {
             findings.of_bundle(Verdict::Incomplete, format!("roster version {next} is not in the bundle"));
             break;
@@ -38,11 +38,12 @@ pub(crate) fn verify(bundle: &Bundle<'_>, consortium: &ConsortiumId, findings: &
         }
     }
     match &chain {
-        None => findings.of_bundle(Verdict::Unanchored, "no roster leads from the consortium id to this bundle"),
+        None => {
+            findings.of_bundle(Verdict::Unanchored, "the bundle has no roster chain that starts from the consortium id")
+        }
         Some(chain) if chain.is_disputed() => {
             let version = chain.current().version();
-            let what =
-                format!("several rosters of version {version}, each signed by a quorum, and nothing resolves them");
+            let what = format!("unresolved conflict: several rosters of version {version}, each signed by a quorum");
             findings.of_bundle(Verdict::Diverged, what);
         }
         Some(_) => {}
@@ -64,19 +65,19 @@ fn take(
     };
     let accepted = chain.accept(&signed, now, &Verifier).map_err(|e| e.to_string())?;
     let first = roster_path(chain.current().version());
-    // A file under another version's name would hide which one is missing.
+    // The file name must match the roster's version, or it could hide a missing version.
     match accepted {
-        Accepted::Known | Accepted::Rescued(_) => Err("a roster twice".to_owned()),
+        Accepted::Known | Accepted::Rescued(_) => Err("duplicate roster".to_owned()),
         Accepted::Newer(_) if path == first => Ok(chain),
         Accepted::Twin(_) if first.strip_suffix("cbor").is_some_and(|version| path.starts_with(version)) => Ok(chain),
-        Accepted::Newer(_) | Accepted::Twin(_) => Err("another version than its name says".to_owned()),
+        Accepted::Newer(_) | Accepted::Twin(_) => Err("the roster's version does not match the file name".to_owned()),
     }
 }
 
-/// The roster that a record names.
+/// Looks up the roster that a record refers to.
 ///
 /// # Errors
-/// What follows from its absence: a gap in the bundle, or a roster that is not the consortium's.
+/// Returns INCOMPLETE if the bundle lacks the roster, or INVALID if the consortium's roster of that version is different.
 pub(crate) fn named(
     chain: &RosterChain,
     version: RosterVersion,
@@ -88,21 +89,24 @@ pub(crate) fn named(
     Err(match chain.iter().filter(|roster| roster.version() == version).count() {
         0 => (Verdict::Incomplete, format!("roster version {version} is not in the bundle")),
         1 => (Verdict::Invalid, format!("roster version {version} is not the consortium's")),
-        // A bundle has those twins that were resolved; a hub may have followed a third for a while.
-        _ => (Verdict::Incomplete, format!("this one of several rosters of version {version} is not in the bundle")),
+        // A bundle contains only the conflicting rosters that were resolved. A hub may have used yet another one for a while.
+        _ => (
+            Verdict::Incomplete,
+            format!("roster version {version} has conflicting variants, and the one referred to is not in the bundle"),
+        ),
     })
 }
 
-/// The entry of a log in the newest version that lists it. Past key periods never change, so the newest has them all.
+/// Returns a log's entry in the newest roster that lists it. Past key periods never change, so that entry has them all.
 pub(crate) fn log_entry<'c>(chain: &'c RosterChain, log: &LogId) -> Option<(&'c HubEntry, &'c LogEntry)> {
     chain.in_force().into_iter().rev().find_map(|roster| roster.log(log))
 }
 
-/// Judges evidence as a hub does. Under any roster version that was in force and lists the log: the hub judged it under the one that it
-/// had. What a twin says of a log's keys convicts nobody.
+/// Verifies fork evidence against each roster that was in force and lists the log, since the reporting hub may have used any of
+/// them. Keys listed only in a conflicting roster are not accepted.
 ///
 /// # Errors
-/// In words: why it convicts nobody, under the newest.
+/// Returns the error message for the newest of those rosters.
 pub(crate) fn judge(chain: &RosterChain, share: &EvidenceShare) -> Result<ProvenFork, String> {
     let listed = |roster: &Arc<VerifiedRoster>| {
         Directory::from_roster(roster.consortium(), roster.body()).log(&share.log).cloned()
@@ -119,8 +123,8 @@ pub(crate) fn judge(chain: &RosterChain, share: &EvidenceShare) -> Result<Proven
     Err(refused.unwrap_or_else(|| format!("no roster lists the log {}", share.log)))
 }
 
-/// Whether the roster that a KEY_EPOCH names lists its keys as being in use at some time. True if the bundle lacks that roster:
-/// this is another finding.
+/// Whether the roster that a KEY_EPOCH refers to lists its keys at time `at`. True for a missing roster, which is reported
+/// elsewhere.
 pub(crate) fn lists_epoch(chain: &RosterChain, log: &LogId, share: &KeyEpochShare, at: UnixSeconds) -> bool {
     let Some(roster) = chain.by_digest(&share.roster_digest) else { return true };
     let Some((hub, log)) = roster.log(log) else { return false };

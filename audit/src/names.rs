@@ -1,4 +1,4 @@
-//! Hubs by the names that people use.
+//! Human-readable names of hubs.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use cresset_protocol::membership::roster::HubEntry;
 
 use crate::words::plain;
 
-/// What stands for a hub that no roster lists. A replay calls such a record INVALID.
+/// The placeholder name of a hub that no roster lists. A record with such a hub is INVALID.
 const UNLISTED: &str = "unlisted hub";
 
-/// Every hub that a roster in force has listed.
+/// The names of all hubs that any roster in force has listed.
 pub(crate) struct Names(BTreeMap<HubId, Name>);
 
 struct Name {
@@ -37,7 +37,7 @@ impl Names {
         self.0.get(hub).map_or(UNLISTED, |name| if name.is_only_one_of_country { &name.country } else { &name.domain })
     }
 
-    /// The same with the country's name.
+    /// Like [`Self::short`], but with the country's full name.
     pub(crate) fn long(&self, hub: &HubId) -> &str {
         let short = self.short(hub);
         cresset_cli::country::name(short).unwrap_or(short)
@@ -47,14 +47,14 @@ impl Names {
         self.0.get(hub).map_or(UNLISTED, |name| &name.domain)
     }
 
-    /// All hubs, ascending by short name.
+    /// All hubs, sorted by short name.
     pub(crate) fn all(&self) -> Vec<HubId> {
         let mut hubs: Vec<HubId> = self.0.keys().copied().collect();
         hubs.sort_by_key(|hub| self.short(hub));
         hubs
     }
 
-    /// The hubs that these country codes, domains or ids mean.
+    /// Resolves country codes, domains or ids to hubs.
     pub(crate) fn find(&self, typed: &[String]) -> Result<Vec<HubId>, String> {
         let mut found = Vec::new();
         for text in typed {
@@ -66,7 +66,7 @@ impl Names {
             if found.len() == before {
                 let known: Vec<String> =
                     self.0.values().map(|name| format!("{} ({})", name.country, name.domain)).collect();
-                return Err(format!("there is no hub `{}`; the roster lists: {}", plain(text), known.join(", ")));
+                return Err(format!("unknown hub `{}`; the roster lists: {}", plain(text), known.join(", ")));
             }
         }
         Ok(found)

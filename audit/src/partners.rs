@@ -1,4 +1,4 @@
-//! The consortium's partners: what its rosters allow with each of them, and their own roster chains (`protocol-spec/18-transfers.md`).
+//! Transfer agreements with partner consortia, and the partners' roster chains (`protocol-spec/18-transfers.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,28 +16,27 @@ use crate::source::PARTNERS_DIRECTORY;
 use crate::verdict::Verdict;
 use crate::words::chain as words;
 
-/// How long a record may wait between the check that permits it and its leaf, and how far two clocks may differ, in seconds.
+/// Tolerance for clock skew, and for the delay between permitting a transfer and logging it.
 pub(crate) const GRACE_SECONDS: u64 = 300;
-/// Hexadecimal digits that stand for a consortium without a name.
+/// How many hexadecimal digits of its id are displayed for a consortium without a name.
 const ID_DIGITS: usize = 12;
 
-/// The partner entries of every roster in force, and the partners' chains that are at hand.
+/// The partner entries of every roster in force, and the available roster chains of the partners.
 #[derive(Default)]
 pub(crate) struct Agreements {
-    /// Ascending by version.
+    /// Sorted by roster version.
     versions: Vec<(Arc<VerifiedRoster>, Partners)>,
     pub(crate) chains: BTreeMap<ConsortiumId, RosterChain>,
     pub(crate) verifier: RememberingVerifier,
-    /// Whether any version has a bridge.
     pub(crate) has_bridge: bool,
 }
 
-/// When a hub logged an import or an export.
+/// The hub, time and roster version of a logged import or export.
 #[derive(Clone, Copy)]
 pub(crate) struct Occasion {
     pub(crate) hub: HubId,
     pub(crate) time: u64,
-    /// The newest roster version that it must have followed by then.
+    /// The newest roster version that the hub must have adopted by that time.
     pub(crate) known: RosterVersion,
 }
 
@@ -52,7 +51,7 @@ impl Agreements {
         agreements
     }
 
-    /// Every entry of every version, oldest first.
+    /// The partner entries of all roster versions, oldest first.
     pub(crate) fn entries(&self) -> impl Iterator<Item = &Partner> {
         self.versions.iter().flat_map(|(_, partners)| partners.all())
     }
@@ -63,7 +62,7 @@ impl Agreements {
         entry.map_or_else(|| consortium.to_string().chars().take(ID_DIGITS).collect(), |partner| partner.name.clone())
     }
 
-    /// Takes the partners' chains that the hubs added to their bundles.
+    /// Reads the partners' roster chains that the hubs added to their bundles.
     pub(crate) fn read_chains(&mut self, bundles: &[Bundle<'_>], findings: &mut Findings) {
         let partners: BTreeSet<ConsortiumId> = self.entries().map(|partner| partner.consortium).collect();
         for consortium in &partners {
@@ -78,7 +77,7 @@ impl Agreements {
         }
     }
 
-    /// Keeps the longest chain of each consortium; all must be of one history.
+    /// Keeps the longest roster chain of each consortium, and reports chains that diverge.
     pub(crate) fn add_chain(&mut self, chain: RosterChain, findings: &mut Findings) {
         let consortium = chain.founding().consortium();
         let Some(known) = self.chains.remove(&consortium) else {
@@ -95,10 +94,10 @@ impl Agreements {
         self.chains.insert(consortium, long);
     }
 
-    /// The entry with the highest ceiling under which objects could cross between this hub and a consortium.
+    /// Returns the partner entry with the highest TLP ceiling that permits transfers between the hub and `consortium`.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Returns the reason if no entry permits the transfer.
     pub(crate) fn permit(&self, occasion: &Occasion, consortium: &ConsortiumId) -> Result<&Partner, &'static str> {
         let listed = self.followed(occasion).filter_map(|(roster, all)| Some((roster, all.of_consortium(consortium)?)));
         let mut listed: Vec<_> = listed.collect();
@@ -118,12 +117,12 @@ impl Agreements {
         entries.into_iter().max_by_key(|partner| partner.ceiling).ok_or("the agreement had ended")
     }
 
-    /// Whether the hub could take itself for the end of such a link.
+    /// Whether a roster that the hub may have used gives it the role for this kind of link.
     pub(crate) fn has_role_for(&self, occasion: &Occasion, link: Link) -> bool {
         self.followed(occasion).any(|(roster, _)| roster.hub(&occasion.hub).is_some_and(|hub| Link::of(hub) == link))
     }
 
-    /// The versions that a hub may have followed: the one that it had logged, and those that were issued since.
+    /// The rosters that the hub may have used: the version that it had logged, and any issued since.
     fn followed(&self, occasion: &Occasion) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
         let known = occasion.known;
         let latest = occasion.time.saturating_add(GRACE_SECONDS);

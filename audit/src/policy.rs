@@ -1,4 +1,4 @@
-//! Which policy was in force where in a log, and whether a decision was made under it.
+//! Tracks the policy in force along a log, and checks that each decision used it.
 
 use cresset_policy::{BundleSet, Layer};
 use cresset_protocol::ids::PolicyDigest;
@@ -9,17 +9,17 @@ use serde::Serialize;
 
 use crate::words::plain;
 
-/// Changes in one report; further ones are counted.
+/// Maximum number of policy changes reported per log. Further ones are only counted.
 pub const POLICIES_MAX: usize = 1_000;
 
 /// A policy that came into force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PolicyInForce {
-    /// The leaf that says so: decisions behind it were made under this policy.
+    /// The index of the POLICY leaf. Later decisions were made under this policy.
     pub from: u64,
-    /// When, by the hub's clock.
+    /// When the policy came into force, by the hub's clock.
     pub time: u64,
-    /// What evaluates it.
+    /// The policy engine that evaluates it.
     pub engine: String,
     /// Its bundles, baseline first.
     pub bundles: Vec<BundleInForce>,
@@ -30,11 +30,11 @@ pub struct PolicyInForce {
 pub struct BundleInForce {
     /// Its digest.
     pub digest: String,
-    /// Layer, name and version, if the bundle is at hand.
+    /// Layer, name and version, if the policy bundle is available.
     pub name: Option<String>,
 }
 
-/// What the POLICY leaves of a log say, in order.
+/// The policy changes recorded by a log's POLICY leaves.
 #[derive(Default)]
 pub(crate) struct Policies {
     in_force: Option<Vec<PolicyDigest>>,
@@ -43,7 +43,6 @@ pub(crate) struct Policies {
 }
 
 impl Policies {
-    /// Takes in a POLICY leaf.
     pub(crate) fn take(&mut self, from: u64, time: u64, share: PolicyShare, known: &BundleSet) {
         if self.changes.len() < POLICIES_MAX {
             let bundles = share.bundles.iter().map(|digest| BundleInForce::of(digest, known)).collect();
@@ -54,7 +53,7 @@ impl Policies {
         self.in_force = Some(share.bundles);
     }
 
-    /// What is wrong with the bundles that a decision names.
+    /// Checks the policy bundles that a RELEASE refers to, and returns the problem, if any.
     pub(crate) fn fault(
         &self,
         share: &ReleaseShare,
@@ -66,7 +65,7 @@ impl Policies {
             Some(_) => return Some("decided under policy bundles that were not in force"),
             None => return Some("no POLICY leaf before it says which policy was in force"),
         }
-        // The quorum's signature over the roster is what makes a bundle the consortium's.
+        // A policy bundle counts as the consortium's only if the quorum-signed roster lists it.
         let agreed = rosters?.version(share.roster_version)?.body().policy;
         if agreed.is_some_and(|agreed| !share.bundles.contains(&agreed)) {
             return Some("decided without the policy bundle of its roster");

@@ -1,8 +1,8 @@
-//! How far a replay is.
+//! Progress reporting for a replay.
 
 use std::cell::Cell;
 
-/// What a replay is doing.
+/// The current stage of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Comparing the files of one bundle with its manifest.
@@ -11,10 +11,9 @@ pub enum Stage {
     Leaves,
 }
 
-/// Is told the stage, the work done in it, and its total.
+/// A progress callback. It receives the stage, the work done and the stage's total work.
 pub type Observer<'o> = &'o dyn Fn(Stage, u64, u64);
 
-/// Counts the work of one stage.
 pub(crate) struct Progress<'o> {
     observer: Option<Observer<'o>>,
     stage: Stage,

@@ -1,4 +1,4 @@
-//! What hubs logged as received, against what the sender's decisions give them.
+//! Checks the receipts that hubs logged against the senders' release decisions.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::log::LogReplay;
 use crate::records::Receipt;
 use crate::verdict::Verdict;
 
-/// Checks every receipt whose sender's own bundle is at hand. Receipts of leaves beyond that bundle are [`crate::coverage`]'s.
+/// Checks every receipt whose sender's bundle is available. [`crate::coverage`] handles receipts for leaves beyond that bundle.
 pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, findings: &mut Findings) {
     let mut confirmed: BTreeMap<LogId, u64> = BTreeMap::new();
     for receiver in replays.values() {
@@ -24,7 +24,7 @@ pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, 
                     continue;
                 }
                 Some(Some(_)) => "its RELEASE does not give this view to that hub",
-                // With openings missing, any of them could be the view.
+                // Report this only if no opening is missing, because an unopened leaf could be the view.
                 None if receipt.accepted && sender.records.unopened_count == 0 => {
                     "this leaf is not a view of any RELEASE"
                 }
@@ -45,8 +45,7 @@ pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, 
     }
 }
 
-/// Whether a receipt shows that a record which the sender left out as out of scope is in scope. The receiver's clock counts, so a
-/// sender gains nothing by post-dating a release.
+/// Whether a receipt proves that an omitted record is in scope. Uses the receiver's clock, so post-dating cannot hide a release.
 fn is_left_out(cx: &Context<'_>, sender: &LogReplay, receiver: &HubId, receipt: &Receipt) -> bool {
     let selection = &sender.records.selection;
     let is_in_period = selection.period.contains(&receipt.index);

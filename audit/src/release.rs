@@ -1,4 +1,4 @@
-//! Decisions: the table of a RELEASE evaluated again, and its inputs compared with the roster.
+//! Re-evaluates the decision table of a RELEASE, and compares its inputs with the roster.
 
 use cresset_policy::release::ReleaseError;
 use cresset_policy::replay::{Replayed, replay};
@@ -13,10 +13,10 @@ use sha2::{Digest, Sha256};
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
 
-/// How far a decision may be dated after its leaf, in seconds: both are the same hub's clock.
+/// How many seconds a decision may be dated after its leaf. Both times come from the same hub's clock.
 const CLOCK_SECONDS_MAX: u64 = 300;
 
-/// Inputs of decisions that roster and log confirm.
+/// Decision inputs that are verified against the roster and the log.
 pub(crate) const VERIFIED_INPUTS: [&str; 6] = [
     "that every hub of the roster was decided on",
     "country, jurisdiction, standing, roles and key custody of every recipient",
@@ -25,7 +25,7 @@ pub(crate) const VERIFIED_INPUTS: [&str; 6] = [
     "exercise, from the container's marking",
     "that the time is not after the leaf's",
 ];
-/// Inputs of decisions that nothing but the deciding hub's word stands behind.
+/// Decision inputs that the deciding hub claims, and that cannot be verified.
 pub(crate) const CLAIMED_INPUTS: [&str; 4] = [
     "markings of the units, and what was found in their values",
     "kind of the object",
@@ -33,21 +33,19 @@ pub(crate) const CLAIMED_INPUTS: [&str; 4] = [
     "members of sharing groups",
 ];
 
-/// What the re-evaluation of one RELEASE came to.
 pub(crate) struct Judged {
     pub(crate) open: OpenRelease,
-    /// The decision table, if it could be read.
     pub(crate) table: Option<ReleaseAudit>,
-    /// Decisions that came out as logged; `None` if not replayed.
+    /// The number of decisions that were reproduced; `None` if re-evaluation failed or gave another result.
     pub(crate) decisions: Option<u64>,
     pub(crate) faults: Vec<(Verdict, String)>,
-    /// For the journey.
+    /// A description of the release for the object's journey.
     pub(crate) words: String,
-    /// Hubs that were left out although the roster lists them as active, and when.
+    /// The hubs that were excluded although the roster lists them as active, and the time of the decision.
     pub(crate) left_out: (Vec<HubId>, UnixSeconds),
 }
 
-/// Judges a RELEASE with its audit part.
+/// Verifies a RELEASE against its audit part, which contains the decision table.
 pub(crate) fn judge(
     index: LeafIndex,
     leaf: &Leaf,
@@ -80,13 +78,16 @@ pub(crate) fn judge(
     };
     let mut faults = Vec::new();
     if table.object != share.uuid || table.version != share.version || table.bundles != share.bundles {
-        faults.push((Verdict::Invalid, "RELEASE and decision table are not about the same".to_owned()));
+        faults.push((
+            Verdict::Invalid,
+            "the RELEASE and its decision table differ in object, version or policy".to_owned(),
+        ));
     }
     if table.situation.now.0 > leaf.time.0.saturating_add(CLOCK_SECONDS_MAX) {
         faults.push((Verdict::Invalid, "decisions are dated after the leaf that logs them".to_owned()));
     }
     if (table.situation.lane == Lane::Urgent) != leaf.flags.urgent {
-        faults.push((Verdict::Invalid, "decided for another lane than the leaf's".to_owned()));
+        faults.push((Verdict::Invalid, "the decision's lane does not match the leaf's".to_owned()));
     }
     faults.extend(compare_with_roster(&table, &share, origin, chain));
     faults.extend(table.check_approval().err().map(|error| (Verdict::Invalid, error.to_string())));
@@ -96,14 +97,14 @@ pub(crate) fn judge(
         Replayed::Differs { class, hub, logged, found } => {
             let whom = hub.map_or("carriers".to_owned(), |hub| format!("hub {hub}"));
             let what =
-                format!("decision on class {class} for {whom} was logged as `{logged}` and comes out as `{found}`");
+                format!("decision on class {class} for {whom} was logged as `{logged}` but evaluates to `{found}`");
             faults.push((Verdict::Invalid, what));
         }
         Replayed::Malformed { reason } => faults.push((Verdict::Invalid, format!("decision table: {reason}"))),
         Replayed::NotReplayed { reason } => faults.push((Verdict::Incomplete, format!("NOT-REPLAYED: {reason}"))),
     }
     let hubs = (0..table.recipients.len()).filter(|at| !table.released_classes(*at).is_empty()).count();
-    let replayed = if decisions.is_some() { "every decision comes out as logged" } else { "NOT confirmed" };
+    let replayed = if decisions.is_some() { "every decision was reproduced" } else { "NOT confirmed" };
     let words = format!(
         "release of {} units in {} marking classes to {hubs} of {} hubs; {replayed}{}{}",
         table.unit_count(),
@@ -128,14 +129,14 @@ pub(crate) fn judge(
     }
 }
 
-/// `; published by user 1001, approved by user 1002`, where the record says so.
+/// Formats the approval, if any, like `; published by user 1001, approved by user 1002`.
 fn approved_by(table: &ReleaseAudit) -> String {
     let Some(approval) = &table.approval else { return String::new() };
     let users: Vec<String> = approval.approvers.iter().map(|approver| approver.user.to_string()).collect();
     format!("; published by user {}, approved by user {}", approval.publisher, users.join(", "))
 }
 
-/// Inputs that the roster implies; group memberships are encrypted there, and stay claims.
+/// Checks the decision inputs against the roster. Group memberships are encrypted there, so they cannot be checked.
 fn compare_with_roster(
     table: &ReleaseAudit,
     share: &ReleaseShare,
@@ -155,26 +156,29 @@ fn compare_with_roster(
     if origin.is_some() && own.is_none() {
         faults.push((Verdict::Invalid, "decided by a hub that its roster does not list".to_owned()));
     }
-    // Who is left out of the table was refused without a reason. One is the log's own hub, whether or not a roster in force tells which.
+    // A hub missing from the table was denied without a reason. If the log's own hub is unknown, allow one missing hub for it.
     let decided_on = |hub: &HubId| table.recipients.binary_search_by_key(hub, |recipient| recipient.hub).is_ok();
     let mut missing = roster.hubs().iter().filter(|hub| Some(&hub.id) != origin && !decided_on(&hub.id));
     if let Some(hub) = missing.nth(usize::from(origin.is_none())) {
-        faults.push((Verdict::Invalid, format!("hub {} is in the roster and was not decided on", hub.id)));
+        faults.push((Verdict::Invalid, format!("hub {} is in the roster but not in the decision table", hub.id)));
     }
     if own.is_some_and(|own| own.country != table.situation.own_country) {
-        faults.push((Verdict::Invalid, "decided in the name of another country".to_owned()));
+        faults.push((Verdict::Invalid, "the decision table states the wrong country for the deciding hub".to_owned()));
     }
     for recipient in &table.recipients {
         let same = roster.hub(&recipient.hub).is_some_and(|hub| {
             hub.country == recipient.country
                 && hub.jurisdiction == recipient.jurisdiction
-                // An officer's statement or the operators may keep out whom the roster lists; that only takes.
+                // An officer or the operators may exclude a hub that the roster lists as active. That only restricts sharing.
                 && (hub.status == recipient.status || hub.status == HubStatus::Active)
                 && hub.roles == recipient.roles
                 && hub.pq == recipient.pq
         });
         if !same {
-            faults.push((Verdict::Invalid, format!("hub {} is not in the roster as it was decided on", recipient.hub)));
+            faults.push((
+                Verdict::Invalid,
+                format!("the decision table's entry for hub {} does not match the roster", recipient.hub),
+            ));
         }
     }
     faults

@@ -33,7 +33,7 @@ use crate::verdict::Verdict;
 use crate::words::chain;
 use crate::{coverage, crossings, fetches, membership, receipts};
 
-/// A bundle that this program cannot read at all. That says nothing about the hub.
+/// The error for a bundle that cannot be read at all. It does not imply any misbehaviour of the hub.
 #[derive(Debug, Error)]
 #[error("{fault}")]
 pub struct Unreadable {
@@ -43,7 +43,7 @@ pub struct Unreadable {
     pub fault: BundleFault,
 }
 
-/// A replay with what the records say.
+/// The report of a replay, with the data retained for queries.
 pub struct Examined {
     /// The result.
     pub report: Report,
@@ -51,7 +51,7 @@ pub struct Examined {
     pub history: Option<History>,
 }
 
-/// Replays bundles. Every fault is a finding of the report; a bundle that cannot be read is INCOMPLETE.
+/// Replays bundles. Every error becomes a finding in the report; an unreadable bundle is INCOMPLETE.
 pub fn replay(request: &Request<'_>) -> Report {
     try_replay(request).unwrap_or_else(|unreadable| {
         let mut gathered = Gathered::default();
@@ -60,10 +60,10 @@ pub fn replay(request: &Request<'_>) -> Report {
     })
 }
 
-/// Replays bundles, and leaves a bundle that cannot be read to the caller.
+/// Replays bundles, but returns an error for a bundle that cannot be read.
 ///
 /// # Errors
-/// [`Unreadable`] for a failing medium, a link in place of a file, or the layout of a later version.
+/// Returns [`Unreadable`] for an I/O error, a link in place of a file, or the bundle layout of a newer version.
 pub fn try_replay(request: &Request<'_>) -> Result<Report, Unreadable> {
     examine(request, &Options::default()).map(|examined| examined.report)
 }
@@ -76,7 +76,7 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
     examine_across(request, options, &PartnerEvidence::default())
 }
 
-/// [`examine`] with what the auditor has of other consortia.
+/// Like [`examine`], with additional rosters and bundles of partner consortia.
 ///
 /// # Errors
 /// As [`try_replay`]. The positions of the partners' bundles follow those of the request's.
@@ -92,13 +92,13 @@ pub fn examine_across(
     let bundles = open(&request.sources, 0, options, &mut gathered)?;
     let foreign = open(&partners.sources, request.sources.len(), options, &mut gathered)?;
     let consortium = consortium(request, &bundles, &mut gathered);
-    // What is not the bundle that was made, or not of this consortium, is not looked into.
+    // Stop if any bundle is altered or belongs to another consortium.
     let Some(consortium) = consortium.filter(|_| gathered.findings.worst_of_bundles().is_none()) else {
         return Ok(Examined { report: not_replayed(request, options, gathered), history: None });
     };
     let mut home = Side::of(consortium, bundles, gathered);
     let mut abroad = home.partners(foreign, &partners.consortia);
-    // A chain proves its own consortium id, so whoever brought it, it serves every side.
+    // A roster chain authenticates itself by its consortium id, so all sides can use it regardless of its source.
     let own_chains = abroad.iter().chain([&home]).filter_map(|side| side.chain.clone());
     let chains: Vec<RosterChain> = own_chains.chain(partners.rosters.iter().cloned()).collect();
     abroad.iter_mut().chain([&mut home]).for_each(|side| side.add_chains(&chains));
@@ -137,7 +137,7 @@ impl<'s> Side<'s> {
         Self { consortium, bundles, chain, agreements, gathered }
     }
 
-    /// Sorts bundles by their consortium, which this one's rosters or the auditor must name.
+    /// Groups the partners' bundles by consortium. Each consortium must be listed in our rosters or in `named`.
     fn partners(&mut self, bundles: Vec<Bundle<'s>>, named: &[ConsortiumId]) -> Vec<Self> {
         let mut sorted: BTreeMap<ConsortiumId, Vec<Bundle<'s>>> = BTreeMap::new();
         bundles.into_iter().for_each(|bundle| sorted.entry(bundle.manifest().consortium).or_default().push(bundle));
@@ -163,7 +163,7 @@ impl<'s> Side<'s> {
         }
     }
 
-    /// Replays for the same period. The hubs and witnesses that the auditor named are not this consortium's.
+    /// Replays a partner's bundles for the same period. The auditor's choice of hubs and witnesses does not apply to partners.
     fn replay_as_partner(self, request: &Request<'_>, options: &Options<'_>) -> Examined {
         let demand = match request.demand {
             Demand::Fraction(fraction) => Demand::Fraction(fraction),
@@ -173,7 +173,7 @@ impl<'s> Side<'s> {
         let public_only = request.public_only;
         let until = request.until;
         let request = Request { sources: Vec::new(), consortium, demand, public_only, until, hubs: Vec::new() };
-        // Only a journey follows releases abroad; transfers are always kept.
+        // Only the `journey` query needs a partner's releases. Transfers are always retained.
         let keep = if matches!(options.keep, Keep::Object(_)) { options.keep } else { Keep::Rosters };
         let options = Options { since: options.since, concerning: Vec::new(), keep, observer: options.observer };
         replay_side(&request, &options, self, Vec::new(), &PartnerResults::new())
@@ -262,9 +262,7 @@ fn signatures(
     for bundle in bundles {
         match Signed::verify(bundle, chain) {
             Ok(signed) => verified.extend(signed.map(|signed| (bundle.digest(), signed))),
-            Err(why) => {
-                gathered.findings.of_bundle(Verdict::Invalid, format!("the signature of a bundle fails: {why}"))
-            }
+            Err(why) => gathered.findings.of_bundle(Verdict::Invalid, format!("invalid bundle signature: {why}")),
         }
     }
     verified
@@ -294,17 +292,17 @@ fn open<'s>(
             Err(fault) => faults.extend([(fault.verdict(), chain(&fault))]),
         }
     }
-    // The order of arguments must not show in the result.
+    // The errors are sorted, so that the result does not depend on the order of the arguments.
     for (verdict, what) in faults {
         gathered.findings.of_bundle(verdict, format!("{what}; nothing was replayed: get a fresh copy of the bundle"));
     }
-    // Of two copies the signed one counts.
+    // If a bundle was given twice, keep the signed copy.
     bundles.sort_by(|a, b| a.digest().cmp(&b.digest()).then_with(|| b.signature().cmp(&a.signature())));
     bundles.dedup_by_key(|bundle| bundle.digest());
     Ok(bundles)
 }
 
-/// The consortium to replay against. A mistyped id and a mixed-up bundle look alike, and neither is tampering.
+/// Returns the consortium id to verify against. A mismatch is UNANCHORED, since it suggests a typo or mix-up, not tampering.
 fn consortium(request: &Request<'_>, bundles: &[Bundle<'_>], gathered: &mut Gathered) -> Option<ConsortiumId> {
     let expected = request.consortium.or(bundles.first().map(|bundle| bundle.manifest().consortium))?;
     let others: BTreeSet<ConsortiumId> = bundles.iter().map(|bundle| bundle.manifest().consortium).collect();
@@ -317,13 +315,13 @@ fn consortium(request: &Request<'_>, bundles: &[Bundle<'_>], gathered: &mut Gath
     Some(expected)
 }
 
-/// The longest of the bundles' chains; all must be of one history.
+/// Returns the longest roster chain in the bundles, and reports chains that diverge.
 fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, gathered: &mut Gathered) -> Option<RosterChain> {
     let mut longest: Option<RosterChain> = None;
     for bundle in bundles {
         let Some(chain) = membership::verify(bundle, consortium, &mut gathered.findings) else { continue };
         if let Some(other) = &longest {
-            // One of them may have ended before the twins were resolved: it then has a part of what the other has.
+            // The shorter chain may end before a roster conflict was resolved, so it need only be a subset of the longer one.
             let (short, long) =
                 if chain.current().version() < other.current().version() { (&chain, other) } else { (other, &chain) };
             if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
@@ -349,7 +347,9 @@ fn policies(bundles: &[Bundle<'_>], gathered: &mut Gathered) -> BundleSet {
                 Ok(policy) if policy_path(&policy.digest()) == path => {
                     policies.insert(policy);
                 }
-                Ok(_) => gathered.findings.of_bundle(Verdict::Invalid, format!("`{path}` is another policy bundle")),
+                Ok(_) => gathered
+                    .findings
+                    .of_bundle(Verdict::Invalid, format!("`{path}` does not match the digest in its name")),
                 Err(why) => gathered.findings.of_bundle(Verdict::Invalid, format!("`{path}`: {why}")),
             }
         }
@@ -357,7 +357,7 @@ fn policies(bundles: &[Bundle<'_>], gathered: &mut Gathered) -> BundleSet {
     policies
 }
 
-/// A result is anchored in the consortium id or in the logs of a policy file, never in what a bundle says of itself.
+/// Reports logs without a trust anchor. Only a consortium id or policy file from the auditor counts, never the bundle itself.
 fn anchors_named(request: &Request<'_>, scope: &Scope, replays: &BTreeMap<LogId, LogReplay>, gathered: &mut Gathered) {
     for replay in replays.values() {
         let named = match &request.demand {
@@ -367,7 +367,7 @@ fn anchors_named(request: &Request<'_>, scope: &Scope, replays: &BTreeMap<LogId,
         let log = &replay.listed.log;
         match (named, request.consortium) {
             (Some(false), _) if replay.listed.own || scope.contains(log) => {
-                gathered.findings.of_log(Verdict::Unanchored, log, "it is none of the policy file's logs");
+                gathered.findings.of_log(Verdict::Unanchored, log, "the policy file does not list this log");
             }
             (Some(true), _) | (_, Some(_)) => {}
             _ => {

@@ -1,4 +1,4 @@
-//! The copies of each log in all bundles: which one counts, which one reaches furthest, and whether they agree.
+//! Compares the copies of each log across all bundles, and selects the primary and the longest one.
 
 use std::collections::BTreeMap;
 
@@ -23,13 +23,13 @@ impl<'b> Replica<'b> {
         ReplayedTree::new(self.bundle, self.listed.log, self.listed.size)
     }
 
-    /// Its own hub's bundle comes first, for the private openings; then the longest.
+    /// Ranks the replica in the owner's bundle highest, because it has the private openings. Others rank by size.
     fn rank(&self) -> (bool, u64) {
         (self.listed.own && self.bundle.has_audit_parts(&self.listed.log), self.listed.size.0)
     }
 }
 
-/// The replicas of each log, the one that counts first.
+/// The replicas of each log, with the primary one first.
 pub(crate) struct Replicas<'b>(BTreeMap<LogId, Vec<Replica<'b>>>);
 
 impl<'b> Replicas<'b> {
@@ -44,7 +44,7 @@ impl<'b> Replicas<'b> {
         Self(logs)
     }
 
-    /// The replica that counts of every log, in ascending log id.
+    /// The primary replica of every log, sorted by log id.
     pub(crate) fn primaries(&self) -> impl Iterator<Item = &Replica<'b>> {
         self.0.values().filter_map(|replicas| replicas.first())
     }
@@ -53,19 +53,18 @@ impl<'b> Replicas<'b> {
         self.0.get(log)?.iter().max_by_key(|replica| replica.listed.size)
     }
 
-    /// The longest tree of every log.
     pub(crate) fn trees(&self) -> BTreeMap<LogId, ReplayedTree<'b>> {
         self.0.keys().filter_map(|log| Some((*log, self.longest(log)?.tree()))).collect()
     }
 
-    /// Replays every replica, and returns those that count with what the others add to them.
+    /// Replays every replica. Returns the result for each primary, merged with newer confirmations from the other replicas.
     pub(crate) fn replay(&self, cx: &Context<'b>, gathered: &mut Gathered) -> BTreeMap<LogId, LogReplay> {
         let mut replays = BTreeMap::new();
         for (log, replicas) in &self.0 {
             let Some((primary, others)) = replicas.split_first() else { continue };
             let mut counting = replay_one(cx, primary, gathered);
             for other in others {
-                // Journeys and statements of a further replica would count twice.
+                // Discard the journeys and statements of secondary replicas, which would be duplicates.
                 let mut again = Gathered { findings: std::mem::take(&mut gathered.findings), ..Gathered::default() };
                 let replay = replay_one(cx, other, &mut again);
                 gathered.findings = again.findings;
@@ -85,9 +84,9 @@ impl<'b> Replicas<'b> {
 fn replay_one<'b>(cx: &Context<'b>, replica: &Replica<'b>, gathered: &mut Gathered) -> Option<LogReplay> {
     let BundledLog { log, size, .. } = replica.listed;
     let replay = crate::log::replay(cx, replica.bundle, replica.listed, gathered)?;
-    // A longest replica that lacks tiles has a finding of its own.
+    // Tiles that are missing from the longest replica are reported separately.
     if cx.trees.get(log).and_then(|tree| tree.root_at(*size)).is_some_and(|root| root != replay.root) {
-        let what = format!("two bundles have different roots of it at size {size}, both signed");
+        let what = format!("two bundles have different roots of this log at size {size}, both signed");
         gathered.findings.of_log(Verdict::Diverged, log, what);
     }
     Some(replay)

@@ -1,4 +1,4 @@
-//! What the auditor asks of a replay.
+//! The inputs and options of a replay.
 
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::membership::chain::RosterChain;
@@ -8,43 +8,43 @@ use crate::facts::Keep;
 use crate::progress::Observer;
 use crate::source::Source;
 
-/// What to replay and what to demand.
+/// The bundles to replay, and the requirements that they must meet.
 pub struct Request<'s> {
     /// The bundles.
     pub sources: Vec<&'s dyn Source>,
-    /// The consortium, as the auditor knows it from elsewhere.
+    /// The consortium id, which the auditor obtained from a trusted source.
     pub consortium: Option<ConsortiumId>,
-    /// When a leaf counts as witnessed.
+    /// The confirmations that a leaf needs to count as witnessed.
     pub demand: Demand,
-    /// Private openings are not expected.
+    /// Whether to audit only public records, so that private openings may be absent.
     pub public_only: bool,
-    /// Leaves dated later need no confirmation.
+    /// End of the audited period. Later leaves need no confirmation.
     pub until: Option<UnixSeconds>,
     /// Hubs in scope, by domain, country code or hub id; empty: those that exported the bundles.
     pub hubs: Vec<String>,
 }
 
-/// What else a replay can be asked for.
+/// Additional options for a replay.
 #[derive(Clone, Default)]
 pub struct Options<'o> {
-    /// Private records before this time are not expected, as those after [`Request::until`] are not.
+    /// Start of the audited period, which ends at [`Request::until`]. Private records outside it may be absent.
     pub since: Option<UnixSeconds>,
-    /// Accepts bundles that their hubs limited to the records that concern these hubs.
+    /// Accept partial bundles that contain only the records that concern these hubs.
     pub concerning: Vec<String>,
-    /// What to keep for questions.
+    /// The data to retain for queries.
     pub keep: Keep,
-    /// Is told how far the replay is.
+    /// A callback for progress updates.
     pub observer: Option<Observer<'o>>,
 }
 
-/// What the auditor has of other consortia.
+/// Rosters and bundles of partner consortia.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct PartnerEvidence<'s> {
-    /// Their roster chains, by which the origins of imports are verified.
+    /// The partners' roster chains, used to verify the origins of imports.
     pub rosters: Vec<RosterChain>,
-    /// Their bundles. Those of each consortium are replayed from its own id, and the worst verdict counts.
+    /// The partners' bundles. Each consortium is verified against its own id, and the worst verdict counts.
     pub sources: Vec<&'s dyn Source>,
-    /// The ids of those that the roster does not list as partners, such as an isolated network that only receives.
+    /// The ids of consortia that the roster does not list as partners, such as an isolated network that only receives.
     pub consortia: Vec<ConsortiumId>,
 }

@@ -1,4 +1,4 @@
-//! Which logs weigh on the verdict in full. The auditor or signed data decide that, never the manifest alone.
+//! Selects the logs whose findings all affect the verdict. The auditor or signed data decide that, never the manifest alone.
 
 use std::collections::BTreeMap;
 
@@ -22,18 +22,18 @@ use crate::words::plain;
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum ChosenBy {
-    /// The auditor named hubs: all their logs.
+    /// The auditor specified hubs, and all their logs are in scope.
     Auditor,
-    /// Every bundle proves which log it was exported for: those logs, and their later generations.
+    /// Every bundle proves which log it was exported for. Those logs and their later generations are in scope.
     Bundles,
-    /// Neither: every log at hand.
+    /// Neither applies, so every available log is in scope.
     Default,
 }
 
 /// The logs in scope, whether or not a bundle has them.
 pub(crate) struct Scope {
     pub(crate) chosen_by: ChosenBy,
-    /// Their origins.
+    /// The origin string of each log.
     pub(crate) logs: BTreeMap<LogId, String>,
 }
 
@@ -97,7 +97,7 @@ fn rostered(chain: Option<&RosterChain>, wanted: impl Fn(&HubEntry) -> bool) -> 
     hubs.flat_map(|hub| &hub.logs).map(|log| (log.id, log.origin.clone())).collect()
 }
 
-/// Later generations of a log: a hub must not pass off a log that it has ended as its present one.
+/// Returns the later generations of a log, so that a hub cannot present a closed log as its current one.
 fn successors(own: &BundledLog, chain: Option<&RosterChain>) -> BTreeMap<LogId, String> {
     let owner = chain.and_then(|chain| log_entry(chain, &own.log)).map(|(hub, _)| hub.id);
     let mut logs = rostered(chain, |hub| Some(hub.id) == owner);

@@ -10,7 +10,7 @@ use crate::bundle::Bundle;
 use crate::membership::log_entry;
 use crate::words::{chain as causes, when};
 
-/// What a hub has signed about a bundle.
+/// The verified content of a bundle's signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Signed {
     /// Domain of the hub.
@@ -28,12 +28,12 @@ pub struct Signed {
 }
 
 impl Signed {
-    /// Verifies a bundle's signature. `None` if it has none, or one by keys that were not in force, which proves nothing.
+    /// Verifies a bundle's signature. Returns `None` if it is unsigned, or signed with keys that were not valid at export time.
     pub(crate) fn verify(bundle: &Bundle<'_>, chain: &RosterChain) -> Result<Option<Self>, String> {
         let Some(bytes) = bundle.signature() else { return Ok(None) };
         let (signature, statement) = BundleSignature::decode(bytes).map_err(|error| causes(&error))?;
         if statement.manifest != bundle.digest() {
-            return Err("it is over another manifest, so the bundle was changed after the export".to_owned());
+            return Err("it covers another manifest, so the bundle was changed after the export".to_owned());
         }
         let (hub, log) = log_entry(chain, &statement.log).ok_or("no roster lists the log that signed")?;
         let manifest = bundle.manifest();
@@ -42,7 +42,11 @@ impl Signed {
         }
         if !log.keys_at(manifest.created).is_some_and(|keys| signature.is_by(keys, &Verifier)) {
             let is_outdated = log.keys.iter().any(|period| signature.is_by(&period.keys, &Verifier));
-            return if is_outdated { Ok(None) } else { Err(format!("it is not by the keys of {}", hub.domain)) };
+            return if is_outdated {
+                Ok(None)
+            } else {
+                Err(format!("it was not made with the keys of {}", hub.domain))
+            };
         }
         let roster = chain.current();
         let name = |id: &HubId| roster.hub(id).map_or_else(|| id.to_string(), |hub| hub.domain.clone());
@@ -56,7 +60,7 @@ impl Signed {
         }))
     }
 
-    /// Whether the hub vouches that it shows every record of this period that concerns these hubs.
+    /// Whether the hub signed that the bundle contains every record in `period` that concerns `hubs`.
     pub(crate) fn selects_for(&self, hubs: &[HubId], period: &Period) -> bool {
         let starts = self.since.is_none_or(|since| period.since.is_some_and(|asked| since <= asked.0));
         let ends = self.until.is_none_or(|until| period.until.is_some_and(|asked| asked.0 <= until));

@@ -1,4 +1,4 @@
-//! Where the files of a bundle come from: a directory, an [archive](crate::archive), or memory for damage tests.
+//! Sources of a bundle's files: a directory, an [archive](crate::archive), or memory for bit-flip tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -13,15 +13,15 @@ pub(crate) const TITLES_PATH: &str = "titles.jsonl";
 /// Where the exporting hub may add its partners' roster chains. The manifest does not list them either.
 pub(crate) const PARTNERS_DIRECTORY: &str = "partners";
 
-/// Files by path with `/`. Every read is bounded by the caller.
+/// Provides a bundle's files by `/`-separated path. The caller sets a limit for every read.
 pub trait Source {
     /// All paths that could be part of a bundle, at most `max`.
     ///
     /// # Errors
-    /// [`SourceError`] for too many, or if the medium fails.
+    /// Returns a [`SourceError`] if there are more than `max` paths, or on an I/O error.
     fn paths(&self, max: usize) -> Result<BTreeSet<String>, SourceError>;
 
-    /// A whole file of at most `max` bytes.
+    /// Reads a whole file of at most `max` bytes.
     ///
     /// # Errors
     /// [`SourceError`] if it is missing, longer, or cannot be read.
@@ -32,11 +32,11 @@ pub trait Source {
 #[derive(Clone, Debug)]
 pub struct Directory(PathBuf);
 
-/// Depth of directories that a bundle can have; its own layout needs fewer.
+/// Maximum directory depth that is searched. The bundle layout is shallower.
 const DEPTH_MAX: usize = 12;
 
 impl Directory {
-    /// The bundle below this directory.
+    /// Creates a source for the bundle in the directory `path`.
     pub fn new(path: &Path) -> Self {
         Self(path.to_owned())
     }
@@ -47,7 +47,7 @@ impl Directory {
             let name = entry.file_name();
             let Some(name) = name.to_str().filter(|name| may_be_in_bundle(name, depth)) else { continue };
             let path = if below.is_empty() { name.to_owned() } else { format!("{below}/{name}") };
-            // The type of the entry itself: a link is listed and never followed.
+            // `file_type` does not follow symbolic links, so a link is listed but never entered.
             if !entry.file_type().map_err(|e| io(&path, &e))?.is_dir() {
                 out.insert(path);
             } else if depth < DEPTH_MAX {
@@ -104,10 +104,10 @@ fn io(path: &str, error: &std::io::Error) -> SourceError {
 pub struct InMemory(pub BTreeMap<String, Vec<u8>>);
 
 impl InMemory {
-    /// Copies a bundle of at most `bytes_max`.
+    /// Copies a bundle of at most `files_max` files and `bytes_max` bytes into memory.
     ///
     /// # Errors
-    /// [`SourceError`], among others if it is larger.
+    /// Returns a [`SourceError`] if the bundle exceeds a limit or cannot be read.
     pub fn load(source: &dyn Source, files_max: usize, bytes_max: usize) -> Result<Self, SourceError> {
         let mut out = BTreeMap::new();
         let mut left = bytes_max;
@@ -139,9 +139,9 @@ impl Source for InMemory {
 
 /// A bundle with some files replaced.
 pub struct Altered<'s> {
-    /// The bundle as it was.
+    /// The original bundle.
     pub base: &'s dyn Source,
-    /// What stands in place of files.
+    /// The replacement contents, by path.
     pub replaced: BTreeMap<String, Vec<u8>>,
 }
 
@@ -159,27 +159,27 @@ impl Source for Altered<'_> {
     }
 }
 
-/// Why a file of a bundle cannot be had.
+/// An error in listing or reading a bundle's files.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SourceError {
-    /// The medium fails, or the file is not there.
+    /// An I/O error occurred, or the file does not exist.
     #[error("`{path}` cannot be read: {kind}")]
     Io {
-        /// Which.
+        /// The path of the file.
         path: String,
-        /// How.
+        /// The kind of I/O error.
         kind: std::io::ErrorKind,
     },
-    /// Longer than its kind allows.
+    /// The file exceeds its size limit.
     #[error("`{path}` is longer than {max} bytes")]
     TooLarge {
-        /// Which.
+        /// The path of the file.
         path: String,
         /// The limit.
         max: usize,
     },
-    /// A link or a device where the bundle has a file or a directory.
+    /// The path is a link or device instead of a regular file or directory.
     #[error("`{0}` is not a regular file or directory")]
     NotPlain(String),
     /// More files than a bundle may have.

@@ -1,4 +1,4 @@
-//! A static log by itself: whether its files are the tree under a checkpoint that the hub signed.
+//! Verifies a log that was exported as static files: its leaves and tiles must match a checkpoint that the hub signed.
 
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::NodeHash;
@@ -13,16 +13,16 @@ use serde::Serialize;
 use crate::source::Source;
 use crate::words::chain as words;
 
-/// Largest checkpoint, tile or entry bundle.
+/// Maximum size of a checkpoint, tile or entry bundle.
 const FILE_BYTES_MAX: usize = 64 << 10;
 
-/// A static log that verifies. It says nothing about what other hubs have confirmed.
+/// A verified static log. Confirmations by other hubs are not checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct StaticLog {
     /// Origin of the log.
     pub origin: String,
-    /// Leaves under the checkpoint.
+    /// The number of leaves that the checkpoint covers.
     pub size: u64,
     /// Hexadecimal root.
     pub root: String,
@@ -33,7 +33,7 @@ pub struct StaticLog {
 /// Verifies files in the layout of C2SP tlog-tiles under a roster chain.
 ///
 /// # Errors
-/// In words: the first file that is missing or wrong.
+/// Returns a message about the first file that is missing or invalid.
 pub fn verify(source: &dyn Source, chain: &RosterChain) -> Result<StaticLog, String> {
     let note = source.read("checkpoint", FILE_BYTES_MAX).map_err(|error| words(&error))?;
     let note = String::from_utf8_lossy(&note);
@@ -55,7 +55,7 @@ pub fn verify(source: &dyn Source, chain: &RosterChain) -> Result<StaticLog, Str
         roots.extend(compare(source, TileId { level: 0, index }, &hashes)?);
     }
     if (tree.size(), tree.root()) != (checkpoint.size, checkpoint.root) {
-        return Err("the leaves are not those under the checkpoint".to_owned());
+        return Err("the leaves do not match the checkpoint".to_owned());
     }
     let mut level = 0;
     while !roots.is_empty() {

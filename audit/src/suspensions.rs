@@ -13,18 +13,18 @@ use crate::finding::Findings;
 use crate::verdict::Verdict;
 use crate::words::{chain as words, plain};
 
-/// One officer's word about one hub. Of one suspension there may be several ends: the earliest counts.
+/// An officer's suspension of a hub. If several statements give it different end times, the earliest applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SuspensionReport {
     /// The hub's domain.
     pub hub: String,
     /// Role id of the officer.
     pub officer: String,
-    /// POSIX seconds.
+    /// The start of the suspension, in POSIX seconds.
     pub from: u64,
-    /// POSIX seconds.
+    /// The end of the suspension, in POSIX seconds.
     pub until: u64,
-    /// In the officer's words.
+    /// The reason that the officer gave.
     pub reason: String,
 }
 
@@ -33,7 +33,7 @@ pub struct SuspensionReport {
 pub(crate) struct Suspensions(Vec<SuspensionBody>);
 
 impl Suspensions {
-    /// Reads those of all bundles. One that no officer signed spoils its bundle.
+    /// Reads the suspensions in all bundles. One without a valid officer signature makes the result INVALID.
     pub(crate) fn read(bundles: &[Bundle<'_>], chain: Option<&RosterChain>, findings: &mut Findings) -> Self {
         let mut all = Vec::new();
         for bundle in bundles {
@@ -54,7 +54,7 @@ impl Suspensions {
                 match statement.verify_as_stated(chain, bundle.manifest().created, &Verifier) {
                     Ok(verified) => all.push(verified.body().clone()),
                     Err(error) => {
-                        // Of several twins a bundle has those that were resolved.
+                        // The roster may be a conflicting one, and a bundle contains only those that were resolved.
                         let is_gap = matches!(error, SuspensionError::UnknownRoster(_));
                         let verdict = if is_gap { Verdict::Incomplete } else { Verdict::Invalid };
                         findings.of_bundle(verdict, format!("an officer's suspension: {}", words(&error)));
@@ -67,10 +67,10 @@ impl Suspensions {
         Self(all)
     }
 
-    /// Why a hub was left out at a moment, in words.
+    /// Explains why `hub` was excluded from releases at time `at`.
     pub(crate) fn reason(&self, hub: &HubId, at: UnixSeconds) -> String {
         let about = self.0.iter().filter(|body| body.hub == *hub && body.issued <= at);
-        // Sorted: the first of each suspension has the earliest end.
+        // The list is sorted, so the first statement of each suspension has the earliest end time.
         let mut known = None;
         let in_force = about.filter(|body| {
             let same = known == Some((body.issued, &body.role));
@@ -78,12 +78,11 @@ impl Suspensions {
             !same && at < body.until
         });
         in_force.last().map_or_else(
-            || "by order of its operators, or of an officer whose word is not in the bundle".to_owned(),
+            || "blocked by the sender's operators, or by an officer's suspension that is not in the bundle".to_owned(),
             |body| format!("suspended by `{}`: {}", plain(&body.role), plain(&body.reason)),
         )
     }
 
-    /// For the report.
     pub(crate) fn report(&self, chain: &RosterChain) -> Vec<SuspensionReport> {
         let domain = |hub: &HubId| chain.current().hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
         let of = |body: &SuspensionBody| SuspensionReport {

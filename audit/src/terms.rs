@@ -1,4 +1,4 @@
-//! Who belonged to the consortium, in which standing, from when until when.
+//! Derives each member's periods of membership, with their status, from the roster chain.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,6 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 
 use crate::words::plain;
 
-/// A member as one roster lists it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Standing {
     pub(crate) kind: MemberKind,
@@ -25,17 +24,17 @@ pub(crate) enum MemberKind {
     Officer,
 }
 
-/// A run of rosters that list a member alike.
+/// A period in which consecutive rosters list a member with the same status and roles.
 pub(crate) struct Term {
     pub(crate) standing: Standing,
-    /// The first of them, and when it was issued.
+    /// The first roster version of the period. `since` is its issue time.
     pub(crate) roster: u64,
     pub(crate) since: u64,
-    /// When the roster was issued that changed it.
+    /// The issue time of the roster that ended the period.
     pub(crate) until: Option<u64>,
 }
 
-/// All terms, by kind, country, name and time.
+/// Returns all membership periods, sorted by kind, country, name and time.
 pub(crate) fn terms(chain: &RosterChain) -> Vec<Term> {
     let mut terms: Vec<Term> = Vec::new();
     let mut open: BTreeMap<Standing, usize> = BTreeMap::new();

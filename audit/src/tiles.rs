@@ -1,4 +1,4 @@
-//! The tree of one log: leaves streamed into a compact range, every tile compared, and look-ups in tiles that were.
+//! Rebuilds a log's Merkle tree from its leaves, compares it with the stored tiles, and looks up hashes in those tiles.
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -17,9 +17,9 @@ pub(crate) struct TreeBuilder<'a> {
     bundle: &'a Bundle<'a>,
     paths: LogPaths,
     rows: Vec<Row>,
-    /// Over complete tiles of level 0: a tree over their roots is a tree over their leaves.
+    /// The frontier over the roots of complete level-0 tiles, which is equivalent to one over their leaves.
     complete: Frontier,
-    /// Over the leaves of the tile in hand.
+    /// The frontier over the leaves of the current, incomplete tile.
     open: Frontier,
 }
 
@@ -35,12 +35,11 @@ impl<'a> TreeBuilder<'a> {
         Self { bundle, paths, rows, complete: Frontier::new(), open: Frontier::new() }
     }
 
-    /// Leaves so far.
     pub(crate) fn size(&self) -> u64 {
         self.complete.size().0 * TILE_WIDTH + self.open.size().0
     }
 
-    /// Appends a leaf and returns its hash; a tile that it completes is compared.
+    /// Appends a leaf and returns its hash. If that completes a tile, compares it with the stored tile.
     pub(crate) fn append(&mut self, leaf: &[u8]) -> Result<NodeHash, TreeFault> {
         let hash = leaf_hash(leaf);
         self.open.append(hash);
@@ -48,7 +47,7 @@ impl<'a> TreeBuilder<'a> {
             row.hashes.push(hash);
         }
         if self.open.size().0 == TILE_WIDTH {
-            // 256 leaves make one perfect subtree: its root is all that is left of them.
+            // 256 leaves form a perfect subtree, so only its root needs to be kept.
             let root = self.open.root();
             self.open = Frontier::new();
             self.complete.append(root);
@@ -57,7 +56,6 @@ impl<'a> TreeBuilder<'a> {
         Ok(hash)
     }
 
-    /// Root over the leaves so far.
     pub(crate) fn root(&self) -> Result<NodeHash, TreeFault> {
         let hashes = [self.complete.hashes(), self.open.hashes()].concat();
         Ok(Frontier::from_parts(TreeSize(self.size()), hashes)?.root())
@@ -73,7 +71,7 @@ impl<'a> TreeBuilder<'a> {
         Ok(())
     }
 
-    /// Hash of an earlier leaf, out of the tile in hand or one that was compared.
+    /// Returns the hash of an earlier leaf, from the current tile or an already verified one.
     pub(crate) fn earlier(&self, index: LeafIndex) -> Option<NodeHash> {
         let position = usize::try_from(index.0 % TILE_WIDTH).ok()?;
         let row = self.rows.first()?;
@@ -113,16 +111,16 @@ pub(crate) fn raw_leaves(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes.chunks_exact(2 + LEAF_BYTES).filter_map(|entry| entry.get(2..))
 }
 
-/// Nodes of a log that has been replayed, out of its tiles.
+/// Reads the Merkle tree nodes of a replayed log from its tiles.
 pub(crate) struct ReplayedTree<'a> {
     bundle: &'a Bundle<'a>,
     paths: LogPaths,
     size: TreeSize,
-    /// The most recently used last.
+    /// An LRU cache, with the most recently used tile last.
     cache: RefCell<Vec<Rc<Tile>>>,
 }
 
-/// Tiles kept at hand: one for every level, and some more.
+/// Cache capacity: one tile for every level, plus a few more.
 const TILES_CACHED_MAX: usize = 16;
 
 impl<'a> ReplayedTree<'a> {
@@ -130,7 +128,7 @@ impl<'a> ReplayedTree<'a> {
         Self { bundle, paths: LogPaths(log), size, cache: RefCell::default() }
     }
 
-    /// Root over the first leaves; `None` beyond the log.
+    /// Returns the root over the first `size` leaves, or `None` if the log is shorter.
     pub(crate) fn root_at(&self, size: TreeSize) -> Option<NodeHash> {
         if size > self.size {
             return None;
@@ -138,7 +136,7 @@ impl<'a> ReplayedTree<'a> {
         root_of(self, size).ok()
     }
 
-    /// Hash of a leaf; `None` beyond the log.
+    /// Returns the hash of a leaf, or `None` if the index is out of range.
     pub(crate) fn leaf(&self, index: LeafIndex) -> Option<NodeHash> {
         self.node(0, index.0)
     }
@@ -186,7 +184,7 @@ impl NodeSource for ReplayedTree<'_> {
     }
 }
 
-/// A tile with the nodes over its hashes. Every HEADS leaf of every other hub asks for a root, so those are computed once.
+/// A tile with its inner nodes. They are cached, because every HEADS leaf of every other hub needs a root.
 struct Tile {
     id: TileId,
     hashes: Vec<NodeHash>,
@@ -211,7 +209,7 @@ fn read_tile(bundle: &Bundle<'_>, paths: LogPaths, tile: TileId, width: u64) -> 
     bytes.chunks_exact(NodeHash::LEN).map(|hash| NodeHash::try_from(hash).ok()).collect()
 }
 
-/// Why leaves and tiles are no tree.
+/// An error in rebuilding the Merkle tree or comparing its tiles.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub(crate) enum TreeFault {
@@ -219,6 +217,6 @@ pub(crate) enum TreeFault {
     Bundle(#[from] BundleFault),
     #[error("tree cannot be built")]
     Merkle(#[from] MerkleError),
-    #[error("tile `{0}` is not that of the leaves")]
+    #[error("tile `{0}` does not match the leaves")]
     Tile(String),
 }

@@ -18,7 +18,7 @@ use crate::source::{Source, SourceError};
 use crate::verdict::Verdict;
 use crate::words::when;
 
-/// Gaps and rejected tokens of one log that the text names; JSON has all.
+/// Maximum number of gaps and of rejected tokens per log in the text output. The JSON output lists all.
 const LINES_MAX: usize = 20;
 
 /// The time stamps of a bundle.
@@ -33,15 +33,15 @@ pub struct Timestamps {
 /// The time stamps of one log.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct StampedLog {
-    /// Its origin.
+    /// The log's origin string.
     pub origin: String,
-    /// Its leaves in the bundle.
+    /// The number of its leaves in the bundle.
     pub size: u64,
-    /// Tokens that verify, ascending by size.
+    /// The valid time-stamp tokens, sorted by log size.
     pub stamps: Vec<Stamp>,
-    /// Tokens that do not.
+    /// The tokens that failed verification.
     pub rejected: Vec<Rejected>,
-    /// Leaves whose time no token supports.
+    /// Ranges of leaves whose claimed time is not backed by a token.
     pub gaps: Vec<Gap>,
 }
 
@@ -54,14 +54,14 @@ pub struct Stamp {
     pub time: u64,
 }
 
-/// A token that counts for nothing.
+/// A time-stamp token that was rejected.
 #[derive(Clone, Debug, Serialize)]
 pub struct Rejected {
-    /// Its file.
+    /// The path of the token file.
     pub path: String,
-    /// Why.
+    /// Why the token was rejected.
     pub reason: String,
-    /// False if it may be genuine: it is of another authority, or over leaves that the bundle lacks.
+    /// False if the token may be genuine: it is from another authority, or covers leaves that the bundle lacks.
     pub invalid: bool,
 }
 
@@ -72,11 +72,11 @@ pub struct Gap {
     pub kind: GapKind,
     /// Index of the first leaf.
     pub first: u64,
-    /// Index of the last.
+    /// Index of the last leaf.
     pub last: u64,
     /// The time that the first leaf claims.
     pub dated: u64,
-    /// The earliest time stamp over them.
+    /// The earliest time stamp that covers these leaves.
     pub stamped: Option<u64>,
 }
 
@@ -84,18 +84,18 @@ pub struct Gap {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GapKind {
-    /// No token covers it, although one is due.
+    /// No token covers the leaf, although one is due.
     Unstamped,
-    /// Its first token came late: the authority was away, or the leaf was dated back.
+    /// The leaf's first token was issued late: the authority was unavailable, or the leaf was backdated.
     Late,
-    /// It claims a later time than a token over it.
+    /// The leaf is dated later than a token that covers it.
     Postdated,
 }
 
-/// Verifies the tokens of a bundle against its leaves. That the leaves are the hub's is for [`crate::replay`] to show.
+/// Verifies a bundle's time-stamp tokens against its leaves. Use [`crate::replay`] to authenticate the leaves themselves.
 ///
 /// # Errors
-/// If the bundle cannot be read, or is not what its manifest says.
+/// Fails if the bundle cannot be read or does not match its manifest.
 pub fn verify(source: &dyn Source, authorities: &Authorities, within: u64) -> Result<Timestamps, TimestampsError> {
     let bundle = Bundle::open(source)?;
     let mut sizes: BTreeMap<LogId, BTreeSet<TreeSize>> = BTreeMap::new();
@@ -122,7 +122,7 @@ pub fn verify(source: &dyn Source, authorities: &Authorities, within: u64) -> Re
         }
         log.rejected.extend(due.into_iter().map(|size| Rejected {
             path: cresset_timestamp::path(&listed.log, size),
-            reason: "it is over leaves that the bundle lacks".to_owned(),
+            reason: "it covers leaves that the bundle lacks".to_owned(),
             invalid: false,
         }));
         log.gaps = gaps(&times, &log.stamps, bundle.manifest().created.0, within);
@@ -150,7 +150,7 @@ impl StampedLog {
     }
 }
 
-/// `times` are those of the leaves. The bundle's own time is only a claim, so the newest leaf counts if it is later.
+/// Finds the gaps, given each leaf's time. The export time is only a claim, so the newest leaf's time is used if later.
 fn gaps(times: &[u64], stamps: &[Stamp], exported: u64, within: u64) -> Vec<Gap> {
     let end = times.iter().copied().fold(exported, u64::max);
     let mut gaps = Vec::<Gap>::new();
@@ -195,7 +195,7 @@ impl fmt::Display for Timestamps {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.defect() {
             None => writeln!(out, "STAMPED: every leaf that is due has a time stamp within {} s", self.within)?,
-            Some(Verdict::Invalid) => writeln!(out, "INVALID: a time stamp is damaged, or is over other leaves")?,
+            Some(Verdict::Invalid) => writeln!(out, "INVALID: a time stamp is damaged or does not match the leaves")?,
             Some(_) => writeln!(out, "INCOMPLETE: not every leaf has a time stamp within {} s", self.within)?,
         }
         for log in &self.logs {
@@ -219,11 +219,14 @@ impl fmt::Display for Timestamps {
                 writeln!(out, "  and more: see --json")?;
             }
         }
-        write!(out, "\nThis dates the bundle's leaves. `cresset-audit replay` shows that they are the hub's.")
+        write!(
+            out,
+            "\nThis checks only the times of the leaves. Use `cresset-audit replay` to verify that the hub signed them."
+        )
     }
 }
 
-/// Why the time stamps of a bundle cannot be judged.
+/// An error that prevents checking a bundle's time stamps.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TimestampsError {
@@ -234,7 +237,7 @@ pub enum TimestampsError {
     #[error(transparent)]
     Source(#[from] SourceError),
     /// A file of leaves is malformed.
-    #[error("`{0}` does not hold valid leaves")]
+    #[error("`{0}` does not contain valid leaves")]
     Leaves(String),
 }
 

@@ -1,5 +1,4 @@
-//! The titles that hubs added to their bundles. They are neither signed nor committed to, so they are shown as the hub's word and have no
-//! part in a verdict or in the result's digest.
+//! Object titles that hubs add to their bundles. They are unauthenticated, and affect neither verdict nor report digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +11,7 @@ use crate::words::{chain, plain};
 
 const FILE_BYTES_MAX: usize = 256 << 20;
 
-/// Titles by the log that released the object. A hub can name only its own objects.
+/// Titles by the log that released the object. A hub can supply titles only for its own objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Titles {
     by_log: BTreeMap<LogId, BTreeMap<ObjectUuid, String>>,
@@ -51,13 +50,13 @@ impl Titles {
         self.by_log.values().all(BTreeMap::is_empty)
     }
 
-    /// What a reader must know about the titles, or about their absence.
+    /// Returns notes for the report on the reliability or absence of titles.
     pub(crate) fn notes(&self) -> Vec<String> {
         let general = if self.is_empty() {
             "There are no titles. A hub can add them with `cresset export --titles`."
         } else {
-            "Titles are the exporting hub's unverified word, as of the export. Withdrawn objects have none, and TLP:RED \
-             ones only if the hub chose so."
+            "Titles are the exporting hub's unverified claims, as of the export. Withdrawn objects have none, and TLP:RED \
+             objects have one only if the hub included it."
         };
         std::iter::once(general.to_owned()).chain(self.faults.iter().cloned()).collect()
     }

@@ -1,4 +1,4 @@
-//! What the logs of one consortium say has left it by transfer, and what has arrived.
+//! The exports and imports recorded in the logs of one consortium.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,18 +9,17 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::names::Names;
 
-/// A version of an object, by all that fixes its content.
+/// Identifies a version of an object and its exact content.
 pub(crate) type Identity = (ObjectUuid, ObjectVersion, ObjectRoot);
 
-/// What one log says of transfers.
 #[derive(Default)]
 pub(crate) struct TransferRecords {
-    /// Ascending by leaf.
+    /// Sorted by leaf index.
     pub(crate) exports: Vec<Export>,
     pub(crate) imports: BTreeMap<Identity, Import>,
-    /// Files of the audited period by their receiver, heartbeats included.
+    /// The number of files sent to each consortium in the audited period, including heartbeats.
     pub(crate) files: BTreeMap<ConsortiumId, u64>,
-    /// The label of each released object's container, without which nothing of it crosses. Kept only where there is a bridge.
+    /// The label of each released object's container, which every export must include. Recorded only if there is a bridge.
     pub(crate) containers: BTreeMap<(ObjectUuid, ObjectVersion), Tlp>,
 }
 
@@ -42,23 +41,23 @@ pub(crate) enum Sent {
         format: Box<str>,
         /// The log that published it.
         origin: LogId,
-        /// The strictest label that could cross.
+        /// The strictest label that the transfer was allowed to carry.
         ceiling: Tlp,
     },
     Withdrawal(WithdrawReason),
 }
 
-/// A version that a hub published with the proof of an origin abroad.
+/// An object version that a hub published with proof of its origin in another consortium.
 pub(crate) struct Import {
-    /// Its first view, or its RELEASE if it went to no other hub.
+    /// The leaf index of its first view, or of its RELEASE if no other hub received it.
     pub(crate) leaf: u64,
     pub(crate) time: u64,
     /// The latest such leaf.
     pub(crate) latest: u64,
     pub(crate) partner: ConsortiumId,
-    /// As the partner's entry says; `None` where there is no entry.
+    /// The kind of link in the roster's partner entry; `None` if there is no entry.
     pub(crate) link: Option<Link>,
-    /// The only hub of the partner whose files count.
+    /// If set, the only partner hub from which files are accepted.
     pub(crate) sender: Option<HubId>,
     /// The strictest label of its views.
     pub(crate) tlp: Tlp,
@@ -68,12 +67,12 @@ pub(crate) struct Import {
     pub(crate) file: Option<(HubId, u64)>,
 }
 
-/// What came of an origin proof, best first.
+/// The result of verifying an origin proof, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Proof {
     /// This hub of the partner logged the object.
     Verified(HubId),
-    /// The partner's roster is not at hand, or does not reach as far as the proof.
+    /// The partner's roster is unavailable, or too old to verify the proof.
     NotChecked,
     Invalid,
 }
@@ -89,7 +88,7 @@ impl Proof {
 }
 
 impl TransferRecords {
-    /// Takes a view of an import. Of several views of one version, the worst proof counts.
+    /// Records a view of an import. If a version has several views, the worst proof result is kept.
     pub(crate) fn note_import(&mut self, identity: Identity, view: Import) {
         match self.imports.get_mut(&identity) {
             Some(first) => {
@@ -102,14 +101,13 @@ impl TransferRecords {
         }
     }
 
-    /// Forgets what the leaves from this index on say, because no valid checkpoint covers them.
+    /// Discards the data of leaves from index `size` on, because no valid checkpoint covers them.
     pub(crate) fn truncate(&mut self, size: u64) {
         self.exports.retain(|export| export.leaf < size);
         self.imports.retain(|_, import| import.leaf < size);
     }
 }
 
-/// The transfers of all logs of one replay.
 pub(crate) struct Ledger {
     pub(crate) consortium: ConsortiumId,
     pub(crate) logs: BTreeMap<LogId, LogTransfers>,
@@ -117,27 +115,25 @@ pub(crate) struct Ledger {
     pub(crate) partners: BTreeMap<ConsortiumId, Abroad>,
 }
 
-/// The transfers of one log.
 pub(crate) struct LogTransfers {
     pub(crate) hub: HubId,
-    /// Whether the verdict vouches that no record of it is missing.
+    /// Whether the verdict covers the completeness of this log's private records.
     pub(crate) is_audited: bool,
     /// The leaves of the audited period.
     pub(crate) period: std::ops::Range<u64>,
     pub(crate) records: TransferRecords,
 }
 
-/// Another consortium.
 pub(crate) struct Abroad {
     pub(crate) name: String,
-    /// Our hubs that any roster version names for it.
+    /// Our hubs that any roster version assigns to this partner.
     pub(crate) served_by: BTreeSet<HubId>,
-    /// Its newest roster version at hand, and its hubs.
+    /// The partner's newest available roster version, and the names of its hubs.
     pub(crate) roster: Option<(RosterVersion, Names)>,
 }
 
 impl Ledger {
-    /// The logs that answers may draw on.
+    /// The audited logs. Queries use only these.
     pub(crate) fn audited(&self) -> impl Iterator<Item = (&LogId, &LogTransfers)> {
         self.logs.iter().filter(|(_, log)| log.is_audited)
     }
@@ -146,7 +142,7 @@ impl Ledger {
         self.partners.get(consortium).map_or("unlisted partner", |partner| &partner.name)
     }
 
-    /// The short name of a partner's hub, if the partner's roster is at hand.
+    /// The short name of a partner's hub, if the partner's roster is available.
     pub(crate) fn hub_abroad(&self, consortium: &ConsortiumId, hub: &HubId) -> Option<&str> {
         Some(self.partners.get(consortium)?.roster.as_ref()?.1.short(hub))
     }

@@ -2,20 +2,20 @@
 
 use std::fmt;
 
-/// What a replay comes to. Ascending by severity: the worst counts.
+/// The outcome of a replay, in order of increasing severity. The worst verdict wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// Every leaf in scope is signed, and confirmed as demanded.
+    /// Every leaf in scope is signed and has the required confirmations.
     Witnessed,
-    /// Witnessed, over a history that continues after a recovery.
+    /// Like `Witnessed`, but the log continues an earlier one after a recovery.
     Recovered,
-    /// Signed with both keys, but not confirmed as demanded.
+    /// Signed with both keys, but without the required confirmations.
     SignedOnly,
-    /// The log stood still before the bundle was made.
+    /// The log stopped growing well before the bundle was exported.
     Stale,
-    /// Something that must be shown is missing, or could not be replayed.
+    /// Required data is missing or could not be replayed.
     Incomplete,
-    /// Consistent in itself, but tied to nothing that the auditor named.
+    /// Internally consistent, but not linked to a trust anchor that the auditor supplied.
     Unanchored,
     /// Two histories of one log.
     Diverged,
@@ -36,7 +36,7 @@ impl Verdict {
         Self::Invalid,
     ];
 
-    /// The word of reports.
+    /// The name used in reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Witnessed => "WITNESSED",
@@ -64,21 +64,23 @@ impl Verdict {
         }
     }
 
-    /// What it means, in a sentence for people.
+    /// A one-line explanation of the verdict.
     pub const fn words(self) -> &'static str {
         match self {
-            Self::Witnessed => "every leaf in scope is signed with both keys and confirmed as demanded",
-            Self::Recovered => "as WITNESSED, over a history that continues after a recovery",
-            Self::SignedOnly => "everything verifies, but not every leaf in scope is confirmed as demanded",
-            Self::Stale => "everything verifies, but the log stood still before the bundle was made",
+            Self::Witnessed => "every leaf in scope is signed with both keys and confirmed as required",
+            Self::Recovered => "like WITNESSED, but the log continues an earlier one after a recovery",
+            Self::SignedOnly => "everything verifies, but not every leaf in scope is confirmed as required",
+            Self::Stale => "everything verifies, but the log stopped growing before the bundle was exported",
             Self::Incomplete => "something is missing or could not be replayed; the findings name it",
-            Self::Unanchored => "consistent in itself, but tied to nothing that the auditor named",
+            Self::Unanchored => {
+                "internally consistent, but not linked to a consortium id or log key that the auditor supplied"
+            }
             Self::Diverged => "there are two histories of one log",
             Self::Invalid => "something does not verify",
         }
     }
 
-    /// The exit code where at least `required` was demanded: 0 if this is as good or better.
+    /// Returns 0 if this verdict is at least as good as `required`, otherwise its usual exit code.
     pub fn exit_code_for(self, required: Option<Required>) -> u8 {
         match required {
             Some(required) if self <= required.verdict() => 0,
@@ -93,7 +95,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Levels that `--require` can ask for, best first. Nothing below STALE can be asked for.
+/// The values of `--require`, best first. No verdict worse than STALE can be accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Required {
     /// WITNESSED.

@@ -1,4 +1,4 @@
-//! The views that a decision table permits, against the PUBLISH leaves that follow it.
+//! Checks the PUBLISH leaves that follow a RELEASE against the views that its decision table permits.
 
 use std::collections::BTreeSet;
 
@@ -10,14 +10,12 @@ use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_protocol::object::publish_share::PublishShare;
 
-/// One view of a decision table.
 #[derive(Clone)]
 pub(crate) struct PermittedView {
     tlp: Tlp,
     pap: Pap,
-    /// The widest circle that may carry its ciphertext.
+    /// The widest set of hubs that may relay the encrypted view.
     pub(crate) relay: Relay,
-    /// The hubs that get it.
     pub(crate) hubs: BTreeSet<HubId>,
 }
 
@@ -34,7 +32,7 @@ impl PermittedView {
         groups.filter_map(|(classes, hubs)| view(classes.into_keys().collect(), hubs)).collect()
     }
 
-    /// TLP:RED goes to named hubs behind a PRIVATE leaf; everything else under an audience key.
+    /// TLP:RED views go directly to named hubs and are logged as PRIVATE leaves. All others use an audience key.
     fn leaf_kind(&self) -> LeafKind {
         if self.tlp == Tlp::Red { LeafKind::Private } else { LeafKind::Publish }
     }
@@ -44,11 +42,11 @@ impl PermittedView {
 pub(crate) struct OpenRelease {
     pub(crate) index: LeafIndex,
     share: ReleaseShare,
-    /// `None` if the table is not shown.
+    /// `None` if the bundle lacks the decision table.
     views: Option<Vec<PermittedView>>,
-    /// Views so far.
+    /// The number of views seen so far.
     published: u32,
-    /// Those of them behind PRIVATE leaves.
+    /// How many of those views were logged as PRIVATE leaves.
     direct: u32,
 }
 
@@ -57,7 +55,7 @@ impl OpenRelease {
         Self { index, share, views: table.map(PermittedView::all_of), published: 0, direct: 0 }
     }
 
-    /// Counts one PUBLISH and returns the views that it can be; none if the table is not shown.
+    /// Counts one PUBLISH and returns the permitted views that it matches. Empty if the decision table is missing.
     pub(crate) fn publish(
         &mut self,
         share: &PublishShare,
@@ -66,7 +64,7 @@ impl OpenRelease {
     ) -> Result<Vec<PermittedView>, &'static str> {
         self.count(kind);
         if (share.uuid, share.version) != (self.share.uuid, self.share.version) {
-            return Err("the RELEASE that it names is of another object");
+            return Err("its RELEASE is for another object");
         }
         if share.marking.tlp > audit.strictest.tlp || share.marking.pap > audit.strictest.pap {
             return Err("the view is marked more strictly than its object");
@@ -78,11 +76,11 @@ impl OpenRelease {
             None => Err("its RELEASE permits no view of this marking"),
             Some(view) if view.leaf_kind() == kind => Ok(permitted),
             Some(_) if kind == LeafKind::Publish => Err("a TLP:RED view was published under an audience key"),
-            Some(_) => Err("a view below TLP:RED stands behind a PRIVATE leaf, which hides its audience"),
+            Some(_) => Err("a view below TLP:RED is logged as a PRIVATE leaf, which hides its audience"),
         }
     }
 
-    /// Counts a leaf without opening as a view, if one of this leaf kind is still expected, and returns the views that it can be.
+    /// Counts a leaf without an opening as a view, if one of this kind is still expected. Returns the views that it could be.
     pub(crate) fn unopened(&mut self, kind: LeafKind) -> Option<Vec<PermittedView>> {
         let views = self.views.as_ref().filter(|_| self.outstanding() > 0)?;
         let permitted: Vec<PermittedView> = views.iter().filter(|view| view.leaf_kind() == kind).cloned().collect();
@@ -101,12 +99,11 @@ impl OpenRelease {
         (self.share.uuid, self.share.version)
     }
 
-    /// The hubs that get any view; `None` if the table is not shown.
+    /// The hubs that receive any view; `None` if the decision table is missing.
     pub(crate) fn hubs(&self) -> Option<BTreeSet<HubId>> {
         Some(self.views.as_ref()?.iter().flat_map(|view| &view.hubs).copied().collect())
     }
 
-    /// Views that are missing.
     pub(crate) fn outstanding(&self) -> u32 {
         self.share.views.saturating_sub(self.published)
     }

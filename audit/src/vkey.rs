@@ -6,16 +6,14 @@ use cresset_protocol::signing::{LogKeys, MlDsa65PublicKey, P384PublicKey};
 
 const TYPE_UNASSIGNED: u8 = 0xff;
 
-/// A key that a policy file names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NamedKey {
     /// Key name: the origin of a log.
     pub(crate) name: String,
-    /// The key.
     pub(crate) key: Key,
 }
 
-/// The keys that we can tell apart; any other is carried along and matches nothing.
+/// A public key. Keys of unsupported types are kept, but never match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Key {
     P384(P384PublicKey),
@@ -24,7 +22,7 @@ pub(crate) enum Key {
 }
 
 impl NamedKey {
-    /// Reads a key; `None` if it is none, or its id is not its own.
+    /// Parses a verifier key. Returns `None` if it is malformed or its key id does not match.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (name, rest) = text.split_once('+')?;
         let (id, data) = rest.split_once('+')?;
@@ -36,7 +34,7 @@ impl NamedKey {
             let expected = KeyHint::of(name, long_id, body.get(long_id.len()..)?);
             (key, Some(expected))
         } else {
-            // Other types compute their ids each in its own way; their keys count for nothing here.
+            // Other key types compute their ids differently. Such keys never match, so their ids are not checked.
             (Key::Foreign(data.clone()), None)
         };
         let id = data_encoding::HEXLOWER.decode(id.as_bytes()).ok().filter(|id| id.len() == 4)?;
@@ -44,7 +42,7 @@ impl NamedKey {
         (fits && !name.is_empty()).then(|| Self { name: name.to_owned(), key })
     }
 
-    /// Whether it is one of these keys, under this name.
+    /// Whether this key is named `origin` and is one of `keys`.
     pub(crate) fn is_of(&self, origin: &str, keys: &LogKeys) -> bool {
         let same = match &self.key {
             Key::P384(key) => *key == keys.p384,
@@ -55,7 +53,7 @@ impl NamedKey {
     }
 }
 
-/// Writes the P-384 key of a log for a policy file. Naming one of the two keys is enough: only both together sign.
+/// Formats a log's P-384 key for a policy file. Listing one of its two keys is enough, because checkpoints need both signatures.
 pub(crate) fn to_text(origin: &str, keys: &LogKeys) -> String {
     let key = keys.p384.as_bytes();
     let id = data_encoding::HEXLOWER.encode(&KeyHint::of(origin, LONG_ID_P384, key).0);

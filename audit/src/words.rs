@@ -1,8 +1,8 @@
-//! Errors, times and numbers as words of a report.
+//! Formats errors, times and numbers for reports.
 
 use cresset_protocol::log::leaf::WithdrawReason;
 
-/// An error with everything that caused it, from the outside in.
+/// Formats an error with its chain of sources, outermost first.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -14,7 +14,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     plain(&text)
 }
 
-/// Text from outside for a terminal: control characters out, and so are those that turn the direction of writing.
+/// Makes untrusted text safe for a terminal: removes control and bidirectional formatting characters, and truncates it.
 pub(crate) fn plain(text: &str) -> String {
     let harmless = |c: &char| {
         !c.is_control() && !matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -30,12 +30,12 @@ pub(crate) fn when(seconds: u64) -> String {
 
 const TEXT_CHARS_MAX: usize = 1_000;
 
-/// `1 hub`, `2 hubs`.
+/// Formats a count with its noun, like `1 hub` or `2 hubs`.
 pub(crate) fn count(number: u64, noun: &str) -> String {
     format!("{} {noun}{}", thousands(number), if number == 1 { "" } else { "s" })
 }
 
-/// `12,345`.
+/// Formats a number like `12,345`.
 pub(crate) fn thousands(number: u64) -> String {
     match number / 1_000 {
         0 => number.to_string(),
@@ -43,7 +43,7 @@ pub(crate) fn thousands(number: u64) -> String {
     }
 }
 
-/// `AT, EE and LU`.
+/// Joins items like `AT, EE and LU`.
 pub(crate) fn list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.as_ref().to_owned()).collect();
     match items.split_last() {

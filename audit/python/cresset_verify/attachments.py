@@ -10,12 +10,12 @@ MEDIA_TYPE = "application/vnd.cresset.attachment+json"
 
 @dataclass
 class Given:
-    """What one RELEASE gives."""
+    """The views and recipients of one RELEASE."""
 
     views: int
-    """Those that are not withdrawn."""
+    """The views that are not withdrawn."""
     hubs: frozenset[bytes] | None = None
-    """None if its decision table is absent or at fault."""
+    """None if its decision table is absent or invalid."""
     may_be_attachment: bool = True
 
     def permits(self, hub: bytes) -> bool:

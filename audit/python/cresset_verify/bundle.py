@@ -21,7 +21,7 @@ TILED = re.compile(r"(beside|tile/entries|tile/[0-5])/((?:x[0-9]{3}/)*[0-9]{3})(
 
 
 class Bundle:
-    """A bundle whose files are those of its manifest."""
+    """A bundle whose files match its manifest."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
@@ -79,7 +79,7 @@ class Bundle:
         return data
 
     def unlisted(self, path: str, limit: int) -> bytes | None:
-        """A file that nothing vouches for."""
+        """Reads a file that the manifest does not list, and that is therefore unauthenticated."""
         data = self._source.read(path, limit)
         require(data is None or len(data) <= limit, f"{path} is too large")
         return data
@@ -90,7 +90,7 @@ class Bundle:
         return data
 
     def is_own(self, log: BundledLog) -> bool:
-        """The manifest's mark counts only together with an audit part, which no other hub has (10.2)."""
+        """The manifest's `own` flag counts only together with an audit part, which no other hub has (10.2)."""
         return log.own and bool(self.below(f"logs/{log.id.hex()}/audit/"))
 
     def below(self, prefix: str) -> list[str]:

@@ -58,12 +58,12 @@ def to_json(result: Result) -> dict[str, object]:
 
 
 def when(seconds: int) -> str:
-    """In RFC 3339, as far as that reaches: a leaf can claim any time."""
+    """Formats a time in RFC 3339 if it is in range; a leaf can claim any time."""
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}" if seconds <= LAST_DATE else str(seconds)
 
 
 def confirmation(log: LogSummary) -> str:
-    """The rule, how far the log meets it, and what to do."""
+    """Describes the confirmation rule, how far the log meets it, and what to do."""
     if log.states_needed is None:
         remedy = "`--confirmed-by any` accepts one confirmation" if log.other_states else "nobody can confirm it"
         return f"a quorum needs three other Member States, and there are {log.other_states}: {remedy}"

@@ -36,7 +36,7 @@ class Logs:
             self._compare_exports(log)
 
     def _compare_fetches(self, log: Replica) -> None:
-        """What the log's own releases do not permit, those of an earlier generation may."""
+        """A release in an earlier log generation may permit a fetch that this log does not."""
         generation = split_origin(log.origin)[1]
         own = (other for other in self.counted.values() if other.manifest.hub == log.manifest.hub)
         earlier = [other.records.attachments for other in own if split_origin(other.origin)[1] < generation]
@@ -137,7 +137,7 @@ class Logs:
         return {hub.country for hub in self.chain.hubs if hub.status == ACTIVE} - {found[0].country if found else ""}
 
     def states_needed(self, log: Replica) -> int | None:
-        """None if there are too few other Member States for the demand."""
+        """None if there are too few other Member States for the required quorum."""
         states = len(self.other_states(log))
         needed = {"any": 1, "majority": states // 2 + 1, "full": 2 * states // 3 + 1}[self.request.demand]
         return needed if states >= (1 if self.request.demand == "any" else 3) else None

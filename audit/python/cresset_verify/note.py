@@ -29,7 +29,7 @@ class Checkpoint:
     period: int
     """Position of the signing keys among the log's key periods."""
     late: bool
-    """Dated after the end of its keys: genuine, but it counts for nothing (5.13)."""
+    """Signed with expired keys: genuine, but ignored (5.13)."""
 
 
 def split_origin(origin: str) -> tuple[str, int]:

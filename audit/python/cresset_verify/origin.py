@@ -18,7 +18,7 @@ AUDIT_BYTES_MAX = 2**14
 class Origin:
     hub: bytes
     sent_to: Receiver | None
-    """Where the proof shows a Transfer record."""
+    """Set if the proof contains a Transfer record."""
     is_import: bool
     """Whether the origin's share has an origin proof itself."""
 
@@ -36,7 +36,7 @@ def read_item(item: list[object]) -> ObjectItem | WithdrawalItem:
 
 
 def read_items(share: Transfer, audit: bytes) -> list[ObjectItem | WithdrawalItem]:
-    """The items of an audit part that gives the share's root."""
+    """The items of an audit part, which must match the share's root."""
     require(len(audit) <= AUDIT_BYTES_MAX, "the audit part of a Transfer record is too large")
     part = cbor.parse(TransferAudit, audit)
     encodings = [cbor.encode(item) for item in part.items] + [b""] * (ITEM_LEAVES - len(part.items))

@@ -42,7 +42,7 @@ class Occasion:
     hub: bytes
     time: int
     known: int
-    """The newest roster version that it must have followed by then."""
+    """The newest roster version that the hub must have adopted by then."""
 
 
 class Agreements:
@@ -52,7 +52,7 @@ class Agreements:
         self.chains: dict[bytes, Chain] = {}
 
     def read_chains(self, bundles: list[Bundle], given: Iterable[Chain], findings: Findings) -> None:
-        """Takes the chains in the bundles, and those that the auditor has given."""
+        """Reads the roster chains in the bundles, and those that the auditor supplied."""
         for consortium in sorted({partner.consortium for _, partners in self.versions for partner in partners}):
             path = f"partners/{consortium.hex()}.cbor"
             for bundle in bundles:
@@ -72,7 +72,7 @@ class Agreements:
         require(short.digests <= long.digests, "the partner has two rosters of one version", Verdict.DIVERGED)
 
     def permit(self, occasion: Occasion, consortium: bytes) -> Partner:
-        """The entry with the highest ceiling under which objects could cross."""
+        """The entry with the highest ceiling that permits the transfer."""
         usable = [
             partner
             for hub, partners in self._followed(occasion)

@@ -23,10 +23,10 @@ class Released:
     share: Release
     given: Given
     views: list[View] | None = None
-    """None if the decision table is absent or at fault."""
+    """None if the decision table is absent or invalid."""
     published: int = 0
     direct: int = 0
-    """Of `published`, those behind a PRIVATE leaf."""
+    """How many of the `published` views were logged as PRIVATE leaves."""
 
     def lacks(self, direct: bool) -> bool:
         """Whether a view behind this kind of leaf is still due."""

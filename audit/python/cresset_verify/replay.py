@@ -28,7 +28,7 @@ class LogSummary:
     size_in_scope: int
     confirmed_size: int
     verdict: Verdict
-    """By confirmations alone."""
+    """The verdict based on confirmations alone."""
     confirmed_until: int | None
     other_states: int
     states_needed: int | None

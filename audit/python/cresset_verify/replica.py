@@ -164,7 +164,7 @@ class Replica:
                     require(self.bundle.need(path) == self.tree.tile(level, number), f"{path} is not over these leaves")
 
     def _check_checkpoints(self) -> tuple[int, int]:
-        """Size and time of the last checkpoint that counts."""
+        """Size and time of the last valid checkpoint."""
         signed, period, data = (0, 0), 0, b""
         for path in self.bundle.below(f"{self.folder}/checkpoints/"):
             size, data = int(path[-15:]), self.bundle.need(path)

@@ -1,4 +1,4 @@
-"""What the auditor brings (10.2), and which private records that asks for (step 6 of 10.4)."""
+"""The auditor's inputs (10.2), and the private records that they require (step 6 of 10.4)."""
 
 from dataclasses import dataclass, field
 from typing import Literal

@@ -1,4 +1,4 @@
-"""The chain of rosters, its twins, and suspensions (5.4, 5.5, 5.7, and step 3 of 10.4)."""
+"""The roster chain, conflicting rosters, and suspensions (5.4, 5.5, 5.7, and step 3 of 10.4)."""
 
 from collections import defaultdict
 from dataclasses import dataclass
@@ -39,7 +39,7 @@ class Chain:
     def __init__(self, consortium: bytes, clock: int) -> None:
         self.consortium, self._clock = consortium, clock
         self.versions: list[list[Roster]] = []
-        """All rosters by version: more than one are twins."""
+        """All rosters by version: several of one version are in conflict."""
         self.in_force: list[Roster] = []
 
     @classmethod
@@ -106,7 +106,7 @@ class Chain:
         return Roster(digest, body, signed.rescue is not None)
 
     def _predecessor(self, body: RosterBody, signed: SignedRoster) -> Roster:
-        """The roster whose rules and officers `body` answers to."""
+        """The roster whose rules and officers apply to `body`."""
         previous = {roster.digest: roster for roster in self.versions[-1]}
         named = len(body.predecessors) == min(len(previous), 2) and set(body.predecessors) <= previous.keys()
         require(named, "it has other predecessors")
@@ -135,7 +135,7 @@ class Chain:
         for roster in self.versions[version]:
             if roster.digest == digest:
                 return roster
-        # Of several twins a bundle need have only two.
+        # A bundle needs to contain only two of several conflicting rosters.
         verdict = Verdict.INVALID if len(self.versions[version]) == 1 else Verdict.INCOMPLETE
         raise Fault(f"it names another roster of version {version}", verdict)
 

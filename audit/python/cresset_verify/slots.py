@@ -1,4 +1,4 @@
-"""Slots and the account of a hub that leaves (2.11, 5.18, and step 9 of 10.4)."""
+"""Slots, and the declaration of a departing hub (2.11, 5.18, and step 9 of 10.4)."""
 
 from . import cbor
 from .crypto import label, mac, u64
@@ -11,7 +11,7 @@ STATEMENTS_MAX = 65536
 
 
 def statements(share: Slot, audit: bytes) -> list[Statement]:
-    """The statements of a slot, if they give its share."""
+    """The statements of a slot, which must match its share."""
     slot = cbor.parse(SlotAudit, audit)
     require(len(slot.statements) <= STATEMENTS_MAX, "the slot has too many statements")
     count = 1 << max(len(slot.statements) - 1, 0).bit_length()

@@ -13,7 +13,7 @@ HEADER_BYTES_MAX = 2**16
 
 
 class Unreadable(Missing):
-    """There is no bundle to judge."""
+    """The source is not a readable bundle."""
 
 
 class Source(Protocol):

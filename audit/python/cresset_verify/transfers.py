@@ -20,7 +20,7 @@ class Transfers:
         if entry.audit is None:
             return
         objects = [item for item in origin.read_items(share, entry.audit) if isinstance(item, ObjectItem)]
-        # Withdrawals cross with or without an agreement.
+        # Withdrawals may be transferred even without an agreement.
         if not objects or (occasion := self._occasion(entry)) is None:
             return
         require(self.agreements.has_role_for(occasion, share.link), "the hub's roles do not fit this kind of link")

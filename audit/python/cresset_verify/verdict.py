@@ -66,7 +66,7 @@ class Findings:
 
     @contextmanager
     def step(self, where: str, log: bytes | None = None) -> Iterator[None]:
-        """Records a fault of the enclosed checks and continues after them."""
+        """Records a failure of the enclosed checks and continues after them."""
         try:
             yield
         except Fault as fault:

@@ -1,4 +1,4 @@
-//! `cresset-audit releases` and the other questions.
+//! `cresset-audit releases` and the other query commands.
 
 use anyhow::Result;
 use clap::Args;
@@ -19,7 +19,7 @@ pub(super) struct Releases {
     /// The recipient. Repeatable.
     #[arg(long, value_name = "HUB", value_delimiter = ',')]
     to: Vec<String>,
-    /// The strictest label in what the recipient got: clear, green, amber, amber+strict or red. Repeatable.
+    /// The strictest label that the recipient received: clear, green, amber, amber+strict or red. Repeatable.
     #[arg(long, value_name = "LABEL", value_delimiter = ',', value_parser = parse_tlp)]
     tlp: Vec<Tlp>,
     /// Only recipients that the publisher did not name.
@@ -40,10 +40,10 @@ pub(super) struct Journey {
 
 #[derive(Args)]
 pub(super) struct Matches {
-    /// The hub that asked: country, domain or id. Repeatable.
+    /// The querying hub: country, domain or id. Repeatable.
     #[arg(long, value_name = "HUB", value_delimiter = ',')]
     asker: Vec<String>,
-    /// The hub that was asked. Repeatable.
+    /// The queried hub. Repeatable.
     #[arg(long, value_name = "HUB", value_delimiter = ',')]
     holder: Vec<String>,
     /// List the totals of each day (UTC), asker and holder.
@@ -67,14 +67,14 @@ pub(super) struct Members {
 
 #[derive(Args)]
 pub(super) struct Policies {
-    /// List the rules of those policies, in their own words.
+    /// List the rules of each policy with their descriptions.
     #[arg(long)]
     rules: bool,
     #[command(flatten)]
     asked: Asked,
 }
 
-/// What every question takes.
+/// Options shared by all query commands.
 #[derive(Args)]
 struct Asked {
     #[command(flatten)]
@@ -90,9 +90,9 @@ struct Asked {
 impl Releases {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         let Self { from, to, tlp, unnamed, mut asked } = self;
-        // Without a sender's own bundle, "nothing" must not pass for an answer.
+        // Require each sender's own bundle, so that a missing bundle is not mistaken for "nothing was released".
         asked.audit.terms.hub.extend(from.iter().cloned());
-        // Nor may a bundle that was limited to one recipient answer for another.
+        // A bundle that was limited to one recipient must not be accepted for a query about another.
         let concerning = &mut asked.audit.concerning;
         if !concerning.is_empty() && (from.is_empty() || from.iter().any(|hub| !concerning.contains(hub))) {
             concerning.extend(to.iter().filter(|hub| !concerning.contains(hub)).cloned().collect::<Vec<_>>());
@@ -142,7 +142,7 @@ impl Policies {
 impl Asked {
     fn run(mut self, question: &Question, json: bool) -> Result<u8> {
         let format = match (json, self.csv) {
-            (true, true) => return Err(Misuse::usage("--json and --csv exclude each other", "choose one").into()),
+            (true, true) => return Err(Misuse::usage("--json and --csv cannot be used together", "choose one").into()),
             (true, false) => Format::Json,
             (false, true) => Format::Csv,
             (false, false) => Format::Table,
@@ -170,5 +170,5 @@ impl Asked {
 fn parse_tlp(text: &str) -> Result<Tlp, &'static str> {
     let name = text.to_ascii_uppercase().replace('-', "+").replace("WHITE", "CLEAR");
     let label = format!("TLP:{}", name.trim_start_matches("TLP:"));
-    Tlp::ALL.into_iter().find(|tlp| tlp.label() == label).ok_or("write clear, green, amber, amber+strict or red")
+    Tlp::ALL.into_iter().find(|tlp| tlp.label() == label).ok_or("expected clear, green, amber, amber+strict or red")
 }

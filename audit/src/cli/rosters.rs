@@ -1,4 +1,4 @@
-//! The options of commands that verify something under the consortium's rosters alone.
+//! Options of the commands that need only the consortium's rosters for verification.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use super::streams::read;
 use super::terms::parse_consortium;
 use crate::locate::locate;
 
-/// "Something does not verify" in the table of exit codes that all programs share.
+/// The exit code that all Cresset programs use for a failed verification.
 pub(super) const DOES_NOT_VERIFY: u8 = 9;
 
 #[derive(Args)]
@@ -22,10 +22,10 @@ pub(super) struct Rosters {
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID", value_parser = parse_consortium)]
     consortium: ConsortiumId,
-    /// Take the roster from this bundle.
+    /// Read the roster from this bundle.
     #[arg(long, value_name = "BUNDLE", required_unless_present = "roster", conflicts_with = "roster")]
     bundle: Option<PathBuf>,
-    /// Take the roster from this file.
+    /// Read the roster from this file.
     #[arg(long, value_name = "FILE")]
     roster: Option<PathBuf>,
 }

@@ -24,8 +24,10 @@ pub(super) struct Tiles {
 impl Tiles {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         if !self.directory.join("checkpoint").is_file() {
-            let cause = format!("`{}` holds no checkpoint", self.directory.display());
-            return Err(Misuse::usage(&cause, "in a copy of a bucket, name the folder DOMAIN/prov/GENERATION").into());
+            let cause = format!("`{}` contains no checkpoint", self.directory.display());
+            return Err(
+                Misuse::usage(&cause, "in a copy of a bucket, specify the directory DOMAIN/prov/GENERATION").into()
+            );
         }
         let result = static_log::verify(&Directory::new(&self.directory), &self.rosters.chain()?);
         print(&match &result {

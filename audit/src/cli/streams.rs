@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
-/// Reads a file, no further than its limit.
+/// Reads a file, and fails if it is larger than `bytes_max`.
 pub(super) fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
     let unreadable = || format!("cannot read `{}`", path.display());
     let file = std::fs::File::open(path).with_context(unreadable)?;
@@ -24,7 +24,7 @@ pub(super) fn print(text: &str) -> Result<()> {
 pub(super) fn print_with(write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<()> {
     let mut out = BufWriter::new(std::io::stdout().lock());
     match write(&mut out).and_then(|()| out.flush()) {
-        // Whoever reads only the beginning has what they want; the exit code still counts.
+        // A reader such as `head` closed the pipe. Ignore that, so that the exit code still reports the verdict.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         other => other.context("cannot write to stdout"),
     }

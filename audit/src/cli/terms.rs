@@ -21,10 +21,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::streams::read;
 use crate::locate::{Misuse, locate};
 
-/// Longest file that is read as a consortium id.
+/// Maximum size of a file that contains a consortium id.
 const ID_FILE_BYTES_MAX: usize = 256;
 
-/// The bundles, and what is demanded of them.
+/// The bundles to audit, and the requirements that they must meet.
 #[derive(Args)]
 pub(super) struct Audit {
     /// Archives or directories that `cresset export` wrote.
@@ -142,7 +142,7 @@ impl Terms {
 
 fn read_roster(path: &Path) -> Result<RosterChain> {
     let chain = chain_of_any_file(&read(path, ROSTER_CHAIN_BYTES_MAX)?).map_err(anyhow::Error::msg);
-    chain.with_context(|| format!("`{}` is not a roster file that verifies", path.display()))
+    chain.with_context(|| format!("`{}` is not a valid roster file", path.display()))
 }
 
 fn read_policy(path: &Path) -> Result<String> {
@@ -151,7 +151,7 @@ fn read_policy(path: &Path) -> Result<String> {
     Ok(bytes.iter().map(|b| char::from(*b)).collect())
 }
 
-/// The text counts first: a file that is named like another id must not replace it.
+/// Parses `text` as a consortium id, or else reads the id from that file. In this order, a file cannot shadow a literal id.
 pub(super) fn parse_consortium(text: &str) -> Result<ConsortiumId, String> {
     let id = match read_consortium_id(text) {
         Err(_) if Path::new(text).is_file() => {

@@ -11,7 +11,7 @@ use jiff::SignedDuration;
 use super::streams::{print, read};
 use crate::locate::{Misuse, locate};
 
-/// A file of certificates; a system's whole list has about 250 kB.
+/// Maximum size of the certificate file. A system's whole trust store has about 250 kB.
 const AUTHORITIES_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Args)]
@@ -21,7 +21,7 @@ pub(super) struct Timestamps {
     /// Certificates of the time-stamp authority or its CA (PEM or DER), from a source that you trust.
     #[arg(long, value_name = "FILE")]
     authority: PathBuf,
-    /// Longest time from a leaf to its time stamp that is not a gap.
+    /// Report a gap if a leaf gets no time stamp within this duration.
     #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = seconds)]
     within: u64,
 }
@@ -34,7 +34,7 @@ fn seconds(text: &str) -> Result<u64, String> {
 impl Timestamps {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         let authorities = Authorities::parse(&read(&self.authority, AUTHORITIES_BYTES_MAX)?).ok_or_else(|| {
-            let cause = format!("`{}` holds no valid certificate", self.authority.display());
+            let cause = format!("`{}` contains no valid certificate", self.authority.display());
             Misuse::usage(&cause, "get the time-stamp authority's certificate, or its CA's, in PEM or DER")
         })?;
         let result = match timestamps::verify(&*locate(&self.bundle)?, &authorities, self.within) {

@@ -1,4 +1,4 @@
-//! The sums behind the page: releases, deliveries and withdrawals of the audited period.
+//! Aggregates the releases, deliveries and withdrawals of the audited period for the HTML page.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +13,10 @@ use crate::history::{History, Holding, State};
 pub(super) struct Activity<'h> {
     pub(super) history: &'h History,
     pub(super) period: Period,
-    /// Time and strictest label of every release that gave something to somebody, oldest first.
+    /// The time and strictest label of every release with at least one recipient, oldest first.
     pub(super) releases: Vec<(u64, Tlp)>,
     pub(super) objects: u64,
-    /// By label, sender and recipient.
+    /// Delivery counts by label, sender and recipient.
     pub(super) deliveries: BTreeMap<Tlp, BTreeMap<(HubId, HubId), u64>>,
     pub(super) red_to_unnamed: u64,
     /// Oldest first.
@@ -26,7 +26,7 @@ pub(super) struct Activity<'h> {
 /// The withdrawal of one object, over all its versions.
 pub(super) struct Withdrawal<'h> {
     pub(super) owner: HubId,
-    /// The first release that it takes back.
+    /// The earliest withdrawn release of the object.
     pub(super) release: &'h Release,
     pub(super) time: u64,
     pub(super) class: WithdrawReason,
@@ -76,7 +76,6 @@ impl<'h> Activity<'h> {
         Self { history, period, releases, objects: objects.len() as u64, deliveries, red_to_unnamed, withdrawals }
     }
 
-    /// Deliveries under one label.
     pub(super) fn total(&self, tlp: Tlp) -> u64 {
         self.deliveries.get(&tlp).map_or(0, |pairs| pairs.values().sum())
     }

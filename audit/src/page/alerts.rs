@@ -8,9 +8,8 @@ use super::text::formatted;
 use crate::alerts::{AlertReport, Timeline, elapsed};
 use crate::words::{count, thousands};
 
-/// Alerts on the page: those with an early warning first, then the latest.
+/// Maximum number of alerts on the page. Those with an early warning come first, then the latest.
 const ALERTS_MAX: usize = 10;
-/// Steps of one alert.
 const STEPS_MAX: usize = 100;
 
 #[derive(Template)]

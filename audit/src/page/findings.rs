@@ -1,4 +1,4 @@
-//! Findings by kind with what to do, and what deserves a question although it does not change the verdict.
+//! The page's findings section: findings grouped by verdict with advice, and warnings that do not affect the verdict.
 
 use askama::Template;
 
@@ -9,7 +9,6 @@ use crate::report::Report;
 use crate::verdict::Verdict;
 use crate::words::{count, list};
 
-/// Findings of one kind that the page quotes.
 const QUOTED_MAX: usize = 5;
 
 #[derive(Template)]

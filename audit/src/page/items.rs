@@ -1,4 +1,4 @@
-//! Objects as the page names them: by what the records prove, and by their hub's title.
+//! The page's list of shared objects, with verified details and the titles that their hubs supplied.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::history::LogHistory;
 use crate::names::Names;
 use crate::titles::Titles;
 
-/// The latest objects are listed, the others counted.
+/// Maximum number of objects listed. Older ones are only counted.
 const ROWS_MAX: usize = 20;
 
 #[derive(Template)]
@@ -24,7 +24,7 @@ struct ItemsSection<'a> {
     omitted: u64,
 }
 
-/// Nothing unless a bundle has titles: a list of UUIDs tells this page's readers nothing.
+/// Returns an empty string unless a bundle has titles, because bare UUIDs are of no use to non-technical readers.
 pub(super) fn render(activity: &Activity<'_>, titles: &Titles) -> String {
     if titles.is_empty() {
         return String::new();

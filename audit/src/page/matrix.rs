@@ -10,10 +10,9 @@ use super::activity::Activity;
 use super::text;
 use crate::words::thousands;
 
-/// With more hubs, a table takes the whole width and large numbers are rounded.
+/// Above the first limit a table uses the full page width. Above the second, large numbers are rounded.
 const SMALL_HUBS_MAX: usize = 6;
 const EXACT_HUBS_MAX: usize = 12;
-/// Shades of a label's colour.
 const SHADES: u64 = 4;
 
 #[derive(Template)]

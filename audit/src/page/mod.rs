@@ -37,7 +37,7 @@ struct Page<'a> {
     has_matching: bool,
 }
 
-/// The page for a replay that kept [`Keep::Releases`](crate::replay::Keep::Releases). Records that fail verification give no figures.
+/// Renders the page for a replay with [`Keep::Releases`](crate::replay::Keep::Releases). Omits statistics if verification failed.
 pub fn render(examined: &Examined) -> String {
     let report = &examined.report;
     let period = Period { since: report.since.map(UnixSeconds), until: report.until.map(UnixSeconds) };

@@ -8,18 +8,17 @@ pub(super) fn number(number: impl Borrow<u64>) -> String {
     crate::words::thousands(*number.borrow())
 }
 
-/// A time in UTC, in the notation of `strftime`.
 pub(super) fn formatted(seconds: u64, format: &str) -> String {
     let time = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     time.map_or_else(|| seconds.to_string(), |time| time.strftime(format).to_string())
 }
 
-/// `3 March 2026`.
+/// Formats a date like `3 March 2026`.
 pub(super) fn day(seconds: u64) -> String {
     formatted(seconds, "%-d %B %Y")
 }
 
-/// `3 Mar 2026, 14:05`.
+/// Formats a time like `3 Mar 2026, 14:05`.
 pub(super) fn minute(seconds: impl Borrow<u64>) -> String {
     formatted(*seconds.borrow(), "%-d %b %Y, %H:%M")
 }
@@ -35,7 +34,6 @@ pub(super) fn within(seconds: u64) -> String {
     crate::words::count(seconds.div_ceil(unit).max(1), name)
 }
 
-/// The CSS class that gives a label its colour.
 pub(super) const fn tlp_class(tlp: &Tlp) -> &'static str {
     match tlp {
         Tlp::Clear => "clear",

@@ -1,4 +1,4 @@
-//! Releases over time as a bar chart, and the events that an outsider would ask about.
+//! The page's timeline: a bar chart of releases, and a list of notable events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::report::Report;
 use crate::terms::{MemberKind, terms};
 use crate::words::{count, list};
 
-/// What one bar can stand for, and how its start is written.
+/// The possible intervals of one bar: length in seconds, name, and time format of the axis.
 const INTERVALS: [(u64, &str, &str); 7] = [
     (10, "ten seconds", "%H:%M:%S"),
     (60, "minute", "%-d %b, %H:%M"),
@@ -25,7 +25,7 @@ const INTERVALS: [(u64, &str, &str); 7] = [
 ];
 const BARS_MIN: u64 = 12;
 const BARS_MAX: u64 = 96;
-/// The latest events are listed, the others counted.
+/// Maximum number of events listed. Older ones are only counted.
 const EVENTS_MAX: usize = 12;
 
 #[derive(Template)]
@@ -107,6 +107,6 @@ fn events(report: &Report, activity: &Activity<'_>) -> Vec<(u64, String)> {
     }
     events.retain(|(time, _)| activity.period.contains(UnixSeconds(*time)));
     let end = report.logs.iter().filter(|log| log.in_scope).filter_map(|log| log.newest).min();
-    events.extend(end.map(|end| (end, "The evidence ends.".to_owned())));
+    events.extend(end.map(|end| (end, "The available records end.".to_owned())));
     events
 }

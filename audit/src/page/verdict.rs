@@ -11,7 +11,7 @@ use crate::report::Report;
 use crate::verdict::Verdict;
 use crate::words::list;
 
-/// Hubs that a sentence names one by one.
+/// Maximum number of hubs listed by name. More are shown as a count.
 const NAMED_MAX: usize = 6;
 
 #[derive(Template)]
@@ -32,7 +32,7 @@ struct KeyFigures {
     withdrawals: u64,
 }
 
-/// The CSS class for how grave a verdict is.
+/// The CSS class for a verdict's severity.
 pub(super) const fn tone(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Witnessed | Verdict::Recovered => "good",

@@ -11,7 +11,7 @@ use crate::history::State;
 use crate::names::Names;
 use crate::words::{count, list, thousands};
 
-/// Rows of the table: unanswered withdrawals first, then the latest.
+/// Maximum number of table rows. Unanswered withdrawals come first, then the latest.
 const ROWS_MAX: usize = 20;
 
 #[derive(Template)]
@@ -29,7 +29,7 @@ struct WithdrawalRow<'a> {
     must_destroy: bool,
     stopped: Compliance,
     destroyed: Compliance,
-    /// What is still open, each with its CSS class.
+    /// Notes on recipients that have not confirmed compliance, each with its CSS class.
     open: Vec<(&'static str, String)>,
 }
 

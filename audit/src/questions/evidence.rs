@@ -1,4 +1,4 @@
-//! How far the evidence behind an answer goes.
+//! Describes the evidence behind a query result: verdict, covered logs and limitations.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use crate::history::History;
 use crate::report::{Confirmation, Report};
 use crate::words::{list, when};
 
-/// Findings in an answer; `replay` lists all.
+/// Maximum number of findings in a query result. `cresset-audit replay` lists more.
 const FINDINGS_SHOWN: usize = 10;
 
 #[derive(Serialize)]
@@ -17,10 +17,10 @@ pub(super) struct Evidence {
     meaning: &'static str,
     /// The period and hubs that the auditor asked for.
     scope: Option<String>,
-    /// The logs that the answer rests on.
+    /// The logs on which the result is based.
     logs: Vec<Covered>,
     confirmation: Option<Confirmation>,
-    /// What the titles are worth, or why there are none.
+    /// Notes on how reliable the object titles are, or why there are none.
     titles: Vec<String>,
     #[serde(skip)]
     pub(super) has_titles: bool,
@@ -48,7 +48,7 @@ impl Evidence {
         let mut logs: Vec<Covered> =
             shown.filter_map(|log| Some(Covered { log: log.origin.clone(), until: when(log.newest?) })).collect();
         logs.sort_by(|a, b| a.log.cmp(&b.log));
-        // The gravest first, so that the cause of the verdict is never among those left out.
+        // Put the findings that caused the verdict first, so that truncation never hides the cause.
         let mut findings: Vec<_> = report.findings.iter().collect();
         findings.sort_by_key(|finding| finding.verdict != report.verdict);
         Self {
@@ -78,13 +78,13 @@ impl Evidence {
             let logs = list(self.logs.iter().map(|covered| covered.log.trim_end_matches("/prov/1")));
             lines.push(format!("{kind} records of {logs}, up to {until} at least."));
         }
-        lines.extend(self.scope.iter().map(|scope| format!("Only {scope} had to be shown.")));
+        lines.extend(self.scope.iter().map(|scope| format!("The audit was limited to {scope}.")));
         if !self.without_private_records.is_empty() {
             let hubs = list(&self.without_private_records);
-            lines.push(format!("No own bundle of {hubs}: what they gave, received or destroyed is unknown."));
+            lines.push(format!("No bundle from {hubs}: what they released, received or destroyed is unknown."));
         }
         if self.is_about_objects {
-            lines.push("Labels, named hubs, times and destruction are each hub's own signed word.".to_owned());
+            lines.push("Labels, named recipients, times and destruction are each hub's own signed claims.".to_owned());
         }
         lines.extend(self.titles.iter().cloned());
         let mut text = format!("Evidence: {}, {}\n", self.verdict, self.meaning);

@@ -17,7 +17,7 @@ use crate::words::{class_name, count, list, when};
 const COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail", "domain", "leaf", "format", "unverified_title"];
 const MAIN_COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail"];
 
-/// In the order in which the steps of one second are listed.
+/// The kind of a step. Steps within the same second are listed in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Imported,
@@ -40,19 +40,19 @@ enum Kind {
 struct Step {
     time: u64,
     kind: Kind,
-    /// The hub whose log says so, in `leaf`.
+    /// The hub that logged the step, at index `leaf`.
     hub: HubId,
     leaf: u64,
     version: u64,
     detail: String,
-    /// The other side of a transfer.
+    /// The partner consortium, if the step is a transfer.
     abroad: Option<ConsortiumId>,
 }
 
-/// What the records of one consortium say of the object.
+/// The part of the object's journey that one consortium recorded.
 struct Side<'h> {
     history: &'h History,
-    /// Our name for it, unless it is ours.
+    /// The partner's name, or `None` for the audited consortium.
     partner: Option<&'h str>,
     releases: Vec<(&'h LogHistory, &'h Release)>,
     steps: Vec<Step>,
@@ -73,7 +73,7 @@ pub(super) fn table<'h>(history: &History, object: &ObjectUuid, report: &Report)
             "no release of {uuid} is shown in the records of {records} ({verdict})"
         )));
     }
-    // The side that sent it comes first, also within one second.
+    // List the sending consortium first, even if both sides' steps have the same time.
     sides.sort_by_key(|side| !side.steps.iter().any(|step| step.kind == Kind::Transferred));
     let releases: Vec<_> = sides.iter().flat_map(|side| side.releases.iter().copied()).collect();
     let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
@@ -118,7 +118,7 @@ impl<'h> Side<'h> {
             }
         }
         steps.sort_by_key(|step| (step.time, step.version, step.kind, names.short(&step.hub), step.leaf));
-        // A hub withdraws and destroys each view by a leaf of its own, and may repeat a statement after a restore.
+        // Remove duplicates: each view has its own withdrawal and erasure leaf, and a hub may repeat statements after a restore.
         let mut seen = BTreeSet::new();
         steps.retain(|step| {
             step.kind <= Kind::Withheld || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
@@ -128,7 +128,7 @@ impl<'h> Side<'h> {
 
     fn summary(&self) -> String {
         let names = &self.history.names;
-        // The latest for each hub and partner: an object can leave by several transfers.
+        // Use the latest step for each hub and partner, because an object can be exported several times.
         let latest = |kind: Kind, verb: &str| {
             let of_kind = self.steps.iter().filter(|step| step.kind == kind);
             let last = BTreeMap::from_iter(of_kind.map(|step| ((names.short(&step.hub), step.abroad), step)));
@@ -145,7 +145,7 @@ impl<'h> Side<'h> {
     }
 }
 
-/// The steps by which the object or its withdrawal left a consortium, or arrived in it.
+/// Returns the steps that exported or imported the object, or exported its withdrawal.
 fn crossings(ledger: &Ledger, object: &ObjectUuid) -> Vec<Step> {
     let mut steps = Vec::new();
     for (_, LogTransfers { hub, records, .. }) in ledger.audited() {
@@ -181,7 +181,7 @@ fn crossings(ledger: &Ledger, object: &ObjectUuid) -> Vec<Step> {
     steps
 }
 
-/// What the records prove about the object, and what its hub calls it.
+/// Describes the object with its verified details and its unverified title.
 fn description(
     object: &ObjectUuid,
     releases: &[(&LogHistory, &Release)],

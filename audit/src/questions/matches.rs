@@ -1,4 +1,4 @@
-//! Who asked whom in private matching, when, and how much. The records hold neither values nor results.
+//! The `matches` query: hubs, times and sizes of private-matching messages. The records contain no values or results.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,13 +19,13 @@ const MAIN_COLUMNS: &[&str] = &["time", "message", "asker", "holder", "size"];
 const DAILY_COLUMNS: &[&str] = &["day", "asker", "holder", "queries", "asked", "answers", "answered", "refusals"];
 const DAY_SECONDS: u64 = 86_400;
 
-/// Which messages of private matching are asked for. An empty list admits every hub.
+/// Selects private-matching messages. An empty list matches every hub.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct MatchFilter {
-    /// Hubs that asked, by country, domain or id.
+    /// The querying hubs, by country, domain or id.
     pub askers: Vec<String>,
-    /// Hubs that were asked.
+    /// The queried hubs.
     pub holders: Vec<String>,
     /// When the message was released.
     pub period: Period,
@@ -33,7 +33,7 @@ pub struct MatchFilter {
     pub daily: bool,
 }
 
-/// A message between two hubs. An offer is one line without an asker, however many hubs get it.
+/// A message between two hubs. An offer is a single row without `asker`, regardless of how many hubs receive it.
 struct Line<'h> {
     release: &'h Release,
     message: Message,
@@ -41,7 +41,6 @@ struct Line<'h> {
     holder: HubId,
 }
 
-/// Messages and their elements.
 #[derive(Clone, Copy, Default)]
 struct Total {
     queries: u64,
@@ -51,7 +50,7 @@ struct Total {
     refusals: u64,
 }
 
-/// By day, asker and holder.
+/// Totals by day, querying hub and queried hub.
 type Totals<'h> = BTreeMap<(u64, &'h str, &'h str), Total>;
 
 pub(super) fn table<'h>(

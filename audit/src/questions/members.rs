@@ -1,4 +1,4 @@
-//! Who was a member: one row for every hub, associate and officer in each standing, and for every suspension by an officer.
+//! The `members` query: one row for each status that a hub, associate or officer had, and for each suspension.
 
 use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;

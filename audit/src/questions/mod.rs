@@ -1,7 +1,7 @@
 //! An auditor's questions, answered from the records of a replay.
 //!
-//! An answer always carries the verdict and says whose records it rests on. From bundles that are INVALID or DIVERGED there is no
-//! answer, unless the auditor insists, and then every line says so.
+//! Every answer includes the verdict and the logs on which it is based. INVALID or DIVERGED bundles yield no answer unless the
+//! auditor passes `--unverified`; the output is then marked as unverified.
 
 mod evidence;
 mod journey;
@@ -25,11 +25,11 @@ use self::table::Table;
 use crate::replay::{Examined, Keep};
 use crate::verdict::Verdict;
 
-/// A question.
+/// A query over the replayed records.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Question {
-    /// Who gave what to whom.
+    /// Which hub released which object to whom.
     Releases(ReleaseFilter),
     /// Where an object went, and what became of each copy.
     Journey(ObjectUuid),
@@ -37,16 +37,16 @@ pub enum Question {
     Members(Period),
     /// Which policy each of these hubs had in a period; all hubs if none is named.
     Policies(Period, Vec<String>),
-    /// The rules of those policies.
+    /// The rules of the policies that these hubs had in a period.
     Rules(Period, Vec<String>),
-    /// Who asked whom in private matching.
+    /// Which hubs queried each other in private matching.
     Matches(MatchFilter),
-    /// What left by transfer in a period, and what arrived.
+    /// The exports and imports of a period.
     Transfers(Period),
 }
 
 impl Question {
-    /// What a replay must keep to answer it.
+    /// Returns the data that a replay must retain to answer this question.
     pub fn needs(&self) -> Keep {
         match self {
             Self::Releases(_) | Self::Matches(_) | Self::Transfers(_) => Keep::Releases,
@@ -55,10 +55,10 @@ impl Question {
         }
     }
 
-    /// Answers from a replay that kept what it [needs](Self::needs). `unverified` asks for the rows of bundles that do not verify.
+    /// Answers from a replay that retained the [needed data](Self::needs). With `unverified`, even failed bundles yield rows.
     ///
     /// # Errors
-    /// A [`QuestionError`] for a hub or an object that the bundles do not know.
+    /// Returns a [`QuestionError`] for an unknown hub or object.
     pub fn answer<'e>(&'e self, examined: &'e Examined, unverified: bool) -> Result<Answer<'e>, QuestionError> {
         let Examined { report, history } = examined;
         let verdict = report.verdict();

@@ -1,4 +1,4 @@
-//! An answer as a table for people, as CSV and as JSON.
+//! Writes a query result as a text table, CSV or JSON.
 
 use std::io::{self, Write};
 
@@ -7,10 +7,9 @@ use serde_json::Value;
 use super::evidence::Evidence;
 use super::table::Table;
 
-/// Version of the JSON.
 const FORMAT: &str = "cresset-audit-answer/1";
 
-/// How an answer is written.
+/// The output format of a query result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// The summary, the main columns, and the evidence.
@@ -33,7 +32,7 @@ impl Answer<'_> {
     /// Writes the answer.
     ///
     /// # Errors
-    /// The writer's.
+    /// Returns any I/O error from `out`.
     pub fn write(&self, format: Format, out: &mut dyn Write) -> io::Result<()> {
         match format {
             Format::Table => self.write_table(out),
@@ -42,7 +41,7 @@ impl Answer<'_> {
         }
     }
 
-    /// The summary and the evidence, for which CSV has no place.
+    /// Returns the summary and the evidence, which the CSV output omits.
     pub fn remarks(&self) -> String {
         format!("{}\n{}", self.table.summary, self.evidence.to_text())
     }
@@ -74,7 +73,7 @@ impl Answer<'_> {
     }
 
     fn write_csv(&self, out: &mut dyn Write) -> io::Result<()> {
-        // Not even a heading, which would read as "nothing was released".
+        // Omit the header too, because an empty table would suggest that nothing was released.
         if !self.is_answered {
             return Ok(());
         }
@@ -116,7 +115,7 @@ fn for_people(value: &Value) -> String {
     }
 }
 
-/// Text from a hub must stay text in a spreadsheet, which runs a cell that begins like a formula.
+/// Formats a CSV field. Text is escaped so that a spreadsheet does not run it as a formula.
 fn csv_field(value: &Value) -> String {
     match value {
         Value::Null => String::new(),

@@ -15,10 +15,9 @@ const COLUMNS: &[&str] = &["hub", "since", "until", "policy", "domain", "digests
 const MAIN_COLUMNS: &[&str] = &["hub", "since", "until", "policy"];
 const RULE_COLUMNS: &[&str] = &["policy", "rule", "clause", "says", "digest"];
 const MAIN_RULE_COLUMNS: &[&str] = &["policy", "rule", "clause", "says"];
-/// Hexadecimal digits that name a bundle whose text is not at hand.
+/// How many hexadecimal digits of its digest are displayed for a policy bundle that is not available.
 const DIGITS_SHOWN: usize = 12;
 
-/// One policy of one hub.
 struct InForce<'r> {
     hub: HubId,
     policy: &'r PolicyInForce,
@@ -52,7 +51,7 @@ pub(super) fn table<'h>(
 ) -> Result<Table<'h>, QuestionError> {
     let terms = in_force(history, report, period, hubs)?;
     let row = |InForce { hub, policy, until }: &InForce<'_>| -> Row {
-        let unknown = |digest: &str| format!("{} (text not at hand)", digest.get(..DIGITS_SHOWN).unwrap_or(digest));
+        let unknown = |digest: &str| format!("{} (text not available)", digest.get(..DIGITS_SHOWN).unwrap_or(digest));
         let names: Vec<String> = policy
             .bundles
             .iter()
@@ -95,7 +94,7 @@ pub(super) fn rules<'h>(
     for bundles in terms.iter().map(|term| &term.policy.bundles) {
         let digests: Vec<PolicyDigest> =
             bundles.iter().filter_map(|bundle| PolicyDigest::from_hex(&bundle.digest).ok()).collect();
-        // A bundle loads only on top of those below it.
+        // A policy bundle can be loaded only together with the lower layers.
         for (at, (digest, bundle)) in
             digests.iter().zip(bundles).enumerate().filter(|(_, (digest, _))| seen.insert(**digest))
         {
@@ -122,7 +121,8 @@ pub(super) fn rules<'h>(
     let rows: Vec<Row> = rules.into_values().flatten().collect();
     let mut summary = format!("{} in {bundles}.{}", count(rows.len() as u64, "rule"), omitted(report));
     if !unreadable.is_empty() {
-        summary += &format!(" The text of {} more is only in its own hub's bundle.", unreadable.len());
+        summary +=
+            &format!(" The text of {} more is only in the audit bundles of the hubs that use it.", unreadable.len());
     }
     Ok(Table { summary, columns: RULE_COLUMNS, main_columns: MAIN_RULE_COLUMNS, rows: listed(rows) })
 }

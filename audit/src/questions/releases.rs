@@ -1,4 +1,4 @@
-//! Who gave what to whom: one row for every release and recipient.
+//! The `releases` query: one row for every release and recipient.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,11 +37,11 @@ const COLUMNS: &[&str] = &[
     "unverified_title",
 ];
 const MAIN_COLUMNS: &[&str] = &["time", "from", "to", "tlp", "named", "object", "format", "version", "units", "state"];
-/// Where a bundle has titles, they take the place of the figures.
+/// If a bundle has titles, the title replaces the version and unit columns.
 const TITLED_COLUMNS: &[&str] =
     &["time", "from", "to", "tlp", "named", "object", "format", "state", "unverified_title"];
 
-/// Which releases are asked for. An empty list admits everything.
+/// Selects releases. An empty list matches everything.
 #[derive(Clone, Debug, Default)]
 pub struct ReleaseFilter {
     /// Senders, by country, domain or id.
@@ -50,7 +50,7 @@ pub struct ReleaseFilter {
     pub to: Vec<String>,
     /// When it was released.
     pub period: Period,
-    /// The strictest label in what the recipient got.
+    /// The strictest label that the recipient received.
     pub tlp: Vec<Tlp>,
     /// Only recipients that the publisher did not name.
     pub unnamed: bool,
@@ -96,7 +96,7 @@ pub(super) fn table<'h>(
 }
 
 impl<'h> Selected<'h> {
-    /// Whether named or not.
+    /// The copies that match the recipient and TLP filters. The `unnamed` filter is not applied.
     fn holdings(&self) -> impl Iterator<Item = (&'h LogHistory, &'h Release, Holding<'h>)> {
         let all = self.releases.iter().flat_map(|&(log, release)| {
             self.history.holdings(log, release).into_iter().map(move |holding| (log, release, holding))

@@ -1,4 +1,4 @@
-//! The rows of an answer, whatever the question and the format.
+//! The result table that all queries and output formats share.
 
 use std::io;
 
@@ -10,16 +10,14 @@ use crate::words::when;
 
 /// One value for every column.
 pub(super) type Row = Vec<Value>;
-/// Takes rows in order.
 pub(super) type Sink<'s> = &'s mut dyn FnMut(&[Value]) -> io::Result<()>;
-/// Makes the rows anew at every call, so that millions of them are never in memory.
+/// Generates the rows again on each call, so that millions of them need not be held in memory.
 pub(super) type Rows<'h> = Box<dyn Fn(Sink<'_>) -> io::Result<()> + 'h>;
 
 pub(super) struct Table<'h> {
-    /// The answer in a sentence or a few.
     pub(super) summary: String,
     pub(super) columns: &'static [&'static str],
-    /// Those that fit a terminal.
+    /// The subset of the columns that is shown in a terminal.
     pub(super) main_columns: &'static [&'static str],
     pub(super) rows: Rows<'h>,
 }
@@ -30,7 +28,6 @@ impl Table<'_> {
     }
 }
 
-/// Rows that are few enough to keep.
 pub(super) fn listed<'h>(rows: Vec<Row>) -> Rows<'h> {
     Box::new(move |sink| rows.iter().try_for_each(|row| sink(row)))
 }
@@ -40,12 +37,12 @@ pub(super) fn time(seconds: impl Into<Option<u64>>) -> Value {
     seconds.into().map(when).into()
 }
 
-/// Whether a filter lets a value pass. An empty one admits everything.
+/// Whether `value` passes the filter. An empty filter matches everything.
 pub(super) fn admits<T: PartialEq>(wanted: &[T], value: &T) -> bool {
     wanted.is_empty() || wanted.contains(value)
 }
 
-/// Whether a span of time, which may not have ended, reaches into a period.
+/// Whether a possibly open-ended interval overlaps `period`.
 pub(super) fn overlaps(period: &Period, since: u64, until: Option<u64>) -> bool {
     period.until.is_none_or(|end| since <= end.0)
         && period.since.zip(until).is_none_or(|(start, until)| start.0 <= until)
@@ -58,7 +55,7 @@ pub enum QuestionError {
     /// No roster lists a hub of this name.
     #[error("{0}")]
     UnknownHub(String),
-    /// No release of the object is shown.
+    /// The bundles contain no release of the object.
     #[error("{0}")]
     UnknownObject(String),
 }

@@ -1,4 +1,4 @@
-//! What left by transfer and what arrived: one row for every item of a Transfer record, and for every import.
+//! The `transfers` query: one row for every exported item and every import.
 
 use std::collections::BTreeSet;
 
@@ -81,7 +81,10 @@ fn summary(history: &History, report: &Report) -> String {
         let absent = partner.served_by.iter().filter(|hub| !senders.contains(hub));
         let absent = list(absent.map(|hub| history.names.short(hub)));
         if !absent.is_empty() {
-            lines.push(format!("Unknown: what {absent} exchanged with `{}`. Add that own bundle.", partner.name));
+            lines.push(format!(
+                "Unknown: what {absent} exchanged with `{}`. Add the bundle of each such hub.",
+                partner.name
+            ));
         }
     }
     lines.join("\n")

@@ -1,4 +1,4 @@
-//! RELEASE, KEYGRANT, PUBLISH and Fetch records: each decision, and the leaves that carry it out.
+//! Checks RELEASE records, and the KEYGRANT, PUBLISH and Fetch records that implement them.
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::KeyGrantShare;
@@ -83,7 +83,7 @@ impl Records<'_, '_> {
         let format = format_name(&share.media_type);
         let imported = self.import(at, &share, gathered).map(|words| format!("; {words}")).unwrap_or_default();
         let message = Message::of(&share);
-        // Daily messages to every hub would push the shared objects out of the report.
+        // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
         if message.is_some() && gathered.journeys.forget(&key) {
             self.out.counts.matching_views += 1;
         } else {
@@ -101,7 +101,7 @@ impl Records<'_, '_> {
             Err(error) => return self.invalid(at, gathered, chain(&error)),
         };
         let Some(release) = self.releases.get_mut(&audit.release) else {
-            // The RELEASE may be one of the leaves without opening: then this is no proof of anything.
+            // If openings are missing, the RELEASE may be among them, so its absence does not prove a violation.
             return if self.is_all_shown() {
                 self.invalid(at, gathered, "no RELEASE before it permits this PUBLISH".to_owned())
             } else {
@@ -118,7 +118,7 @@ impl Records<'_, '_> {
         }
     }
 
-    /// Counts a leaf that does not name its RELEASE as a view if it stands where the current RELEASE still expects one.
+    /// Counts a leaf whose RELEASE is unknown as a view of the current RELEASE, if that still expects a view.
     pub(super) fn unopened_view(&mut self, at: &Place<'_>, gathered: &mut Gathered) {
         if at.leaf.kind == LeafKind::KeyGrant {
             return;
@@ -151,7 +151,7 @@ impl Records<'_, '_> {
         }
     }
 
-    /// Keeps a Fetch record with what the leaves before it say. [`crate::fetches`] adds the earlier generations, and judges it.
+    /// Stores a Fetch record with the best earlier release in this log. [`crate::fetches`] checks it across log generations.
     pub(super) fn fetch(&mut self, at: &Place<'_>, opening: &Opening, gathered: &mut Gathered) {
         let FetchShare { object, hub, .. } = match FetchShare::decode(&opening.share) {
             Ok(share) => share,
@@ -164,12 +164,12 @@ impl Records<'_, '_> {
         self.out.attachments.fetches.push(Fetch { leaf, time, object, hub, ground, is_all_shown });
     }
 
-    /// Whether every private opening so far is shown.
+    /// Whether the bundle contains the private openings of all leaves so far.
     fn is_all_shown(&self) -> bool {
         self.openings.all_shown() && self.out.counts.openings_out_of_scope == 0
     }
 
-    /// Reports views that never came, and checks those that stand before their key grant.
+    /// Reports released views without a PUBLISH leaf, and checks views that precede their key grant.
     pub(super) fn finish_views(&mut self, gathered: &mut Gathered) {
         (self.out.recipients, self.out.counts.audiences_confirmed) =
             self.audiences.finish(&self.out.selection.period, &mut gathered.findings);
@@ -184,7 +184,7 @@ impl Records<'_, '_> {
         }
     }
 
-    /// Forgets a RELEASE whose views have all come, so that one view more finds no RELEASE.
+    /// Removes a RELEASE once all its views have been seen, so that any extra view is reported.
     fn close_if_complete(&mut self, commitment: &Commitment) {
         if self.releases.get(commitment).is_some_and(|release| release.outstanding() == 0) {
             self.releases.remove(commitment);

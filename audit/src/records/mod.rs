@@ -1,4 +1,4 @@
-//! Replay of records: entries against leaves, public shares against log and roster, private openings where they are shown.
+//! Replays a log's records: checks entries against leaves, public records against log and roster, and any private openings.
 
 mod decisions;
 mod openings;
@@ -43,61 +43,58 @@ use crate::verdict::Verdict;
 use crate::views::OpenRelease;
 use crate::words::{chain, plain};
 
-/// What a log's records came to.
 #[derive(Default)]
 pub(crate) struct RecordsReplay {
     pub(crate) counts: RecordCounts,
-    /// Largest size of every other log that this log has confirmed with the right root.
+    /// For each other log, the largest size that this log confirmed with the correct root hash.
     pub(crate) confirmed: BTreeMap<LogId, u64>,
-    /// Largest size of every other log that this log names, whether or not a bundle reaches it.
+    /// For each other log, the largest size in this log's HEADS leaves, even if no bundle has that many leaves.
     pub(crate) named: BTreeMap<LogId, u64>,
-    /// Who may have each view, by the decision tables.
+    /// The permitted recipients of each view, according to the decision tables.
     pub(crate) recipients: Recipients,
-    /// What the hub says it received, of logs that are in scope or opened.
+    /// The hub's receipts for logs that are in scope or whose owner's bundle is available.
     pub(crate) receipts: Vec<Receipt>,
-    /// Leaves whose private opening is neither shown nor erased, as ranges for a message.
+    /// The leaves whose private opening is missing and was not erased, formatted as ranges.
     pub(crate) unopened: String,
-    /// Leaves whose private opening is not shown, erased or not.
+    /// The number of leaves whose private opening is absent, including erased ones.
     pub(crate) unopened_count: u64,
-    /// End of the leaves whose confirmation is demanded.
+    /// Leaves below this index require confirmation.
     pub(crate) scope_end: u64,
     pub(crate) closed: bool,
     pub(crate) departure: Option<Departure>,
-    /// What was in force, and from where on.
     pub(crate) policies: Policies,
-    /// Which private records were expected.
     pub(crate) selection: Selection,
     pub(crate) facts: Facts,
     pub(crate) alerts: AlertRecords,
     pub(crate) attachments: AttachmentRecords,
     pub(crate) transfers: TransferRecords,
-    /// Leaves that a valid checkpoint covers.
+    /// The number of leaves that a valid checkpoint covers.
     pub(crate) signed_size: u64,
 }
 
-/// Figures of a log for the report.
+/// Statistics of one log for the report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RecordCounts {
     /// Leaves by kind.
     pub leaves: BTreeMap<&'static str, u64>,
-    /// Private openings shown, by record kind; each opens its leaf.
+    /// Verified private openings, by record kind.
     pub private_openings: BTreeMap<String, u64>,
-    /// Private openings that are not shown and not erased either.
+    /// Private openings that are missing from the bundle and were not erased.
     pub openings_missing: u64,
-    /// Private openings that are not shown, and outside the period or the hubs that the auditor asked for.
+    /// Private openings that are absent because they are outside the audited period or hubs.
     #[serde(skip_serializing_if = "is_zero")]
     pub openings_out_of_scope: u64,
-    /// Leaves whose opening was erased, as an ERASE leaf says.
+    /// Leaves whose opening was erased, according to an ERASE leaf.
     pub erased: u64,
-    /// RELEASE records whose every decision came out as logged.
+    /// RELEASE records for which re-evaluation reproduced every decision.
     pub releases_confirmed: u64,
-    /// RELEASE records that did not, or could not be evaluated.
+    /// RELEASE records whose decisions differed or could not be re-evaluated.
     pub releases_not_confirmed: u64,
-    /// Decisions evaluated again.
+    /// Decisions that were re-evaluated.
     pub decisions: u64,
-    /// Heads of other logs that this log names and that agree with the bundle's replicas.
+    /// Heads of other logs that this log recorded and that match the replicas in the bundles.
     pub heads_compared: u64,
-    /// Heads beyond the replicas at hand, or of logs that are not.
+    /// Heads that could not be compared, because the replica is missing or too short.
     pub heads_not_compared: u64,
     /// Statements about other logs' leaves.
     pub statements: u64,
@@ -129,7 +126,7 @@ pub(crate) struct Records<'a, 'c> {
     prologue: Option<Prologue>,
     heads: HeadsTable,
     releases: BTreeMap<Commitment, OpenRelease>,
-    /// The RELEASE whose grants and views are being read: a hub appends them in one run.
+    /// The RELEASE whose key grants and views are being read. A hub appends them consecutively.
     current_release: Option<Commitment>,
     audiences: Audiences,
     roster_order: RosterOrder,
@@ -143,7 +140,6 @@ pub(crate) struct Records<'a, 'c> {
     out: RecordsReplay,
 }
 
-/// One leaf with its place.
 struct Place<'l> {
     index: u64,
     leaf: &'l Leaf,
@@ -190,7 +186,6 @@ impl<'a, 'c> Records<'a, 'c> {
         }
     }
 
-    /// Takes the next leaf with what stands beside it.
     pub(crate) fn take(
         &mut self,
         index: u64,
@@ -205,7 +200,7 @@ impl<'a, 'c> Records<'a, 'c> {
             gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, what);
         };
         if let Some(kind) = misplaced(index, leaf.kind, self.prologue.is_some()) {
-            invalid(gathered, format!("leaf {index} must be {kind}, and only there"));
+            invalid(gathered, format!("misplaced or missing {kind} at leaf {index}"));
         }
         let public = leaf.kind.opening_is_public();
         if public || leaf.flags.header_follows || item.is_some() {
@@ -240,11 +235,11 @@ impl<'a, 'c> Records<'a, 'c> {
                     self.openings.note_missing(index);
                 }
                 self.unopened_view(&place, gathered);
-                // Of a foreign log nobody can tell which PRIVATE leaves are slots.
+                // Without openings, periodic slot leaves cannot be told apart from other PRIVATE leaves.
                 heartbeat |= leaf.kind == LeafKind::Private && (is_excused || !self.shown);
                 if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(index))).is_some()
                 {
-                    gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, "an audit part without its opening");
+                    gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, "the audit part has no opening");
                 }
             }
         }
@@ -257,13 +252,13 @@ impl<'a, 'c> Records<'a, 'c> {
         Ok(())
     }
 
-    /// A valid checkpoint covers all leaves so far: the confirmations in them count from now on.
+    /// Records that a valid checkpoint covers all leaves so far, which makes the confirmations in them count.
     pub(crate) fn signed(&mut self, size: u64) {
         self.out.signed_size = size;
         self.out.confirmed.append(&mut self.unsigned);
     }
 
-    /// What only the whole log shows.
+    /// Runs the checks that need the whole log.
     pub(crate) fn finish(mut self, gathered: &mut Gathered) -> Result<RecordsReplay, BundleFault> {
         let log = self.log;
         if let Some(at) = self.closed_at {
@@ -283,14 +278,14 @@ impl<'a, 'c> Records<'a, 'c> {
         Ok(self.out)
     }
 
-    /// Keeps what this leaf says about a leaf of a log whose objects are known.
+    /// Records an event about leaf `target` of `log`, if the bundle of that log's owner is available.
     fn note_event(&mut self, at: &Place<'_>, (log, target): (LogId, LeafIndex), (kind, time): (EventKind, u64)) {
         if let Some(owner) = self.owner.as_ref().filter(|_| self.cx.opened.contains(&log)) {
             self.out.facts.event(log, Event { target: target.0, by: owner.hub, leaf: at.index, time, kind });
         }
     }
 
-    /// What a later version wrote is covered by the log's signatures, but what it says cannot be checked: neither a fault nor a pass.
+    /// Reports data from a newer version as INCOMPLETE: the log's signatures cover it, but its content cannot be checked.
     fn unknown(&self, at: &Place<'_>, gathered: &mut Gathered, what: &str) {
         let what = format!("{what} is not known to this auditor and was not replayed; use a newer cresset-audit");
         gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
@@ -322,8 +317,8 @@ impl<'a, 'c> Records<'a, 'c> {
                 }
             }
             for index in account.unexcused {
-                let what = "its opening was erased, and it is not a view of a RELEASE that is shown: \
-                            the decision, key grant, withdrawal or receipts in it cannot be replayed";
+                let what = "its opening was erased, and it is not a view of a RELEASE in the bundle: the decision, key \
+                            grant, withdrawal or receipts in it cannot be replayed";
                 gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
             }
         }
@@ -338,7 +333,7 @@ impl<'a, 'c> Records<'a, 'c> {
         gathered: &mut Gathered,
     ) -> Result<Option<RecordKind>, BundleFault> {
         if !self.own {
-            self.invalid(at, gathered, "a private opening beside a foreign log".to_owned());
+            self.invalid(at, gathered, "unexpected private opening for another hub's log".to_owned());
             return Ok(None);
         }
         if let Err(error) = opening.check(&self.cx.consortium, &self.log, at.leaf) {
@@ -355,7 +350,7 @@ impl<'a, 'c> Records<'a, 'c> {
             return Ok(None);
         }
         let Some(kind) = kind.filter(|kind| kind.rule(at.leaf.kind).is_some()) else {
-            self.invalid(at, gathered, format!("the record cannot stand behind a {} leaf", at.leaf.kind));
+            self.invalid(at, gathered, format!("this kind of record is not allowed in a {} leaf", at.leaf.kind));
             return Ok(None);
         };
         *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
@@ -381,7 +376,7 @@ impl<'a, 'c> Records<'a, 'c> {
             RecordKind::Fetch => self.fetch(at, opening, gathered),
             _ => {}
         }
-        // The three kinds above that need their audit part say so themselves.
+        // The handlers for Publish, Release and Slot report a missing audit part themselves.
         if audit.is_none() && !matches!(kind, RecordKind::Publish | RecordKind::Release | RecordKind::Slot) {
             let what = format!("the audit part of this {kind:?} record is not shown");
             self.not_shown(at.index, gathered, &what);
@@ -404,7 +399,7 @@ impl<'a, 'c> Records<'a, 'c> {
     }
 }
 
-/// The kind that must stand at this place and nowhere else, if this leaf breaks the rule.
+/// Returns the leaf kind that is misplaced or missing here. GENESIS belongs at indexes 0 and 1, and CONTINUES at index 2.
 fn misplaced(index: u64, kind: LeafKind, continues: bool) -> Option<LeafKind> {
     let rule = |expected: LeafKind, here: bool| (here != (kind == expected)).then_some(expected);
     rule(LeafKind::Genesis, index < 2).or_else(|| rule(LeafKind::Continues, continues && index == 2))

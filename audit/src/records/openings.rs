@@ -1,10 +1,10 @@
-//! Private openings that a bundle does not show, and which of them an ERASE excuses.
+//! Tracks the private openings that are absent from a bundle, and which of them an ERASE record accounts for.
 
 use std::collections::BTreeSet;
 
-/// Runs of leaves without opening that are kept apart; beyond that they count as missing whatever was erased.
+/// Maximum number of tracked ranges of absent openings. Further leaves count as missing even if they were erased.
 const RUNS_MAX: usize = 1 << 18;
-/// Ranges that a finding lists.
+/// Maximum number of ranges listed in a finding.
 const RANGES_NAMED: usize = 12;
 
 /// The leaves of one log whose private opening is absent.
@@ -13,26 +13,25 @@ pub(super) struct Openings {
     /// Ascending half-open ranges.
     runs: Vec<(u64, u64)>,
     overflow: u64,
-    /// Those that stand where a RELEASE that is shown has a view.
+    /// The unopened leaves that are known to be views of a RELEASE in the bundle.
     views: BTreeSet<u64>,
     /// Leaves whose opening an ERASE declares destroyed.
     erased: BTreeSet<u64>,
 }
 
-/// The absent openings by cause.
 pub(super) struct Account {
-    /// Absent without an ERASE.
+    /// The number of absent openings without an ERASE record.
     pub(super) missing: u64,
-    /// The first of them, as `4-6, 9`.
+    /// The first missing leaf indexes, formatted like `4-6, 9`.
     pub(super) ranges: String,
-    /// Absent with an ERASE.
+    /// The number of absent openings with an ERASE record.
     pub(super) erased: u64,
-    /// Erased leaves that are not known to be views. An ERASE is the hub's own word, so it must not hide a decision.
+    /// Erased leaves that are not known to be views. These are reported, so that a hub cannot hide a decision by erasing it.
     pub(super) unexcused: Vec<u64>,
 }
 
 impl Openings {
-    /// Indexes must ascend.
+    /// Must be called with ascending indexes.
     pub(super) fn note_missing(&mut self, index: u64) {
         if let Some((_, end)) = self.runs.last_mut().filter(|(_, end)| *end == index) {
             *end = index + 1;
@@ -47,7 +46,7 @@ impl Openings {
         self.views.insert(index);
     }
 
-    /// An ERASE of a leaf whose opening is shown has erased nothing.
+    /// Records an ERASE of leaf `index`. Ignored if the bundle still contains that leaf's opening.
     pub(super) fn note_erased(&mut self, index: u64) {
         let run = self.runs.get(self.runs.partition_point(|(_, end)| *end <= index));
         if run.is_some_and(|(start, _)| *start <= index) {

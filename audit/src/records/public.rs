@@ -1,4 +1,4 @@
-//! Public shares: rosters, keys, heads, evidence and succession against the roster chain and the other logs.
+//! Checks public records (rosters, keys, heads, evidence and log succession) against the roster chain and the other logs.
 
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{LogId, NodeHash, RosterDigest, RosterVersion, TreeSize};
@@ -25,7 +25,7 @@ impl Records<'_, '_> {
     ) {
         let share = match PublicShare::decode(at.leaf, &self.log, &opening.share) {
             Ok(share) => share,
-            // Reported with the leaf.
+            // The caller has already reported the unknown leaf kind.
             Err(_) if !at.leaf.kind.is_known() => return,
             Err(ShareError::Codec(kind, CodecError::UnknownContent)) => {
                 return self.unknown(at, gathered, &format!("a field of its {kind} record"));
@@ -34,7 +34,7 @@ impl Records<'_, '_> {
         };
         match share {
             PublicShare::Genesis(share) if u64::from(share.copy) != at.index => {
-                self.invalid(at, gathered, "GENESIS is not the copy for its place".to_owned());
+                self.invalid(at, gathered, "the GENESIS copy number does not match its leaf index".to_owned());
             }
             PublicShare::KeyEpoch(share) => {
                 self.roster(at, share.roster_version, share.roster_digest, gathered);
@@ -65,7 +65,7 @@ impl Records<'_, '_> {
                         && before.origin == share.origin
                 });
                 if !same {
-                    self.invalid(at, gathered, "CONTINUES is not what the manifest says".to_owned());
+                    self.invalid(at, gathered, "CONTINUES does not match the log's manifest".to_owned());
                 }
                 self.predecessor(at, &share.log, share.size, share.root, gathered);
             }
@@ -77,17 +77,17 @@ impl Records<'_, '_> {
     fn heads(&mut self, at: &Place<'_>, heads: &[LogHead], gathered: &mut Gathered) {
         for head in heads {
             if self.heads.get(&head.log).is_some_and(|known| known.size > head.size) {
-                self.invalid(at, gathered, format!("HEADS goes back on log {}", head.log));
+                self.invalid(at, gathered, format!("HEADS reports a smaller size than before for log {}", head.log));
             }
             self.heads.advance(*head);
             self.compare_head(at, head, gathered);
         }
         if self.heads.root() != at.leaf.binding {
-            self.invalid(at, gathered, "HEADS and its leaf name different heads".to_owned());
+            self.invalid(at, gathered, "the HEADS record does not match its leaf".to_owned());
         }
     }
 
-    /// What this log confirms of another one, which it has mirrored and verified up to here.
+    /// Compares a head that this log confirms with the replica of the confirmed log.
     fn compare_head(&mut self, at: &Place<'_>, head: &LogHead, gathered: &mut Gathered) {
         self.out.named.insert(head.log, head.size.0);
         let Some(root) = self.cx.trees.get(&head.log).and_then(|tree| tree.root_at(head.size)) else {
@@ -98,7 +98,8 @@ impl Records<'_, '_> {
             self.out.counts.heads_compared += 1;
             self.unsigned.insert(head.log, head.size.0);
         } else {
-            let what = format!("leaf {} of {} confirms another root of it at size {}", at.index, self.by, head.size);
+            let what =
+                format!("leaf {} of {} confirms another root of this log at size {}", at.index, self.by, head.size);
             gathered.findings.of_log(Verdict::Diverged, &head.log, what);
         }
     }
@@ -109,15 +110,15 @@ impl Records<'_, '_> {
         if let Err((verdict, what)) = crate::membership::named(rosters, version, digest) {
             gathered.findings.of_leaf(verdict, &self.log, at.index, what);
         }
-        // The newest roster says who must confirm, so it is needed whichever log reveals it.
+        // The newest roster determines who must confirm, so its absence matters even if this log is out of scope.
         if version > rosters.current().version() {
             gathered.findings.weigh_in_any_scope(Verdict::Incomplete);
         }
     }
 
-    /// Evidence convicts the log that it names, wherever it is found.
+    /// Verifies fork evidence. Valid evidence marks the accused log as DIVERGED, whichever log contains it.
     fn evidence(&mut self, index: Option<u64>, share: &EvidenceShare, gathered: &mut Gathered) {
-        let rosters = self.cx.chain.as_ref().ok_or_else(|| "there is no roster to judge it by".to_owned());
+        let rosters = self.cx.chain.as_ref().ok_or_else(|| "no roster is available to verify it".to_owned());
         match rosters.and_then(|rosters| crate::membership::judge(rosters, share)) {
             Ok(fork) => {
                 let a = fork.older.checkpoint.size;
@@ -126,7 +127,7 @@ impl Records<'_, '_> {
                 gathered.findings.of_log(Verdict::Diverged, &share.log, what);
             }
             Err(why) => {
-                let what = format!("evidence that proves nothing: {why}");
+                let what = format!("invalid fork evidence: {why}");
                 match index {
                     Some(index) => gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, what),
                     None => gathered.findings.of_log(Verdict::Invalid, &self.log, what),

@@ -1,14 +1,14 @@
-//! A hub must not decide under a roster that its own log has already left behind.
+//! Checks that a hub does not decide under a roster after logging a newer one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::membership::chain::RosterChain;
 
-/// HEADS leaves that may overtake a RELEASE in the writer's queue. Bounds what back-dating a leaf can gain.
+/// How many HEADS leaves may overtake a RELEASE in the writer's queue. This limits what backdating a leaf can achieve.
 const OVERTAKING_HEADS_MAX: u64 = 3;
 
-/// Where a log first named each roster version.
+/// Tracks where a log first referred to each roster version.
 pub(super) struct RosterOrder {
     /// Conflicting rosters are left out: a hub that learns of a conflict rightly returns to the version before.
     in_force: BTreeSet<RosterDigest>,
@@ -28,7 +28,7 @@ impl RosterOrder {
         Self { in_force, first_named: BTreeMap::new(), heads: 0 }
     }
 
-    /// A leaf names a roster.
+    /// Records that the leaf at `index` refers to a roster.
     pub(super) fn note(&mut self, version: RosterVersion, digest: RosterDigest, index: u64, time: UnixSeconds) {
         let is_newer = self.first_named.last_key_value().is_none_or(|(newest, _)| version > *newest);
         if is_newer && self.in_force.contains(&digest) {
@@ -36,7 +36,7 @@ impl RosterOrder {
         }
     }
 
-    /// The newest version that a leaf dated before this time names.
+    /// Returns the newest roster version that the log referred to before `time`.
     pub(super) fn named_before(&self, time: UnixSeconds) -> RosterVersion {
         let named = self.first_named.iter().rfind(|(_, named)| named.time < time);
         named.map(|(version, _)| *version).unwrap_or_default()
@@ -46,7 +46,7 @@ impl RosterOrder {
         self.heads += 1;
     }
 
-    /// The fault of a RELEASE under this version, if any. One that was made before the change and waited in the queue has none.
+    /// Returns an error message if a RELEASE used an outdated roster. A RELEASE queued before the roster changed is accepted.
     pub(super) fn check_release(&self, version: RosterVersion, time: UnixSeconds) -> Option<String> {
         let (newer, named) = self.first_named.range(version..).find(|(newer, _)| **newer > version)?;
         let was_queued = time <= named.time && self.heads - named.heads_before <= OVERTAKING_HEADS_MAX;

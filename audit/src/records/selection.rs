@@ -7,12 +7,12 @@ use cresset_protocol::log::bundle::{BundledLog, LogPaths, decode_leaves, leaf_bu
 use crate::bundle::Bundle;
 use crate::context::Context;
 
-/// The private records that a log's own bundle must show.
+/// The private records that the bundle of a log's owner must contain.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Selection {
     /// The leaves of the audited period.
     pub(crate) period: Range<u64>,
-    /// The auditor accepts the hub's signed word that the absent ones concern none of the hubs in question.
+    /// Whether the auditor accepts the hub's signed claim that the omitted records concern none of the selected hubs.
     pub(crate) is_by_hub: bool,
 }
 
@@ -24,7 +24,7 @@ impl Selection {
         let period = if cx.period.is_unbounded() {
             0..listed.size.0
         } else {
-            // The replay fails at the first file that cannot be read.
+            // Read errors can be ignored here, because the replay itself fails on them.
             let paths = LogPaths(listed.log);
             let leaves = |(number, width)| decode_leaves(&bundle.require(&paths.leaves(number, width)).ok()?).ok();
             cx.period.leaves(leaf_bundles(listed.size).map_while(leaves).flatten().map(|leaf| leaf.time))

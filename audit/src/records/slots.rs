@@ -1,4 +1,4 @@
-//! Slots: what a hub states about the objects of other hubs.
+//! Checks slot leaves, which commit to a hub's statements about the objects of other hubs.
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, UnixSeconds};
@@ -17,13 +17,11 @@ use crate::words::{chain, plain};
 
 /// A hub's statement that it decrypted a leaf of another log.
 pub(crate) struct Receipt {
-    /// The log of the received leaf.
     pub(crate) log: LogId,
-    /// Index of the received leaf.
     pub(crate) index: u64,
     /// Index of the slot leaf in the receiver's log.
     pub(crate) slot: u64,
-    /// When, by the receiver's clock.
+    /// The time of receipt, by the receiver's clock.
     pub(crate) time: UnixSeconds,
     /// Whether the receiver stored it as an object.
     pub(crate) accepted: bool,
@@ -45,14 +43,14 @@ impl Records<'_, '_> {
             Err(error) => return self.invalid(at, gathered, chain(&error)),
         };
         if slot.share(share.suite) != share {
-            return self.invalid(at, gathered, "the statements are not those that the slot commits to".to_owned());
+            return self.invalid(at, gathered, "the statements do not match the slot's commitment".to_owned());
         }
         for statement in &part.statements {
             self.statement(at, statement, gathered);
         }
     }
 
-    /// A statement about a leaf of another log: RECEIVE against PUBLISH, as far as that log is at hand.
+    /// Records a statement about a leaf of another log, and checks the leaf's hash if that log is available.
     fn statement(&mut self, at: &Place<'_>, statement: &Statement, gathered: &mut Gathered) {
         self.out.counts.statements += 1;
         self.accounts.note(statement);
@@ -60,7 +58,8 @@ impl Records<'_, '_> {
         if let Some(found) = self.cx.trees.get(&target.log).and_then(|tree| tree.leaf(target.index))
             && found != target.leaf
         {
-            let what = format!("its statement is about another leaf {} than log {} has", target.index.0, target.log);
+            let what =
+                format!("a hub's statement has a different hash for leaf {} than log {}", target.index.0, target.log);
             gathered.findings.of_leaf(Verdict::Diverged, &target.log, target.index.0, what);
         }
         if let Statement::Receive { outcome, at: time, .. } = statement
@@ -72,7 +71,7 @@ impl Records<'_, '_> {
             self.out.receipts.push(Receipt { log, index, slot: at.index, time: *time, accepted });
         }
         self.note_event(at, (target.log, target.index), EventKind::of(statement));
-        // Only a log with its own bundle at hand has journeys.
+        // Journeys exist only for logs whose owner's bundle is available.
         if !self.cx.opened.contains(&target.log) {
             return;
         }
@@ -91,7 +90,7 @@ impl Records<'_, '_> {
         gathered.statements.add(target.log, target.index.0, step);
     }
 
-    /// What the hub declares as it leaves, judged by its own statements.
+    /// Checks the declaration of a departing hub against its own statements.
     pub(super) fn departure(&self, gathered: &mut Gathered) -> Option<Departure> {
         let (index, declared) = self.closed_at.zip(self.left)?;
         let account = self.shown.then(|| {

@@ -1,4 +1,4 @@
-//! Leaves that name an earlier leaf: WITHDRAW and ERASE.
+//! Checks WITHDRAW and ERASE records, which refer to an earlier leaf.
 
 use cresset_protocol::ids::{LogId, NodeHash, TreeSize};
 use cresset_protocol::log::leaf::LeafKind;
@@ -67,7 +67,7 @@ impl Records<'_, '_> {
         }
     }
 
-    /// Whether X of an ERASE or WITHDRAW is the hash of the leaf that it names, earlier in this log or in an earlier generation.
+    /// Checks that the target hash of an ERASE or WITHDRAW matches an earlier leaf of this log or of an earlier generation.
     fn target(
         &mut self,
         at: &Place<'_>,
@@ -96,9 +96,9 @@ impl Records<'_, '_> {
         self.prologue.as_ref().is_some_and(|prologue| prologue.log == *earlier || before.any(|log| log.id == *earlier))
     }
 
-    /// WITHDRAW leaves show their target's hash to everyone, and it must be in the log.
+    /// Checks that the public target hash of each WITHDRAW leaf belongs to an earlier leaf of the log.
     pub(super) fn check_withdrawals(&mut self, gathered: &mut Gathered) {
-        // In a later generation the target may be in an earlier one.
+        // If the log continues an earlier generation, the target may be in that generation.
         if self.withdrawn.is_empty() || self.prologue.is_some() {
             return;
         }
@@ -110,7 +110,7 @@ impl Records<'_, '_> {
                     Verdict::Invalid,
                     &self.log,
                     *index,
-                    "WITHDRAW of a leaf that is not before it",
+                    "the target of this WITHDRAW is not an earlier leaf",
                 );
             }
         }

@@ -1,4 +1,4 @@
-//! Transfer records and imports, against the partner entries of the roster.
+//! Checks Transfer records and imports against the roster's partner entries.
 
 use std::collections::BTreeMap;
 
@@ -32,14 +32,14 @@ impl Records<'_, '_> {
         let items = match audit.map(|audit| TransferAudit::open(audit, &share)) {
             Some(Ok(audit)) => audit.items,
             Some(Err(error)) => return self.invalid(at, gathered, error.to_string()),
-            // Reported with the opening.
+            // The caller reports the missing audit part.
             None => return,
         };
         let TransferShare { receiver, link, number: file, .. } = share;
         if share.part == 0 && self.cx.period.contains(at.leaf.time) {
             *self.out.transfers.files.entry(receiver.consortium).or_default() += 1;
         }
-        // Withdrawals cross with or without an agreement.
+        // Withdrawals may be transferred even without an agreement.
         let has_objects = items.iter().any(|item| matches!(item, Item::Object(_)));
         let occasion = self.occasion(at).filter(|_| has_objects);
         let ceiling = occasion.map_or(Ok(link.ceiling_max()), |occasion| self.ceiling(&occasion, &share));
@@ -64,7 +64,7 @@ impl Records<'_, '_> {
         }
     }
 
-    /// The strictest label that this file could carry.
+    /// Returns the strictest label that this transfer file was allowed to carry.
     fn ceiling(&self, occasion: &Occasion, share: &TransferShare) -> Result<Tlp, &'static str> {
         if !self.cx.agreements.has_role_for(occasion, share.link) {
             return Err("the hub's roles in the roster do not fit this kind of link");
@@ -75,7 +75,7 @@ impl Records<'_, '_> {
         }
     }
 
-    /// Keeps the label below which nothing of a released object can cross.
+    /// Records the label of a released object's container. If it exceeds a bridge's ceiling, no part of the object may cross.
     pub(super) fn note_container(&mut self, table: &ReleaseAudit) {
         let container = table.container_class().and_then(|class| table.classes.get(class as usize));
         if let Some(container) = container.filter(|_| self.cx.agreements.has_bridge) {
@@ -84,7 +84,7 @@ impl Records<'_, '_> {
         }
     }
 
-    /// [`Self::import`] for a RELEASE without views, whose decision table may have the share of the hub's own copy.
+    /// Runs [`Self::import`] for a RELEASE without views. Its decision table may embed the `PublishShare` of the hub's own copy.
     pub(super) fn kept_import(
         &mut self,
         at: &Place<'_>,
@@ -95,7 +95,11 @@ impl Records<'_, '_> {
         let bytes = Some(table).filter(|_| release.views == 0).and_then(kept_share)?;
         let is_its_own = |share: &PublishShare| (share.uuid, share.version) == (release.uuid, release.version);
         let Some(share) = PublishShare::from_bytes(&bytes).ok().filter(is_its_own) else {
-            self.invalid(at, gathered, "the import in its decision table is not a share of its object".to_owned());
+            self.invalid(
+                at,
+                gathered,
+                "the import in its decision table is malformed or belongs to another object".to_owned(),
+            );
             return None;
         };
         self.import(at, &share, gathered)
@@ -162,12 +166,12 @@ impl Records<'_, '_> {
             return Err("its origin sent it to another hub".to_owned());
         }
         if link == Some(Link::Bridge) && origin.imported_from.is_some() {
-            return Err("it had crossed by transfer before, and a bridge is one hop".to_owned());
+            return Err("the partner had itself imported it, and a bridge allows only one hop".to_owned());
         }
         Ok(Proof::Verified(origin.hub))
     }
 
-    /// Says once for each partner how many origins could not be checked.
+    /// Adds one finding per partner with the number of imports whose origin could not be checked.
     pub(super) fn finish_transfers(&mut self, gathered: &mut Gathered) {
         self.out.transfers.truncate(self.out.signed_size);
         let mut unchecked = BTreeMap::<ConsortiumId, u64>::new();
@@ -177,7 +181,7 @@ impl Records<'_, '_> {
         for (partner, imports) in unchecked.into_iter().filter(|_| self.shown) {
             let why = match self.cx.agreements.chains.get(&partner) {
                 Some(rosters) => format!("version {} of its roster lacks their keys", rosters.current().version()),
-                None => "its roster is not at hand".to_owned(),
+                None => "its roster is not available".to_owned(),
             };
             let what = format!(
                 "the origin of {} from `{}` was NOT checked, because {why}: name its newest roster file with `--partner-roster`",

@@ -1,4 +1,4 @@
-//! Confirmation in sentences: the rule, how far each log in scope meets it, and what to do if that is not far enough.
+//! Explains the confirmation rule, how far each log in scope meets it, and what to do if a log falls short.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,13 @@ use crate::anchor::Anchoring;
 use crate::demand::Demand;
 use crate::words::when;
 
-/// Options are in backticks.
+/// Sentences that describe the confirmation status. Command-line options in them are enclosed in backticks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Confirmation {
     pub(crate) rule: String,
-    /// One for each log in scope.
+    /// One description for each log in scope.
     pub(crate) logs: Vec<String>,
-    /// Absent if nothing is missing.
+    /// Advice for the auditor; `None` if no confirmation is missing.
     pub(crate) remedy: Option<String>,
 }
 
@@ -82,7 +82,7 @@ fn remedy(demand: &Demand, short: &[(&LogReport, &Anchoring)]) -> String {
         }
         Some(_) => "A new export does not help. Accept one confirmation with `--confirmed-by any`.".to_owned(),
         None => {
-            // `None` is the least: one log without any confirmation leaves no period to suggest.
+            // `None` sorts first, so no `--until` is suggested if any log has no confirmation at all.
             let until = short.iter().map(|(log, _)| log.confirmed_until).min().flatten();
             let earlier = until.map(|until| format!(", or end the audit with `--until {}`", when(until)));
             format!(

@@ -1,4 +1,4 @@
-//! What the evidence of a replay cannot show.
+//! The report's list of limitations: what a replay cannot prove.
 
 use super::{Limits, LogReport};
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
@@ -6,29 +6,28 @@ use crate::request::{Options, Request};
 use crate::words::{plain, when};
 
 impl Limits {
-    /// What the evidence cannot show, in sentences.
     pub(crate) fn of(request: &Request<'_>, options: &Options<'_>, logs: &[LogReport]) -> Self {
         let mut list = vec![
-            "Times are the clocks of the hubs that wrote them; only the order within a log is proved.".to_owned(),
+            "Times come from each hub's own clock; only the order within a log is proved.".to_owned(),
             "Payloads were not seen: a commitment shows that a record was not changed, not that it is true.".to_owned(),
             format!(
-                "Decisions were evaluated on inputs that the deciding hub claims: {}. Compared with roster and log were: {}.",
+                "Decisions were evaluated on inputs that the deciding hub claims: {}. These inputs were checked against roster and log: {}.",
                 CLAIMED_INPUTS.join("; "),
                 VERIFIED_INPUTS.join("; ")
             ),
-            "A hub that logs nothing of what it does outside this system leaves no trace here.".to_owned(),
+            "The logs do not show what a hub does outside this system.".to_owned(),
         ];
         let in_scope = || logs.iter().filter(|log| log.in_scope);
         if let Some(newest) = in_scope().filter_map(|log| log.newest).min() {
             list.push(format!(
-                "The logs in scope are shown up to {}. Only a fresher bundle of another hub can show that they went on.",
+                "The logs in scope are shown up to {}. Only a newer bundle from another hub can reveal later entries.",
                 when(newest)
             ));
         }
         if in_scope().any(|log| log.records.releases_confirmed > 0) {
             list.push(
-                "Who got a key or a TLP:RED view is the sender's own record. Only the receipts in other hubs' own \
-                 bundles test it."
+                "The recipients of keys and TLP:RED views are taken from the sender's own records. Only the receipts in \
+                 other hubs' bundles can verify them."
                     .to_owned(),
             );
         }
@@ -46,7 +45,7 @@ impl Limits {
         if !options.concerning.is_empty() {
             let hubs = plain(&options.concerning.join(", "));
             list.push(format!(
-                "The exporting hub chose which records concern {hubs}. Only the own bundle of {hubs} can show that one is missing."
+                "The exporting hub chose which records concern {hubs}. Only a bundle from {hubs} can show that one is missing."
             ));
         }
         let is_earlier =
@@ -59,7 +58,7 @@ impl Limits {
             ));
         }
         if request.public_only {
-            list.push("Private openings were not asked for: decisions and reception were not replayed.".to_owned());
+            list.push("Only public records were audited: decisions and receipts were not replayed.".to_owned());
         }
         if logs
             .iter()
@@ -71,8 +70,8 @@ impl Limits {
         }
         if logs.iter().any(|log| log.scope_end < log.size) {
             list.push(
-                "Heads, slots and private leaves at the end of a log, and leaves after the period asked for, need no \
-                 confirmation: nothing comes after them that could carry one."
+                "Heads, slots and private leaves at the end of a log, and leaves after the audited period, need no \
+                 confirmation, because no later entry could contain one."
                     .to_owned(),
             );
         }

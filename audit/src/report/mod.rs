@@ -1,4 +1,4 @@
-//! The result: deterministic JSON, whose digest is its name, and a text for people.
+//! The report of a replay, as text and as deterministic JSON. The digest of the JSON identifies the result.
 
 mod confirmation;
 mod limits;
@@ -33,56 +33,56 @@ use crate::titles::Titles;
 use crate::verdict::Verdict;
 use crate::words::plain;
 
-/// Version of the JSON.
+/// The identifier and version of the JSON format.
 pub const FORMAT: &str = "cresset-audit/1";
 
 /// The result of a replay. Nothing in it depends on when, where or from which path it was made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// [`FORMAT`].
+    /// Always [`FORMAT`].
     pub format: &'static str,
-    /// The verdict's word.
+    /// The name of the verdict, such as `WITNESSED`.
     pub verdict: &'static str,
-    /// Its exit code.
+    /// The exit code for the verdict.
     pub exit_code: u8,
     /// The consortium; none if no bundle could be opened.
     pub consortium: Option<String>,
-    /// Whether the auditor named it.
+    /// Whether the auditor supplied the consortium id.
     pub consortium_named: bool,
-    /// Start of the period in scope, where one was named.
+    /// Start of the audited period, if specified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
     /// The hubs to which the audit was limited.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub concerning: Vec<String>,
-    /// End of the period in scope, where one was named.
+    /// End of the audited period, if specified.
     pub until: Option<u64>,
     /// Who chose the logs in scope; none if no bundle could be opened.
     pub scope_chosen_by: Option<ChosenBy>,
-    /// Bundles in ascending digest.
+    /// The bundles, sorted by digest.
     pub bundles: Vec<BundleReport>,
     /// The roster chain.
     pub rosters: Option<RosterReport>,
-    /// Logs in ascending id.
+    /// The logs, sorted by id.
     pub logs: Vec<LogReport>,
-    /// Absent where the records do not verify, or are tied to nothing.
+    /// `None` if the verdict is UNANCHORED or worse.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirmation: Option<Confirmation>,
-    /// Objects by log, uuid and version.
+    /// The objects' journeys, sorted by log, UUID and version.
     pub objects: Vec<Journey>,
-    /// Objects left out.
+    /// The number of leaves whose objects were omitted because of the limit.
     pub objects_omitted: u64,
     #[serde(skip_serializing_if = "AlertReport::is_empty")]
     pub(crate) alerts: AlertReport,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) transfers: Vec<PartnerReport>,
-    /// What weighs on the verdict.
+    /// The problems that were found.
     pub findings: Vec<Finding>,
-    /// Findings left out.
+    /// The number of findings omitted because of the limit.
     pub findings_omitted: u64,
     /// Where the inputs of the decisions come from.
     pub decision_inputs: DecisionInputs,
-    /// What the evidence cannot show.
+    /// What the replay cannot prove.
     pub limits: Limits,
     #[serde(skip)]
     pub(crate) titles: Titles,
@@ -90,7 +90,7 @@ pub struct Report {
     worst: Verdict,
 }
 
-/// What decisions were evaluated on.
+/// The inputs of release decisions, grouped by whether they could be verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct DecisionInputs {
     /// Confirmed by roster and log.
@@ -99,83 +99,83 @@ pub struct DecisionInputs {
     pub claimed: [&'static str; CLAIMED_INPUTS.len()],
 }
 
-/// A bundle.
+/// The summary of one bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BundleReport {
     /// Digest of its manifest file.
     pub digest: String,
-    /// Files that the manifest lists.
+    /// The number of files that the manifest lists.
     pub files: u64,
-    /// Their bytes.
+    /// The total size of these files.
     pub bytes: u64,
     /// The exporting hub's log.
     pub own_log: Option<String>,
-    /// What the exporting hub signed, if it did.
+    /// The exporting hub's signed statement, if the bundle is signed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signed: Option<Signed>,
 }
 
-/// The roster chain.
+/// The summary of the roster chain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RosterReport {
     /// Newest version.
     pub version: u64,
     /// Its digest.
     pub digest: String,
-    /// Active hubs in it.
+    /// The number of active hubs in the newest version.
     pub active_hubs: u64,
-    /// Versions that no quorum of officers signed: hubs and root key agreed to them, which the replay verified.
+    /// Versions that were verifiably authorised by the hubs and the root key instead of a quorum of officers.
     pub rescued: Vec<u64>,
-    /// Versions of which officers signed several. A later version resolved them, or a finding says that none did.
+    /// Versions for which officers signed conflicting rosters. An unresolved conflict is also reported as a finding.
     pub twins: Vec<u64>,
     /// Officers' suspensions that the exporting hubs acted on.
     pub suspensions: Vec<SuspensionReport>,
 }
 
-/// A log.
+/// The result of replaying one log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LogReport {
     /// Log id.
     pub log: String,
-    /// Origin.
+    /// The log's origin string, such as `hub.at.example/prov/1`.
     pub origin: String,
     /// Hub id, if a roster lists the log.
     pub hub: Option<String>,
     /// Its country.
     pub country: Option<String>,
-    /// Whether it is the exporting hub's.
+    /// Whether this is the exporting hub's own log.
     pub own: bool,
-    /// Whether it weighs on the verdict in full.
+    /// Whether the log is in scope, so that all its findings affect the overall verdict.
     pub in_scope: bool,
     /// Verdict on this log.
     pub verdict: &'static str,
-    /// Leaves.
+    /// The number of leaves.
     pub size: u64,
-    /// Root over them; none if they could not be followed to the end.
+    /// The Merkle root; `None` if the log could not be replayed to its end.
     pub root: Option<String>,
-    /// Checkpoints, each with both signatures verified.
+    /// The number of checkpoints whose two signatures were verified.
     pub checkpoints: u64,
-    /// Time stamp of the newest.
+    /// Time stamp of the newest checkpoint.
     pub newest: Option<u64>,
     /// Leaves before this index need confirmation.
     pub scope_end: u64,
-    /// Confirmations.
+    /// The confirmations by other hubs.
     pub confirmations: Option<Anchoring>,
-    /// Everything in the log that is dated up to this time is confirmed as demanded; none if no leaf is.
+    /// All leaves dated up to this time have the required confirmations; `None` if no leaf has them.
     pub confirmed_until: Option<u64>,
-    /// The hub's last word, if it left in order.
+    /// The hub's final declaration, if it closed its log and left the consortium.
     pub departure: Option<Departure>,
-    /// What the log says of the policies in force, oldest first.
+    /// The policies that were in force, oldest first.
     pub policies: Vec<PolicyInForce>,
-    /// Changes of the policy left out.
+    /// The number of policy changes omitted because of the limit.
     pub policies_omitted: u64,
-    /// Figures.
+    /// Statistics of the log's records.
     pub records: RecordCounts,
     #[serde(skip)]
     judged: Verdict,
 }
 
-/// What the evidence cannot show.
+/// Sentences that state what the replay cannot prove.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Limits(pub Vec<String>);
 
@@ -286,7 +286,7 @@ impl LogReport {
 }
 
 impl Report {
-    /// Draws the verdict: the worst of the bundles, of the logs in scope, and of a fork or forgery anywhere.
+    /// Builds the report. Its verdict is the worst among the bundles, the logs in scope, and any fork or forgery in other logs.
     pub(crate) fn conclude(
         request: &Request<'_>,
         options: &Options<'_>,
@@ -301,7 +301,7 @@ impl Report {
         let grave = gathered.findings.worst_of_logs().filter(|verdict| *verdict >= Verdict::Diverged);
         let in_scope = logs.iter().filter(|log| log.in_scope).map(|log| log.judged).max();
         let worst = [gathered.findings.worst_of_bundles(), grave, in_scope].into_iter().flatten().max();
-        // Without any of the three nothing was shown, and nothing is no pass.
+        // No verdict at all means that nothing was verified, which must not pass.
         let worst = worst.unwrap_or(Verdict::Incomplete);
         let mut limits = Limits::of(request, options, &logs);
         limits.0.extend((!transfers.is_empty()).then(|| self::transfers::LIMIT.to_owned()));
@@ -340,20 +340,20 @@ impl Report {
         self.worst
     }
 
-    /// In sentences: when a leaf counts as confirmed, how far each log in scope is, and what to do if that is not far enough.
+    /// Describes the confirmation rule, how far each log in scope meets it, and what to do if a log falls short.
     pub fn confirmation_in_words(&self) -> Vec<String> {
         self.confirmation.as_ref().map(Confirmation::sentences).unwrap_or_default()
     }
 
-    /// The JSON: the bytes that the result's name is the digest of.
+    /// Renders the report as JSON. [`Self::digest`] hashes exactly these bytes.
     pub fn to_json(&self) -> String {
-        // Maps are ordered, floats do not occur: one report has one text.
+        // The output is deterministic, because all maps are ordered and there are no floats.
         let mut text = serde_json::to_string_pretty(self).unwrap_or_default();
         text.push('\n');
         text
     }
 
-    /// Name of the result: SHA-256 of the JSON.
+    /// The SHA-256 digest of the JSON, which identifies the result.
     pub fn digest(&self) -> String {
         HEXLOWER.encode(&Sha256::digest(self.to_json()))
     }

@@ -1,4 +1,4 @@
-//! The report as text for people.
+//! Renders the report as human-readable text.
 
 use std::fmt::Write as _;
 
@@ -12,7 +12,7 @@ use crate::suspensions::SuspensionReport;
 use crate::words::when;
 
 impl Report {
-    /// The report for people.
+    /// Renders the report as human-readable text.
     pub fn to_text(&self) -> String {
         let mut out = String::new();
         // Writing to a String cannot fail.
@@ -33,7 +33,7 @@ impl Report {
             for version in &rosters.rescued {
                 writeln!(
                     out,
-                    "roster version {version} came without a quorum of officers: hubs and root key agreed to it"
+                    "roster version {version} was authorised by the hubs and the root key, without a quorum of officers"
                 )?;
             }
         }
@@ -150,7 +150,6 @@ impl Report {
         (!parts.is_empty()).then(|| format!("records {}", parts.join(" ")))
     }
 
-    /// A finding with its place.
     pub(crate) fn finding_in_words(&self, finding: &Finding) -> String {
         let log = finding.log.as_deref().map_or(String::new(), |log| format!(" {}", self.name_of(log)));
         let index = finding.index.map_or(String::new(), |index| format!(" leaf {index}"));
@@ -183,7 +182,7 @@ impl LogReport {
                 self.records.private_openings.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
             writeln!(out, "  private openings: {}", kinds.join(", "))?;
         }
-        // What another hub's policy says is not in the bundle; its digests are in the JSON.
+        // The bundle lacks the text of other hubs' policies. Their digests appear in the JSON report.
         for policy in self.policies.iter().filter(|_| self.own) {
             writeln!(out, "  policy from leaf {} on ({}): {policy}", policy.from, when(policy.time))?;
         }
@@ -192,7 +191,7 @@ impl LogReport {
             let total = releases_confirmed + releases_not_confirmed;
             writeln!(
                 out,
-                "  decisions: {releases_confirmed} of {total} releases confirmed, {decisions} decisions evaluated anew"
+                "  decisions: {releases_confirmed} of {total} releases confirmed, {decisions} decisions re-evaluated"
             )?;
             let RecordCounts { audiences_confirmed, receipts_confirmed, .. } = self.records;
             writeln!(
@@ -213,7 +212,7 @@ impl LogReport {
         let votes = if votes.is_empty() { "nobody".to_owned() } else { votes.join(", ") };
         writeln!(
             out,
-            "  confirmed by {votes}; as demanded ({}) up to {} of the {} leaves in scope",
+            "  confirmed by {votes}; as required ({}) up to {} of the {} leaves in scope",
             confirmed.demand,
             confirmed.confirmed_size.min(self.scope_end),
             self.scope_end

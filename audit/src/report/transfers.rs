@@ -9,27 +9,27 @@ use serde::Serialize;
 use crate::transfers::{Ledger, Proof, Sent};
 use crate::words::{count, thousands};
 
-/// What the evidence cannot show of transfers.
-pub(super) const LIMIT: &str = "A Transfer record names objects, and not which of their parts crossed. Only the importer says that an \
-     object is an import. A partner's roster is proven from its consortium id, but not to be its newest.";
+/// The limitations that the report states for transfers.
+pub(super) const LIMIT: &str = "A Transfer record names objects, but not which of their parts were sent. Only the importing hub marks an object as an \
+     import. A partner's roster is verified against its consortium id, but a newer one may exist.";
 
-/// What went to one consortium, and what came from it.
+/// Totals of the exports to and imports from one partner consortium.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct PartnerReport {
     pub(crate) partner: String,
     consortium: String,
-    /// The newest version of its roster that was at hand.
+    /// The newest available version of the partner's roster.
     roster_version: Option<u64>,
-    /// The result of replaying its own bundles, if any were given.
+    /// The verdict on the partner's bundles, if any were provided.
     verdict: Option<&'static str>,
     result: Option<String>,
     files_left: u64,
-    /// Versions of objects, as often as they were sent.
+    /// The number of exported object versions, counting repeats.
     pub(crate) objects_left: u64,
     pub(crate) withdrawals_left: u64,
     pub(crate) objects_arrived: u64,
     pub(crate) origins_verified: u64,
-    /// Imports that a Transfer record in its own bundles lists.
+    /// The number of imports that match a Transfer record in the partner's bundles.
     records_found: u64,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct PartnerReport {
 pub(crate) type PartnerResults = BTreeMap<ConsortiumId, (&'static str, String)>;
 
 impl PartnerReport {
-    /// Ascending by name. A partner without a transfer or a bundle is left out.
+    /// Returns one report per partner, sorted by name. Partners with neither a transfer nor a bundle are omitted.
     pub(crate) fn all_of(ledger: &Ledger, period: &Period, results: &PartnerResults) -> Vec<Self> {
         let mut sums: BTreeMap<ConsortiumId, Self> = results.keys().map(|id| (*id, Self::default())).collect();
         for (_, log) in ledger.audited() {
@@ -70,7 +70,7 @@ impl PartnerReport {
         reports
     }
 
-    /// What left, what arrived, and how far that was checked.
+    /// Summarises the exports and imports, and how far they were verified.
     pub(crate) fn sentences(&self) -> String {
         let mut text = format!(
             "To `{}`: {} and {}, in {}. From it: {}.",
@@ -87,7 +87,6 @@ impl PartnerReport {
         text
     }
 
-    /// How far the imports were checked.
     fn checks(&self) -> String {
         let origins = match self.objects_arrived - self.origins_verified {
             0 => "Every origin is verified.".to_owned(),

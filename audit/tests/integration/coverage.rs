@@ -1,4 +1,4 @@
-//! Honest bundles of different age and origin: what is in scope and absent is named, and nothing else is.
+//! Honest bundles of different age and origin: missing data is reported if, and only if, it is in scope.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use cresset_audit::replay::Request;

@@ -1,4 +1,4 @@
-//! A hub that signs whatever it likes: audiences, receipts, rosters and erasures are held against its decisions.
+//! A dishonest hub with valid keys: audiences, receipts, rosters and erasures are checked against its decisions.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use cresset_audit::report::Report;
@@ -19,7 +19,7 @@ fn audit(story: &mut Story, hubs: &[usize]) -> Report {
     replay(&story.consortium.request(&bundles.iter().collect::<Vec<_>>()))
 }
 
-/// The honest decision and its TLP:RED view for Luxembourg. The TLP:GREEN view for Estonia and Finland is the caller's.
+/// Logs an honest decision and its TLP:RED view for Luxembourg. `green_view` logs the TLP:GREEN view for Estonia and Finland.
 fn released(green_view: impl FnOnce(&mut Story, &Marking)) -> Report {
     let mut story = Story::begin();
     let plan = story.plan();

@@ -1,4 +1,4 @@
-//! An evidence file by itself: what proves a fork, and what does not.
+//! Tests which standalone evidence files prove a fork.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use assert_cmd::Command;
@@ -15,7 +15,7 @@ use cresset_protocol::suite::Suite;
 use crate::support::log::{Log, START};
 use crate::support::story::Story;
 
-/// Austria's log, and another one that parts from it after so many leaves, signed with the same keys.
+/// Builds evidence from Austria's log and a fork of it after `common` leaves, signed with the same keys.
 fn forked(log: &Log, common: u64) -> EvidenceShare {
     let hashes = (0..common).map(|index| log.hash(index));
     let other: MemoryTree = hashes.chain((0..100).map(|n: u64| leaf_hash(&n.to_be_bytes()))).collect();

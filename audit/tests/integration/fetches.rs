@@ -9,9 +9,9 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use crate::support::traffic::Traffic;
 use crate::support::{expect, expect_clean, replay};
 
-const NOT_GIVEN: &str = "no RELEASE before gives it to that hub";
+const NOT_GIVEN: &str = "no earlier RELEASE gives it to that hub";
 
-/// Replays Austria's bundle after it did this.
+/// Runs `deeds`, then replays Austria's bundle.
 fn after(deeds: impl FnOnce(&mut Traffic)) -> Report {
     let mut traffic = Traffic::begin();
     deeds(&mut traffic);
@@ -68,7 +68,7 @@ fn nobody_is_served_behind_the_withdrawal() {
         })
     };
     expect_clean(&served(true), Verdict::Witnessed);
-    expect(&served(false), Verdict::Invalid, "it was withdrawn before");
+    expect(&served(false), Verdict::Invalid, "it had already been withdrawn");
 }
 
 #[test]
@@ -77,5 +77,5 @@ fn a_fetch_accuses_nobody_where_its_release_may_be_among_the_absent_openings() {
         traffic.story.logs.first_mut().unwrap().noise(1);
         traffic.serve(0, ObjectUuid([7; 16]), 2);
     });
-    expect(&report, Verdict::Incomplete, "no RELEASE that is shown permits that");
+    expect(&report, Verdict::Incomplete, "no RELEASE in the bundle permits that");
 }

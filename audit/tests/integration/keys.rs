@@ -16,7 +16,7 @@ use crate::support::replay;
 use crate::support::signers::Signer;
 use crate::support::story::Story;
 
-/// Austria's log gets new keys with its next leaf; gives the old pair, which is still in use.
+/// Schedules new keys for Austria's log from its next leaf on, and returns their signer. The log still signs with the old keys.
 fn announce_change(story: &mut Story) -> Signer {
     let changeover = UnixSeconds(story.logs[0].now().0 + 1);
     let next = Signer::log();
@@ -29,7 +29,7 @@ fn announce_change(story: &mut Story) -> Signer {
     next
 }
 
-/// Any leaf that opens.
+/// Appends an arbitrary leaf with a valid opening.
 fn note_roster(story: &mut Story) {
     let roster = story.roster();
     let version = roster.version();
@@ -72,11 +72,11 @@ fn a_log_goes_on_under_its_new_keys() {
     let mut story = Story::told();
     let next = announce_change(&mut story);
     note_roster(&mut story);
-    // The hub has not heard of the change yet: genuine, and counts for nothing.
+    // The hub has not learned of the key change yet, so its checkpoint is genuine but ignored.
     story.logs[0].checkpoint();
     let before = audit(&story);
     assert_eq!(before.verdict(), Verdict::Incomplete, "{}", before.to_text());
-    assert!(has(&before, "no checkpoint that was signed in time"), "{}", before.to_text());
+    assert!(has(&before, "signed with superseded keys"), "{}", before.to_text());
 
     epoch(&mut story, next.log_keys());
     story.logs[0].signer = next;
@@ -118,12 +118,12 @@ fn old_keys_add_no_leaves_by_dating_back() {
     story.logs[0].checkpoint();
     story.confirm();
     assert_eq!(audit(&story).verdict(), Verdict::Witnessed);
-    // A thief of the old pair goes on with the log.
+    // An attacker who stole the old keys extends the log.
     note_roster(&mut story);
     story.logs[0].signer = old;
     let root = story.logs[0].tree.root();
     story.logs[0].checkpoint_of(root, before);
     let report = audit(&story);
     assert_eq!(report.verdict(), Verdict::Incomplete, "{}", report.to_text());
-    assert!(has(&report, "no checkpoint that was signed in time"), "{}", report.to_text());
+    assert!(has(&report, "signed with superseded keys"), "{}", report.to_text());
 }

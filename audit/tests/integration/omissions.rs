@@ -1,6 +1,6 @@
 //! An operator omits or swaps things in a bundle and rewrites the manifest to match. None of it keeps the clean verdict.
 //!
-//! `CRESSET_OMISSIONS_SEED` chooses other victims.
+//! Set `CRESSET_OMISSIONS_SEED` to manipulate other records.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use cresset_audit::source::InMemory;
@@ -19,10 +19,10 @@ use crate::support::log::START;
 use crate::support::story::Story;
 use crate::support::{expect_clean, replay, reseal, with_manifest};
 
-/// Seeds that every way is tried with.
+/// The number of seeds tried for each manipulation.
 const SEEDS: u64 = 2;
 
-/// Austria's operator with Austria's bundle.
+/// A dishonest operator who manipulates Austria's bundle.
 struct Operator<'s> {
     story: &'s Story,
     bundle: InMemory,
@@ -135,7 +135,7 @@ impl Operator<'_> {
     }
 }
 
-/// Name, verdict, words of a finding, and the manipulation.
+/// A test case: name, expected verdict, expected text of a finding, and the manipulation.
 type Way = (&'static str, Verdict, &'static str, fn(&mut Operator<'_>));
 
 const MISSING: &str = "neither shown nor erased: leaves ";
@@ -169,7 +169,7 @@ const OMISSIONS: &[Way] = &[
         let hub = o.other_hub();
         o.item(hub, o.story.logs[hub].size() - 1, |item| item.opening = None);
     }),
-    ("the end of the own log", Incomplete, "the bundle ends before", |o| {
+    ("the end of the own log", Incomplete, "but the bundle ends at", |o| {
         let size = o.earlier_size(0);
         o.resize(&[(0, size)]);
     }),
@@ -198,7 +198,7 @@ const OMISSIONS: &[Way] = &[
         o.drop_files(&roster_path(RosterVersion(3)))
     }),
     ("a roster in the middle", Incomplete, "roster version 2", |o| o.drop_files(&roster_path(RosterVersion(2)))),
-    ("all rosters", Unanchored, "no roster leads", |o| o.drop_files("roster/")),
+    ("all rosters", Unanchored, "has no roster chain", |o| o.drop_files("roster/")),
 ];
 
 const SWAPS: &[Way] = &[
@@ -232,7 +232,7 @@ const SWAPS: &[Way] = &[
         let header = o.story.logs[0].beside[&b].header.clone();
         o.item(0, a, |item| item.header = header);
     }),
-    ("the order of two leaves", Invalid, "not over these leaves", |o| {
+    ("the order of two leaves", Invalid, "the root of the leaves", |o| {
         let (a, b) = o.two(RecordKind::Release);
         let path = o.paths(0).leaves(0, o.story.logs[0].size());
         let mut leaves = o.story.logs[0].leaves.clone();
@@ -246,11 +246,11 @@ const SWAPS: &[Way] = &[
     ("two rosters", Invalid, "roster/", |o| {
         o.swap_files(&roster_path(RosterVersion(2)), &roster_path(RosterVersion(3)))
     }),
-    ("the policy bundle", Invalid, "another policy bundle", |o| {
+    ("the policy bundle", Invalid, "the digest in its name", |o| {
         let other = PolicyBundle { version: 99, ..PolicyBundle::baseline() };
         o.bundle.0.insert(policy_path(&PolicyBundle::baseline().digest()), other.to_bytes());
     }),
-    ("the name of the own log", Invalid, "does not fit its origin", |o| {
+    ("the name of the own log", Invalid, "does not match its origin", |o| {
         let hub = o.other_hub();
         let origin = o.story.logs[hub].origin.clone();
         o.listed(|logs| logs.iter_mut().find(|listed| listed.own).unwrap().origin = origin);

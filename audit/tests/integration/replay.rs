@@ -1,4 +1,4 @@
-//! The told story replays to WITNESSED, twice to the same bytes, and every damage changes the verdict.
+//! The honest fixture replays deterministically to WITNESSED, and any corruption changes the verdict.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use cresset_audit::demand::{Demand, Fraction};
@@ -36,7 +36,7 @@ fn the_told_story_is_witnessed_and_gives_one_result() {
     assert_eq!((own.records.releases_confirmed, own.records.releases_not_confirmed), (1, 0));
     assert!(own.records.decisions > 0 && own.records.erased == 1);
     let text = first.to_text();
-    for expected in ["withdrawn (Error)", "every decision comes out as logged", "Limits of this evidence"] {
+    for expected in ["withdrawn (Error)", "every decision was reproduced", "Limits of this evidence"] {
         assert!(text.contains(expected), "{expected} is not in\n{text}");
     }
 }
@@ -70,7 +70,7 @@ fn every_turned_bit_changes_the_verdict() {
 mod slow {
     use super::*;
 
-    /// The forger digests the altered file anew: only what the file says can give it away.
+    /// The forger updates the file's digest in the manifest, so only content checks can detect the change.
     #[test]
     fn every_turned_bit_behind_a_new_digest_changes_the_verdict() {
         let story = Story::told();

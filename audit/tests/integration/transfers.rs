@@ -1,4 +1,4 @@
-//! Imports and exports against the roster's partners, with the bundles of one consortium.
+//! Checks imports and exports against the roster's partner entries, with the bundles of one consortium.
 #![allow(clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use cresset_audit::report::Report;
@@ -67,7 +67,7 @@ fn an_import_that_stays_at_its_hub_is_checked_by_its_release() {
     expect_clean(&honest, Verdict::Witnessed);
     assert!(honest.to_text().contains("From it: 1 object. Every origin is verified."), "{}", honest.to_text());
     expect(&kept(Tlp::Green, None), Verdict::Invalid, "above the ceiling");
-    expect(&kept(Tlp::Amber, Some(ObjectUuid([7; 16]))), Verdict::Invalid, "not a share of its object");
+    expect(&kept(Tlp::Amber, Some(ObjectUuid([7; 16]))), Verdict::Invalid, "belongs to another object");
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn an_origin_that_cannot_be_checked_is_no_pass() {
     expect(
         &with(None),
         Verdict::Incomplete,
-        "1 import from `north` was NOT checked, because its roster is not at hand",
+        "1 import from `north` was NOT checked, because its roster is not available",
     );
     let founding = RosterFile { rosters: bridge.north.story.consortium.rosters[..1].to_vec() };
     expect(&with(Some(founding.to_bytes())), Verdict::Incomplete, "version 0 of its roster lacks their keys");
@@ -193,5 +193,5 @@ fn what_came_over_a_bridge_does_not_leave_over_one() {
     let (_, imported) = bridge.cross(Tlp::Green);
     let mut back = bridge.reversed();
     back.log_file(back.draft_of(&imported));
-    expect(&north(&mut back, &[BRIDGE]), Verdict::Invalid, "it had arrived by transfer, and a bridge is one hop");
+    expect(&north(&mut back, &[BRIDGE]), Verdict::Invalid, "it was itself imported, and a bridge allows only one hop");
 }

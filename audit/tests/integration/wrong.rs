@@ -63,8 +63,8 @@ fn the_directory_is_what_the_manifest_says() {
         b.0.remove(&paths.checkpoint());
         b.0.get_mut(&roster_path(RosterVersion(1))).unwrap().push(0);
     };
-    altered(&story, missing_and_changed, Verdict::Invalid, "manifest digests");
-    altered(&story, |b| b.0.get_mut(&paths.checkpoint()).unwrap().push(0), Verdict::Invalid, "manifest digests");
+    altered(&story, missing_and_changed, Verdict::Invalid, "match its digest");
+    altered(&story, |b| b.0.get_mut(&paths.checkpoint()).unwrap().push(0), Verdict::Invalid, "match its digest");
     let listed = |b: &mut InMemory, path: &str| {
         b.0.insert(path.to_owned(), vec![]);
         reseal(b);
@@ -77,7 +77,7 @@ fn the_directory_is_what_the_manifest_says() {
         paths.audit(LeafIndex(999)),
         paths.checkpoint() + "/more",
     ]) {
-        altered(&story, |b| listed(b, &path), Verdict::Invalid, "has no place");
+        altered(&story, |b| listed(b, &path), Verdict::Invalid, "unexpected file");
     }
     let two = |m: &mut cresset_protocol::log::bundle::BundleManifest| m.logs.iter_mut().for_each(|log| log.own = true);
     altered(&story, |b| with_manifest(b, two), Verdict::Invalid, "own");
@@ -104,7 +104,7 @@ fn rosters_are_an_unbroken_signed_chain() {
         b.0.remove(&roster_path(RosterVersion(version)));
         reseal(b);
     };
-    altered(&story, |b| drop_roster(b, 0), Verdict::Unanchored, "no roster leads");
+    altered(&story, |b| drop_roster(b, 0), Verdict::Unanchored, "has no roster chain");
     let mut forged = Story::told();
     let body = forged.consortium.rosters[1].body.clone();
     let body = codec::decode(&body, 1 << 20).unwrap();
@@ -120,7 +120,7 @@ fn rosters_are_an_unbroken_signed_chain() {
     expect(&audit(&longer, &bundle), Verdict::Incomplete, "roster version 2 is not in the bundle");
 }
 
-/// Both twins are in the bundle, else nobody could follow the version that resolves them.
+/// The bundle contains both conflicting rosters, which are needed to verify the version that resolves them.
 #[test]
 fn twins_weigh_until_they_are_resolved() {
     let mut story = Story::told();
@@ -131,7 +131,7 @@ fn twins_weigh_until_they_are_resolved() {
     let mut predecessors = [&first, &twin].map(|roster| roster_digest(&roster.body)).to_vec();
     predecessors.sort();
     story.consortium.rosters.push(twin);
-    expect(&audit(&story, &story.export(0)), Verdict::Diverged, "nothing resolves them");
+    expect(&audit(&story, &story.export(0)), Verdict::Diverged, "unresolved conflict");
     let version = RosterVersion(body.version.0 + 1);
     let resolution = story.consortium.sign(&RosterBody { version, predecessors, ..body }, 2);
     story.consortium.rosters.push(resolution);
@@ -179,17 +179,17 @@ fn tiles_leaves_and_checkpoints_are_one_tree() {
         altered(&story, alter, Verdict::Invalid, words);
     };
     let tile = cresset_protocol::log::tile::TileId { level: 0, index: 0 };
-    resealed(paths.tile(tile, size.0), |tile| tile[0] ^= 1, "is not that of the leaves");
-    resealed(paths.leaves(0, size.0), |leaves| leaves[2 + 60] ^= 1, "not over these leaves");
+    resealed(paths.tile(tile, size.0), |tile| tile[0] ^= 1, "does not match the leaves");
+    resealed(paths.leaves(0, size.0), |leaves| leaves[2 + 60] ^= 1, "the root of the leaves");
     resealed(paths.leaves(0, size.0), |leaves| leaves.truncate(82 * 3), "over the limit");
     resealed(paths.checkpoint_at(size), |note| *note = b"note".to_vec(), "not a signed note");
     resealed(paths.checkpoint(), |note| note.push(b'\n'), "newest checkpoint");
-    resealed(paths.sidecar(0, size.0), |sidecar| *sidecar = Sidecar::default().to_bytes(), "does not open");
+    resealed(paths.sidecar(0, size.0), |sidecar| *sidecar = Sidecar::default().to_bytes(), "first leaf is missing");
     let stray = |b: &mut InMemory| {
         b.0.insert(paths.checkpoint_at(TreeSize(0)), b.0[&paths.checkpoint()].clone());
         reseal(b);
     };
-    altered(&story, stray, Verdict::Invalid, "checkpoint of no size");
+    altered(&story, stray, Verdict::Invalid, "does not match any size");
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn checkpoints_are_signed_by_the_keys_of_their_time() {
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "signature line of a log key is missing");
     let mut story = Story::told();
     story.logs[0].checkpoint_of(NodeHash([1; 32]), UnixSeconds(START + 99));
-    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "not over these leaves");
+    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "the root of the leaves");
 }
 
 fn checkpoint_at(log: &Log) -> Checkpoint {
@@ -225,7 +225,7 @@ fn two_signed_roots_for_one_size_are_a_fork() {
     let nothing = EvidenceShare { newer: share.older.clone(), ..share.clone() };
     story.logs[0].evidence = vec![codec::encode(&share)];
     expect(&audit(&story, &story.export(0)), Verdict::Diverged, "evidence proves two histories");
-    // A stranger's lines with another time stamp: hubs judge by the lines that verify, and so does the audit.
+    // Add another signer's signature lines with a different time stamp. Like hubs, the audit uses only lines that verify.
     let strange = story.logs[1].note(checkpoint_at(&story.logs[0]), UnixSeconds(0));
     let lines = strange.split_once("\n\n").unwrap().1;
     let decorated = |note: &str| note.replacen("\n\n", &format!("\n\n{lines}"), 1);
@@ -233,7 +233,7 @@ fn two_signed_roots_for_one_size_are_a_fork() {
     story.logs[0].evidence = vec![codec::encode(&strange)];
     expect(&audit(&story, &story.export(0)), Verdict::Diverged, "evidence proves two histories");
     story.logs[0].evidence = vec![codec::encode(&nothing)];
-    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "proves nothing");
+    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "invalid fork evidence");
     story.logs[0].evidence = vec![vec![0xa0]];
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "is not valid evidence");
 }
@@ -242,7 +242,7 @@ fn two_signed_roots_for_one_size_are_a_fork() {
 fn replicas_that_differ_are_a_fork() {
     let mut story = Story::told();
     let theirs = story.export(1);
-    // The same log went on differently elsewhere, under the same keys.
+    // Fork the log: a different last leaf, signed with the same keys.
     let at = story.logs[0].size() as usize - 1;
     story.logs[0].leaves[at].time = UnixSeconds(START + 77);
     story.logs[0].tree = story.logs[0].leaves.iter().map(|leaf| leaf.hash()).collect();
@@ -266,20 +266,20 @@ fn heads_and_slots_of_others_agree_with_the_log() {
     let roster = story.roster();
     story.logs[1].state_heads(vec![head], &roster);
     story.logs[1].checkpoint();
-    expect(&audit(&story, &story.export(0)), Verdict::Incomplete, "the bundle ends before");
+    expect(&audit(&story, &story.export(0)), Verdict::Incomplete, "but the bundle ends at");
 
     let mut story = Story::told();
     let target = LeafRef { log: story.logs[0].id, index: LeafIndex(3), leaf: NodeHash([1; 32]) };
     story.slot(1, target);
     story.logs[1].checkpoint();
-    expect(&audit(&story, &story.export(1)), Verdict::Diverged, "its statement is about another leaf");
+    expect(&audit(&story, &story.export(1)), Verdict::Diverged, "statement has a different hash");
 
     let mut story = Story::told();
     let back = LogHead { log: story.logs[1].id, size: TreeSize(1), root: story.logs[1].hash(0) };
     let roster = story.roster();
     story.logs[0].state_heads(vec![back], &roster);
     story.logs[0].checkpoint();
-    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "goes back");
+    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "a smaller size than before");
 }
 
 #[test]
@@ -300,21 +300,21 @@ fn decisions_come_out_as_logged_or_the_release_is_not_confirmed() {
             cresset_policy::Outcome::Forbid => cresset_policy::Outcome::Permit,
         };
     };
-    tampered(swap, Verdict::Invalid, "comes out as");
+    tampered(swap, Verdict::Invalid, "but evaluates to");
     tampered(|a| a.engine = "cedar-policy/9".to_owned(), Verdict::Incomplete, "NOT-REPLAYED");
     tampered(|a| a.decisions.truncate(1), Verdict::Invalid, "inconsistent");
     tampered(|a| a.situation.now = UnixSeconds(START + 9_999), Verdict::Invalid, "dated after");
-    tampered(|a| a.situation.lane = cresset_policy::Lane::Urgent, Verdict::Invalid, "another lane");
-    tampered(|a| a.object.0[0] ^= 1, Verdict::Invalid, "not about the same");
+    tampered(|a| a.situation.lane = cresset_policy::Lane::Urgent, Verdict::Invalid, "lane does not match");
+    tampered(|a| a.object.0[0] ^= 1, Verdict::Invalid, "decision table differ");
     tampered(
         |a| a.recipients[0].roles = BTreeSet::from(["auditor".to_owned()]),
         Verdict::Invalid,
-        "as it was decided on",
+        "decision table's entry for hub",
     );
     let country = |a: &mut cresset_policy::ReleaseAudit| {
         a.situation.own_country = cresset_protocol::ids::Country::parse("FI").unwrap();
     };
-    tampered(country, Verdict::Invalid, "another country");
+    tampered(country, Verdict::Invalid, "wrong country");
     let wanted = |a: &mut cresset_policy::ReleaseAudit| {
         let permits = a.answers.iter_mut().filter(|answer| answer.outcome == cresset_policy::Outcome::Permit);
         permits.for_each(|answer| answer.obligations.extend([cresset_policy::Obligation::SecondPerson]));
@@ -339,7 +339,7 @@ fn decisions_come_out_as_logged_or_the_release_is_not_confirmed() {
     expect(&audit(&story, &story.export(0)), Verdict::Incomplete, "decision table of this RELEASE is not shown");
 }
 
-/// The roster's quorum says which policy the consortium has, the hub's log which one it decides under.
+/// The roster defines the consortium's policy, and the hub's log records the policy that the hub applies.
 #[test]
 fn decisions_are_made_under_the_policy_of_log_and_roster() {
     let text = r#"@id("not-to-poland") @words("no member") forbid (principal, action == Action::"release", resource)
@@ -419,7 +419,7 @@ fn openings_are_there_or_erased() {
     let mut story = Story::told();
     let release = story.release;
     story.logs[0].beside.remove(&release);
-    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "audit part without its opening");
+    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "audit part has no opening");
     story.logs[0].audits.remove(&release);
     let report = audit(&story, &story.export(0));
     expect(&report, Verdict::Incomplete, "neither shown nor erased");
@@ -450,7 +450,7 @@ fn targets_are_leaves_of_the_log() {
     story.logs[0].beside.remove(&at);
     story.logs[0].audits.remove(&at);
     story.logs[0].checkpoint();
-    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "WITHDRAW of a leaf that is not before it");
+    expect(&audit(&story, &story.export(0)), Verdict::Invalid, "WITHDRAW is not an earlier leaf");
 }
 
 #[test]
@@ -480,7 +480,7 @@ fn a_log_ends_with_its_close_and_stands_still_only_then() {
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "leaves follow the CLOSE");
 }
 
-/// Luxembourg took one object in. Its last word has to fit what its slots say of it.
+/// Luxembourg received one object. Its declaration on leaving must match its statements about that object.
 #[test]
 fn a_hub_that_leaves_accounts_for_what_it_held() {
     let leave = |kept_on: Option<Option<&str>>, destruction: Destruction| {
@@ -512,9 +512,9 @@ fn a_hub_that_leaves_accounts_for_what_it_held() {
         assert_eq!((report.verdict(), account(&report)), (Verdict::SignedOnly, expected), "{}", report.to_text());
         assert!(report.to_text().contains("left with leaf"));
     }
-    expect(&leave(None, Destruction::Complete), Verdict::Invalid, "what became of 1 objects");
-    expect(&leave(Some(Some("order 7/26")), Destruction::Complete), Verdict::Invalid, "keeps nothing of others");
-    expect(&leave(Some(None), Destruction::SomeKept), Verdict::Invalid, "keeps some objects of others");
+    expect(&leave(None, Destruction::Complete), Verdict::Invalid, "accounting for 1 objects");
+    expect(&leave(Some(Some("order 7/26")), Destruction::Complete), Verdict::Invalid, "keeps no objects");
+    expect(&leave(Some(None), Destruction::SomeKept), Verdict::Invalid, "keeps some objects");
 }
 
 #[test]
@@ -572,12 +572,12 @@ fn a_later_generation_is_recovered_if_a_roster_lists_it() {
     assert_eq!(report.verdict(), Verdict::Recovered, "{}", report.to_text());
     assert!(report.to_text().contains("The earlier generation hub.at.example/prov/1 is not in scope"));
 
-    // The whole hub is both generations, each from its own bundle. The ended log does not pass for the present one.
+    // Auditing the hub needs both generations, each from its own bundle. The old log must not pass as the current one.
     let ended = story.export(0);
     let present = all(&story, &next);
     let of_hub =
         |bundles: &[&InMemory]| replay(&Request { hubs: vec!["AT".to_owned()], ..story.consortium.request(bundles) });
-    expect(&of_hub(&[&present]), Verdict::Incomplete, "its own hub's bundle is not among these");
+    expect(&of_hub(&[&present]), Verdict::Incomplete, "log's own hub was not provided");
     assert_eq!(of_hub(&[&ended, &present]).verdict(), Verdict::Recovered);
     expect(&audit(&story, &ended), Verdict::Incomplete, "hub.at.example/prov/2 is in scope, and no bundle has it");
 }
@@ -598,7 +598,7 @@ fn a_policy_file_says_who_must_confirm() {
     let lines = cresset_audit::keys::policy_lines(&other.export(0), &other.consortium.id).unwrap();
     let policy = WitnessPolicy::parse(&format!("{lines}quorum none\n")).unwrap();
     let report = replay(&Request { demand: Demand::Policy(policy), ..request(&story, &bundle) });
-    expect(&report, Verdict::Unanchored, "none of the policy file's logs");
+    expect(&report, Verdict::Unanchored, "does not list this log");
 }
 
 #[test]
@@ -609,7 +609,7 @@ fn scope_is_what_was_asked_for() {
         replay(&Request { hubs: hubs.iter().map(|hub| (*hub).to_owned()).collect(), ..request(&story, &bundle) })
     };
     assert_eq!(of(&["at"]).verdict(), Verdict::Witnessed);
-    expect(&of(&["hub.lu.example"]), Verdict::Incomplete, "its own hub's bundle is not among these");
+    expect(&of(&["hub.lu.example"]), Verdict::Incomplete, "log's own hub was not provided");
     expect(&of(&["SE"]), Verdict::Incomplete, "no log of hub");
     let mut unconfirmed = Story::told();
     unconfirmed.record(0, LeafKind::Private, &[0xa1, 0x00, 0x18, 0x25], &[]);
@@ -645,7 +645,7 @@ mod slow {
     fn hostile_bytes_never_panic() {
         let story = Story::told();
         let bundle = story.export(0);
-        // Every file in turn is replaced by short nonsense, well digested.
+        // Replace each file in turn with short garbage, and update its digest.
         for path in bundle.0.keys().filter(|path| *path != MANIFEST_PATH) {
             for content in [&b""[..], &[0xff; 3], &[0x9b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff], &[0; 82]] {
                 let mut bundle = bundle.clone();

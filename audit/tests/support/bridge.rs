@@ -18,13 +18,13 @@ use super::story::{Event, plan_event};
 use super::traffic::{Shared, Traffic};
 
 pub const BRIDGE: usize = 1;
-/// The first second after both agreements.
+/// The first second after both agreements have expired.
 pub const END: u64 = START + 5_000;
 
 pub struct Bridge {
     pub north: Traffic,
     pub south: Traffic,
-    /// What the north's files say of their link.
+    /// The kind of link that the north's transfer files state.
     pub link: Link,
     key: ReceiverKeyPair,
     files: u64,
@@ -44,7 +44,7 @@ pub fn entry(name: &str, partner: &Traffic) -> Partner {
     }
 }
 
-/// The next roster, with these partners.
+/// Issues the next roster with these partners.
 pub fn agree(traffic: &mut Traffic, partners: Vec<Partner>) {
     traffic.story.consortium.change_with(&Partners::new(partners).unwrap(), |body| {
         body.hubs[BRIDGE].roles.insert(BRIDGE_ROLE.to_owned());
@@ -107,7 +107,7 @@ impl Bridge {
         verify(file.as_slice(), &self.key, &known).unwrap().objects[0].origin_proof()
     }
 
-    /// A valid proof for an object of another hub than the bridge, whose log keeps no trace of it.
+    /// Returns a valid origin proof for another hub's object, without leaving a Transfer record in the bridge's log.
     pub fn proof_without_a_record(&mut self, shared: &Shared) -> OriginProof {
         let size = self.north.story.logs[BRIDGE].size();
         let proof = self.send(shared);
@@ -154,7 +154,7 @@ impl Bridge {
         shared
     }
 
-    /// The south's bridge takes in an object that goes to no other hub. `share_of` is the object of the share that it logs.
+    /// The south's bridge imports an object that no other hub receives. It logs a `PublishShare` for the object `share_of`.
     pub fn keep(&mut self, object: ObjectUuid, share_of: ObjectUuid, tlp: Tlp, proof: &OriginProof) {
         let story = &mut self.south.story;
         let marking = Marking::new(tlp);
@@ -170,7 +170,7 @@ impl Bridge {
         story.decide(&plan, &table, 0, &roster);
     }
 
-    /// Finland's object of this label crosses. Returns it as the north and as the south have it.
+    /// Transfers an object of Finland with this label. Returns the north's and the south's copy.
     pub fn cross(&mut self, tlp: Tlp) -> (Shared, Shared) {
         let shared = self.share(3, tlp);
         let proof = self.send(&shared);

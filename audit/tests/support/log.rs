@@ -44,7 +44,7 @@ pub struct Log {
     heads: HeadsTable,
 }
 
-/// What a private record is made of.
+/// The contents of a private record.
 pub struct Record<'r> {
     pub kind: LeafKind,
     pub flags: LeafFlags,
@@ -102,7 +102,7 @@ impl Log {
         index
     }
 
-    /// Takes back the leaves from this index on, none of which may be HEADS.
+    /// Removes the leaves from index `size` on. None of them may be a HEADS leaf.
     pub fn truncate(&mut self, size: u64) {
         self.leaves.truncate(size as usize);
         self.tree = self.leaves.iter().map(Leaf::hash).collect();
@@ -162,7 +162,7 @@ impl Log {
         terms.complete(KeyCommitment([4; 32]), SegmentRoot([5; 32])).unwrap().to_wire()
     }
 
-    /// Leaves that nobody opens.
+    /// Appends filler leaves without openings.
     pub fn noise(&mut self, count: u64) {
         for _ in 0..count {
             let n = self.size();

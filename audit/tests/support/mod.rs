@@ -90,7 +90,7 @@ impl Consortium {
         consortium
     }
 
-    /// The default demands on these bundles.
+    /// Builds a replay request for these bundles with the default requirements.
     pub fn request<'s>(&self, bundles: &[&'s InMemory]) -> Request<'s> {
         Request {
             sources: bundles.iter().map(|bundle| *bundle as &dyn Source).collect(),
@@ -118,17 +118,17 @@ impl Consortium {
         SignedRoster::new(bytes, signatures)
     }
 
-    /// The next version with these logs, of one hub each.
+    /// Issues the next roster, with one hub for each slice of logs.
     pub fn admit(&mut self, logs: &[&[&Log]]) {
         self.change(|body| body.hubs = (0u8..).zip(logs).map(|(n, logs)| hub_entry(n, logs)).collect());
     }
 
-    /// The next version with one change.
+    /// Issues the next roster with `change` applied.
     pub fn change(&mut self, change: impl FnOnce(&mut RosterBody)) {
         self.change_with(&Partners::default(), change);
     }
 
-    /// The same with these partners.
+    /// Like `change`, and also sets the partner entries.
     pub fn change_with(&mut self, partners: &Partners, change: impl FnOnce(&mut RosterBody)) {
         let before: RosterBody = codec::decode(&self.rosters.last().unwrap().body, 1 << 20).unwrap();
         let mut body = RosterBody {
@@ -181,7 +181,7 @@ impl Consortium {
     }
 }
 
-/// Asserts the verdict, and words that a finding of that verdict has.
+/// Asserts the verdict, and that a finding with that verdict contains `words`.
 #[track_caller]
 pub fn expect(report: &Report, verdict: Verdict, words: &str) {
     let found = report.findings.iter().any(|finding| finding.verdict == verdict.name() && finding.what.contains(words));
@@ -233,7 +233,7 @@ fn hub_entry(n: u8, logs: &[&Log]) -> HubEntry {
     }
 }
 
-/// Digests files anew after a change, as a forger would.
+/// Recomputes the manifest's digests after a change, as a forger would.
 pub fn reseal(bundle: &mut InMemory) {
     let mut manifest = BundleManifest::decode(&bundle.0[MANIFEST_PATH]).unwrap();
     manifest.files = bundle

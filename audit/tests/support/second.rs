@@ -1,4 +1,4 @@
-//! Gives every replay of the tests to the Python verifier too, which must come to the same result.
+//! Repeats every test replay with the Python verifier, which must reach the same result.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -11,8 +11,8 @@ use cresset_audit::report::Report;
 use cresset_audit::source::InMemory;
 use serde_json::{Value, json};
 
-/// Words of the one finding that takes Cedar to make.
-const NEEDS_CEDAR: &str = "comes out as";
+/// Identifies the only finding that requires Cedar, which the Python verifier lacks.
+const NEEDS_CEDAR: &str = "but evaluates to";
 
 type Pipes = (ChildStdin, BufReader<ChildStdout>);
 
@@ -38,7 +38,7 @@ fn python(module: &str) -> Option<Command> {
     Some(command)
 }
 
-/// Asserts that the Python verifier ends as `cresset-audit replay` did, unless that had an option which it lacks.
+/// Asserts that the Python verifier has the same exit code as `cresset-audit replay`, unless it lacks one of the options.
 #[track_caller]
 pub fn compare_command(directory: &Path, arguments: &str, exit_code: i32) {
     let is_comparable = arguments

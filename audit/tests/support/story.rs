@@ -1,5 +1,5 @@
-//! The story: Austria publishes an event, the others receive and confirm it, Austria withdraws one view and erases
-//! the other.
+//! The base fixture: Austria publishes an event, the others receive and confirm it, Austria withdraws one view and erases the
+//! other.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ pub struct Story {
     /// The log that decisions and views are written to, and the object that they are about.
     pub sender: usize,
     pub object: ObjectUuid,
-    /// What the shares of views say besides.
+    /// The media type and padded count that new views state.
     pub format: (&'static str, u64),
     pub origin_proof: Option<OriginProof>,
 }
@@ -84,7 +84,7 @@ impl Story {
         }
     }
 
-    /// The whole story, with every leaf of Austria confirmed by all.
+    /// Builds the complete fixture, with every leaf of Austria confirmed by all other hubs.
     pub fn told() -> Self {
         let mut story = Self::begin();
         story.publish();
@@ -118,7 +118,7 @@ impl Story {
         self.logs[self.sender].checkpoint();
     }
 
-    /// The RELEASE alone.
+    /// Logs a RELEASE without its views.
     pub fn decide(&mut self, plan: &ReleasePlan, table: &[u8], views: u32, roster: &VerifiedRoster) {
         let share = ReleaseShare {
             kind: KindTag,
@@ -210,7 +210,7 @@ impl Story {
         LeafRef { log: self.logs[self.sender].id, index: LeafIndex(index), leaf: self.logs[self.sender].hash(index) }
     }
 
-    /// Every other hub states what became of its view: Luxembourg has the one with TLP:RED.
+    /// Every other hub logs a receipt for its view. Luxembourg receives the TLP:RED view.
     pub fn receive(&mut self) {
         for n in 1..4 {
             self.slot(n, self.leaf(self.views[usize::from(n > 1)]));
@@ -266,7 +266,7 @@ impl Story {
         log.audits.remove(&index);
     }
 
-    /// The others confirm Austria, Austria confirms them: that leaf itself is a heartbeat.
+    /// The other hubs confirm Austria's log, then Austria confirms theirs. That last leaf needs no confirmation.
     pub fn confirm(&mut self) {
         let roster = self.roster();
         let (first, others) = self.logs.split_at_mut(1);
@@ -286,7 +286,7 @@ impl Story {
     }
 }
 
-/// What a POLICY leaf says of these bundles.
+/// Builds the POLICY record for these policy bundles.
 pub fn policy(bundles: &[PolicyBundle]) -> PolicyShare {
     PolicyShare {
         kind: KindTag,
@@ -296,7 +296,7 @@ pub fn policy(bundles: &[PolicyBundle]) -> PolicyShare {
     }
 }
 
-/// The decisions on an event with one unit of each of three colours, RED for Luxembourg alone.
+/// The decisions on an event with one GREEN, one AMBER and one RED unit. Only Luxembourg may receive the RED one.
 pub fn plan(roster: &VerifiedRoster, now_offset: u64) -> ReleasePlan {
     let markings = [Tlp::Green, Tlp::Amber, Tlp::Red].map(Marking::new);
     let event = Event { sender: 0, object: UUID, markings: &markings, named: &[1], time: START + now_offset };

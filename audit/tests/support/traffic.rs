@@ -122,13 +122,13 @@ impl Traffic {
         self.story.record(origin, LeafKind::Private, &share.to_bytes(), &[]);
     }
 
-    /// Every hub goes on under the newest roster, and names it in its log.
+    /// Every hub adopts the newest roster and records it in its log.
     pub fn follow_roster(&mut self) {
         self.roster = self.story.roster();
         self.heartbeat();
     }
 
-    /// Withdraws every view behind a leaf of the view's own visibility.
+    /// Withdraws every view. Each withdrawal leaf is public or private like its view.
     pub fn withdraw(&mut self, shared: &Shared, class: WithdrawReason, reason: &str) {
         let log = &mut self.story.logs[shared.sender];
         for (view, _) in &shared.views {
@@ -168,7 +168,7 @@ impl Traffic {
             .push(Statement::Ack { target: shared.view_of(hub).unwrap(), at: UnixSeconds(self.now + after) });
     }
 
-    /// A recipient destroys its copy, or keeps it on a ground.
+    /// A recipient destroys its copy, or keeps it on a legal ground.
     pub fn destroy(&mut self, shared: &Shared, hub: usize, kept_on: Option<&str>) {
         let target = shared.view_of(hub).unwrap();
         let at = UnixSeconds(self.now);
@@ -219,7 +219,7 @@ impl Traffic {
         self.export_part(hub, Period::default(), &[])
     }
 
-    /// The same with a statement of scope. The caller withholds the records.
+    /// Exports a signed bundle that states a limited scope. The caller must remove the other records.
     pub fn export_part(&self, hub: usize, period: Period, concerning: &[u8]) -> InMemory {
         let mut bundle = self.story.export(hub);
         super::with_manifest(&mut bundle, |manifest| manifest.created = UnixSeconds(self.now));

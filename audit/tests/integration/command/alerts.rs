@@ -30,7 +30,7 @@ fn the_report_shows_how_long_a_warning_took() {
         channel: None,
     };
     let acknowledged = AlertShare { step: AlertStep::Acknowledged, hub: Some(hub_id(AT as u8)), ..sent.clone() };
-    // No RELEASE stands behind this early warning.
+    // This early warning has no RELEASE record.
     let warned = AlertShare { warning: Some(ObjectUuid([9; 16])), ..sent.clone() };
     let delivered = AlertShare { step: AlertStep::Delivered, channel: Some("<cnw>".into()), ..warned.clone() };
     let steps = [

@@ -33,7 +33,7 @@ fn a_damaged_archive_gets_cause_and_remedy() {
     }
     let flipped = |at: usize| [&whole[..at], &[whole[at] ^ 1], &whole[at + 1..]].concat();
     replay(&flipped(20)).expect(2, &["damaged"]);
-    replay(&flipped(520)).expect(40, &["is not the file that the manifest digests", "fresh copy"]);
+    replay(&flipped(520)).expect(40, &["does not match its digest in the manifest", "fresh copy"]);
     let entries = &whole[..whole.len() - 1_024];
     replay(&[entries, &whole].concat()).expect(2, &["twice"]);
 
@@ -63,14 +63,13 @@ fn a_signature_is_optional_and_a_wrong_one_is_invalid() {
         .expect(40, &["changed after the export"]);
     replay(&|bundle| sign(bundle, &months.traffic.story.logs[LU], Period::default(), &[]))
         .expect(40, &["another hub's"]);
-    // In the frame, the log id, and each of the two signatures.
+    // Flip a bit in the framing, the log id, and each of the two signatures.
     for at in [0, 50, 120, 1_000] {
-        replay(&|bundle| bundle.0.get_mut(SIGNATURE_PATH).unwrap()[at] ^= 1)
-            .expect(40, &["signature of a bundle fails"]);
+        replay(&|bundle| bundle.0.get_mut(SIGNATURE_PATH).unwrap()[at] ^= 1).expect(40, &["invalid bundle signature"]);
     }
 }
 
-/// Leaves out Austria's private records but for key grants and those that `keep` selects.
+/// Omits Austria's private records, except key grants and those that `keep` selects.
 fn withhold(months: &mut Months, keep: impl Fn(u64, &Leaf) -> bool) {
     let log = &mut months.traffic.story.logs[AT];
     for (index, leaf) in (0..).zip(&log.leaves) {
@@ -93,7 +92,7 @@ fn a_bundle_of_one_month_is_complete_only_for_that_month() {
     months.run("releases march.tar --since 2027-02 --until 2027-03").expect(12, &["INCOMPLETE, there may be more"]);
     let given = months.run(&format!("releases march.tar --to FI --json {options}")).expect(0, &[]);
     assert_eq!(given.rows(&["tlp"]), ["TLP:GREEN", "TLP:AMBER"]);
-    // No option makes a part pass for the whole.
+    // No option makes a partial bundle pass as complete.
     months.run("releases march.tar --public-only").expect(2, &["needs private records"]);
     months.run("releases march.tar ee.tar --hub EE --tlp red --unnamed").expect(0, &["No. EE gave no TLP:RED"]);
     months.run("replay march.tar --public-only --html page.html").expect(0, &[]);

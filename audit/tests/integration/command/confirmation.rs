@@ -1,4 +1,4 @@
-//! What an auditor is told about confirmations, and that the advice works.
+//! Tests the report's explanation of confirmations, and that its advice works.
 
 use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::marking::{Marking, Tlp};

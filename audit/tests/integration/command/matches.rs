@@ -49,7 +49,7 @@ fn who_asked_whom_is_listed_apart_from_what_was_shared() {
     let expected = ["2027-04-05 AT 2 144 144 0", "2027-04-05 LU 2 144 0 0", "2027-04-06 LU 0 0 0 1"];
     assert_eq!(daily.rows(&["day", "holder", "queries", "asked", "answered", "refusals"]), expected);
     assert_eq!(months.run("matches ALL --since 2027-04-06 --json").rows(&["message", "size"]), ["refusal null"]);
-    months.run("matches ALL --asker XX").expect(2, &["there is no hub `XX`"]);
+    months.run("matches ALL --asker XX").expect(2, &["unknown hub `XX`"]);
 
     let releases = months.run("releases ALL --json").expect(0, &["Not counted: 6 messages of private matching"]);
     assert_eq!(releases.rows(&["object", "to"]), shared);

@@ -1,4 +1,4 @@
-//! The built command: exit codes, the result's name, and files that are no bundle.
+//! Tests of the binary: exit codes, the result digest, and paths that are not bundles.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 mod alerts;

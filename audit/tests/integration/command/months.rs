@@ -1,4 +1,4 @@
-//! A few months of four hubs, as archives on disk, and the command that reads them.
+//! A fixture with several months of traffic between four hubs, as archives on disk.
 
 use std::path::PathBuf;
 

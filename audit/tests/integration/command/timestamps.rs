@@ -24,7 +24,7 @@ fn tokens_date_leaves_and_everything_else_is_a_gap_or_is_named() {
     let directory = directory.path();
     let Some(authority) = OpensslAuthority::create(&directory.join("tsa"), P384) else { return };
     OpensslAuthority::create(&directory.join("other"), P384).unwrap();
-    // The authority has the real clock. The story's first leaves are far from it; the last three are dated now.
+    // The authority uses the real clock. The fixture's first leaves are dated far from it; the last three are dated now.
     let mut story = Story::told();
     let old = story.logs[0].size();
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::months::{AT, EE, Months};
 
-/// A formula to a spreadsheet, markup to a browser, and a command to a terminal.
+/// A title with a spreadsheet formula, HTML markup and a terminal escape character.
 const TITLE: &str = "=Wiper <b>wave</b>\u{1b}";
 
 fn write_with(months: &Months, name: &str, hub: usize, titles: &str) {
@@ -27,7 +27,7 @@ fn titles_are_shown_as_unverified_text_and_change_no_result() {
     assert_eq!(months.run("replay titled.tar --json").stdout, months.run("replay at.tar --json").stdout);
 
     months.run("replay titled.tar").expect(0, &[&format!("unverified title: {shown}\n"), "format misp"]);
-    months.run("releases titled.tar").expect(0, &["UNVERIFIED TITLE", &format!("{shown}\n"), "hub's unverified word"]);
+    months.run("releases titled.tar").expect(0, &["UNVERIFIED TITLE", &format!("{shown}\n"), "unverified claims"]);
     months.run("releases titled.tar --csv").expect(0, &[&format!(",misp,\"'{shown}\",WITNESSED")]);
     let facts = "format misp, up to TLP:GREEN, first released at 2027-02-28T23:59:59Z.";
     months.run(&format!("journey {} titled.tar", object.hyphenated())).expect(0, &[facts, "Unverified title: =Wiper"]);

@@ -89,7 +89,7 @@ fn the_partner_s_roster_comes_from_the_auditor_or_the_origin_is_not_checked() {
     south("replay south.tar").expect(12, &["was NOT checked", "--partner-roster"]);
     south("replay south.tar --partner-roster north.cbor").expect(0, &["Every origin is verified."]);
     assert_eq!(south("transfers south.tar --json").expect(12, &[]).rows(&["origin", "proof"]), ["null NOT checked"]);
-    south("transfers south.tar --partner-roster south.tar").expect(1, &["is not a roster file that verifies"]);
+    south("transfers south.tar --partner-roster south.tar").expect(1, &["is not a valid roster file"]);
     south("transfers south.tar --partner-bundle south-ee.tar").expect(20, &["which no roster lists as a partner"]);
     south("transfers south.tar --partner-bundle absent.tar").expect(2, &["`absent.tar` does not exist"]);
 }
@@ -98,7 +98,7 @@ fn the_partner_s_roster_comes_from_the_auditor_or_the_origin_is_not_checked() {
 fn an_import_without_its_transfer_record_is_invalid() {
     let mut bridge = Bridge::build();
     let shared = bridge.share(FI, Tlp::Green);
-    // Whoever has the origin's leaf can make the proof. The bridge that the roster names logs no file.
+    // Anyone with the origin's leaf can build the proof. Here the bridge listed in the roster logs no transfer file.
     let proof = bridge.proof_without_a_record(&shared);
     bridge.import(BRIDGE, shared.object, Tlp::Green, &proof);
     let early = write(&mut bridge);
