@@ -7,7 +7,7 @@ fuzz_target!(|token: &str| {
     for form in CoarserForm::ALL {
         let Some(coarser) = form.of(token) else { continue };
         assert!(form.fits(token, &coarser));
-        // A coarser form is its own, or none of this kind of value any more.
+        // Coarsening is idempotent, or no longer applies to its own result.
         assert!(form.of(&coarser).is_none_or(|again| again == coarser));
     }
 });

@@ -1,5 +1,5 @@
-//! The whole way of a document of any registered format: intake, detectors, and what a receiving hub does with it.
-//! `FORMAT=stix` selects one format; without it, the content does.
+//! Runs a document of any registered format through intake, the detectors, and a receiving hub's processing. `FORMAT=stix` selects
+//! a format; otherwise it is detected from the content.
 #![no_main]
 
 use cresset_interop::intake::{Context, decode};
@@ -38,7 +38,7 @@ fn share(formats: &Formats, format: &dyn Format, mut object: CtiObject) {
     let Ok(tree) = AttributeTree::build(&object, AttributeSeed::new([0; 32])) else { return };
     let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(&object, &tree), object.strictest_marking());
     let mut payload = Vec::new();
-    tree.full_view().write_to(&mut payload).expect("memory takes every write");
+    tree.full_view().write_to(&mut payload).expect("writing to a Vec cannot fail");
     let Ok(view) = read(payload.as_slice(), &share) else { return };
     if format.check(&view).is_err() {
         return;

@@ -6,7 +6,7 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|text: &str| {
     let read = Observable::read(text);
     assert_eq!(Observable::read(&read.to_string()), read);
-    // Whatever a value is read as, a search for it finds it.
+    // A search for the text must cover the index key of the value parsed from it.
     let sought = Sought::read(text);
     if sought.accepts(&read) {
         let key = read.key();

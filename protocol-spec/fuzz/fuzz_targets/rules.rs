@@ -1,10 +1,10 @@
-//! What the targets `yara` and `sigma` check.
+//! The check shared by the `yara` and `sigma` fuzz targets.
 
 use cresset_interop::Format;
 use cresset_interop::files::{FileFormat, FileKind, RuleSet, file_of};
 use cresset_interop::intake::Context;
 
-/// A file that passes intake is cut without gaps, and can join a rule set.
+/// An accepted file must split into units without losing bytes, and must be usable in a rule set.
 pub fn check(kind: FileKind, data: &[u8]) {
     let format = FileFormat(kind);
     let Ok((wrapped, true)) = format.wrap(data.to_vec(), "fuzz") else { return };
@@ -12,6 +12,6 @@ pub fn check(kind: FileKind, data: &[u8]) {
     let object = format.parse(&normalised.document).expect("what passes intake parses");
     let file = file_of(kind, &object.units).expect("a full copy has the file");
     let is_tidied = std::str::from_utf8(data).ok().is_none_or(|text| text.contains(['\r', '`', '\u{1a}', '\u{a0}']));
-    assert!(is_tidied || file == data, "the parts are not the file");
+    assert!(is_tidied || file == data, "the reassembled units differ from the file");
     assert!(!RuleSet::new(kind, true).add(object.uuid, "AT", &object.units).is_empty());
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-/// Writes them to the corpus directory that `cargo fuzz run` uses, before libFuzzer reads it.
+/// Writes the seeds to the corpus directory of `cargo fuzz run`, before libFuzzer reads it.
 pub fn write(target: &str, seeds: &[Vec<u8>]) {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
     fs::create_dir_all(&corpus).expect("the corpus directory is writable");

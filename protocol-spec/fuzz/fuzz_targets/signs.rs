@@ -14,7 +14,7 @@ fuzz_target!(|data: &[u8]| {
     let (name, value) = text.split_once('=').unwrap_or((&text, ""));
     let _ = (signs::in_cell(&text), signs::in_field(name, value));
 
-    // The pass loses no field and widens no marking.
+    // `restrict` must not drop a field or loosen a marking.
     let formats = Formats::default();
     let Some(format) = formats.recognise(data) else { return };
     for mut parsed in format.parse_all(data).unwrap_or_default() {

@@ -8,7 +8,7 @@ use transfer_vector::{HONEST, plaintext, read};
 
 fuzz_target!(init: seeds::write("transfer", &[plaintext()]), |data: &[u8]| {
     let chain = data.len().is_multiple_of(2).then_some(&HONEST.chain);
-    // Nobody but the sender can make a file that says anything else.
+    // Without the sender's keys, any file that verifies must have the original content.
     let Ok(transfer) = read(data, chain) else { return };
     assert_eq!((transfer.number, transfer.digest), (HONEST.number, HONEST.digest));
     assert_eq!((&transfer.withdrawals, transfer.objects.len()), (&HONEST.withdrawals, HONEST.objects.len()));

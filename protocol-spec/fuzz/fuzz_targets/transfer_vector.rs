@@ -20,7 +20,7 @@ static VECTOR: LazyLock<Value> =
 static RECEIVER: LazyLock<Receiver> =
     LazyLock::new(|| ReceiverKey::parse(text("/receiver/key_file")).expect("a key file").receiver);
 pub static VERIFIER: LazyLock<RememberingVerifier> = LazyLock::new(RememberingVerifier::default);
-/// What the vector's file gives.
+/// The verified content of the test vector's transfer file.
 pub static HONEST: LazyLock<Transfer> = LazyLock::new(|| read(&plaintext(), None).expect("the vector verifies"));
 
 pub fn text(pointer: &str) -> &'static str {

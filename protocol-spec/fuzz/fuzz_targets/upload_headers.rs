@@ -1,6 +1,6 @@
 #![no_main]
 
-// The crate would bring the database with it.
+// Include the file directly, because depending on its crate would also build the database.
 #[path = "../../../crates/features/attachments/src/https/headers.rs"]
 mod headers;
 

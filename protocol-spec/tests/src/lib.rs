@@ -1,4 +1,4 @@
-//! Keeps the specification and the workspace true. Holds nothing but what its tests share.
+//! Shared helpers for the tests that check the specification and the workspace's rules against the code.
 
 #![warn(missing_docs)]
 
@@ -24,10 +24,10 @@ pub fn hex(bytes: impl AsRef<[u8]>) -> String {
     data_encoding::HEXLOWER.encode(bytes.as_ref())
 }
 
-/// Octets of lower-case hexadecimal.
+/// Decodes lower-case hexadecimal.
 ///
 /// # Panics
-/// If it is none.
+/// If `text` is not lower-case hexadecimal.
 pub fn unhex(text: &str) -> Vec<u8> {
     data_encoding::HEXLOWER.decode(text.as_bytes()).unwrap_or_else(|error| panic!("`{text}`: {error}"))
 }
@@ -58,12 +58,12 @@ pub fn check_vectors(name: &str, generated: &Value) {
         let text = serde_json::to_string_pretty(generated).expect("strings and numbers serialise");
         std::fs::write(path, text + "\n").unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     }
-    // Compared as values: the order of keys means nothing.
+    // Compare JSON values, so that the order of keys does not matter.
     let stored: Value = serde_json::from_str(&text(&format!("protocol-spec/vectors/{name}"))).expect("a JSON file");
     assert_eq!(&stored, generated, "{name}: the code gives other values than the stored vectors");
 }
 
-/// The note of a checkpoint among the real signatures of `vectors/signatures.json`, verified, and the keys that signed it.
+/// Returns the verified note for `checkpoint` from `vectors/signatures.json`, and the keys that signed it.
 ///
 /// # Panics
 /// If there is none for this checkpoint, or if it does not verify.

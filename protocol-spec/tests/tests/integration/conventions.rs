@@ -1,4 +1,4 @@
-//! Chapter 0 against the code: labels, limits, suites, lengths, and what deterministic CBOR is.
+//! Checks chapter 0 against the code: labels, limits, suites, lengths and deterministic CBOR.
 
 use std::collections::BTreeMap;
 

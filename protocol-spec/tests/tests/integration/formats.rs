@@ -1,4 +1,4 @@
-//! The crates that decide, store and serve ask for a field's role, and never name a key of MISP.
+//! Checks that the format-independent crates look fields up by their role, and never use MISP's key names.
 
 use std::process::Command;
 
@@ -9,14 +9,14 @@ const NEUTRAL_CRATES: [&str; 3] = ["crates/policy/src", "crates/hub/src", "crate
 /// Keeps the released entry points of the policy crate, which take no schema.
 const MISP_DEFAULTS: &str = "crates/policy/src/misp_defaults.rs";
 
-/// Items that mean MISP.
+/// Identifiers and strings that are specific to MISP.
 #[rustfmt::skip] // A table.
 const MISP_ITEMS: [&str; 16] = [
     "misp::", "MispFormat", "MispSchema", "MISP_MEDIA_TYPE", "vnd.misp", "Formats::default", "plan_release(", "stated_kind(",
     "Victims::of(", "of_unit(", " of_value(", ".drops(", ".concerns(", ".discloses(", ".payload_filter(", ".examine_with_report(",
 ];
 
-/// Words that MISP uses as keys, and these files for something else.
+/// Words that are MISP keys, but have another meaning in these files.
 const HOMONYMS: [(&str, &[&str]); 4] = [
     // A column of the table of accounts, named after the option `--organisation-uuid`.
     ("crates/platform/gateway/src/accounts/columns.rs", &["organisation_uuid"]),
@@ -28,7 +28,7 @@ const HOMONYMS: [(&str, &[&str]); 4] = [
 /// The keys of MISP's event format: the string literals in the parser's table of fields and in the table of roles.
 fn misp_keys() -> Vec<String> {
     let parser = text("crates/interop/src/misp/schema.rs");
-    // `Model::name` holds words for messages.
+    // Skip `Model::name`, whose strings are for messages and are not keys.
     let (lists, rest) = parser.split_once("/// The name in warnings.").unwrap();
     let (_, fields) = rest.split_once("/// What a key holds in this model").unwrap();
     let roles = text("crates/protocol/src/object/schema/misp.rs");
@@ -47,7 +47,7 @@ fn literals(line: &str) -> impl Iterator<Item = &str> {
     line.split('"').skip(1).step_by(2)
 }
 
-/// What a source file knows of MISP.
+/// Returns the MISP-specific items and keys that a source file mentions.
 fn mentions(path: &str, source: &str, keys: &[String]) -> Vec<String> {
     let homonyms = HOMONYMS.iter().find(|(file, _)| *file == path).map_or(&[][..], |(_, words)| words);
     // A word such as `name` counts only where fields are read; `Orgc` or `to_ids` counts everywhere.

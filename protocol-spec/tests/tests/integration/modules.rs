@@ -2,7 +2,7 @@
 //!
 //! - A module stands for its own file and all files below it, so two folders cannot import each other through different files.
 //! - A file imports another if it names one of its items, in a `use` declaration or in a path. Method calls are not seen.
-//! - A re-export and a `mod` declaration are no import. A file that uses a re-exported item imports the file that defines it.
+//! - Re-exports and `mod` declarations do not count. A file that uses a re-exported item imports the file that defines it.
 //! - A module and its own submodules may use each other. That is how the methods of a type with private fields are spread over files.
 //! - Code under `#[cfg(test)]` is exempt.
 

@@ -1,4 +1,4 @@
-//! The specification as a text: chapters are there, links lead somewhere, CDDL names are defined.
+//! Checks the specification's text: all chapters exist, links resolve, and CDDL names are defined.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

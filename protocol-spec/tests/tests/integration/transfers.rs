@@ -1,5 +1,5 @@
-//! `vectors/transfer.json`: a file that the Python verifier's library built from the text of chapter 18, with real signatures. This
-//! implementation must read it, and compute from it every value that stands beside it.
+//! Checks `vectors/transfer.json`, which the Python verifier's library built from chapter 18 with real signatures. This
+//! implementation must read the transfer file and reproduce every other value in the vector.
 
 use std::io::Read;
 
@@ -46,7 +46,7 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
         let origin = &object.origin;
         let verified = |bytes: &[u8]| OriginProof::decode(bytes)?.verify(&object.share, &transfer.chain, &verifier);
         assert_eq!((verified(&proof).as_ref(), object.barred), (Ok(origin), None));
-        // A remembered signature does not vouch for another checkpoint or signature.
+        // A cached verification must not make another checkpoint or signature pass.
         let mut forged = proof.clone();
         forged[proof.len() / 2] ^= 1;
         assert!(verified(&forged).is_err());

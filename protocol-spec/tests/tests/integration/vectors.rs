@@ -1,4 +1,4 @@
-//! The test vectors under `protocol-spec/vectors`, computed anew from fixed inputs.
+//! Recomputes the test vectors in `protocol-spec/vectors` from fixed inputs.
 //!
 //! `CRESSET_WRITE_VECTORS=1 cargo test -p cresset-spec-tests` writes them; a changed vector is a changed protocol.
 
@@ -127,7 +127,7 @@ fn manifest_and_log_id() {
     );
 }
 
-/// Octets of the right length; no key of anybody.
+/// Placeholder bytes of the right length, not real keys.
 fn keys() -> LogKeys {
     LogKeys { p384: [3; 97].into(), ml_dsa_65: [4; 1952].into() }
 }
@@ -175,7 +175,7 @@ fn trees_and_checkpoints() {
     );
 }
 
-/// This vector is not computed anew: its keys are gone, so that nobody can sign with them.
+/// This vector is not regenerated: its private keys were discarded, so that nobody can sign with them.
 #[test]
 fn a_signed_note_verifies_and_no_other_octets_do() {
     let vector: Value = serde_json::from_str(&text("protocol-spec/vectors/signed-note.json")).unwrap();

@@ -29,7 +29,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("testnet/support", &[]),
 ];
 
-/// Crates that only one member may name.
+/// Third-party crates on which only one workspace member may depend.
 const SOLE_USER: [(&str, &str); 3] =
     [("cryptoki", "crates/token"), ("rocksdb", "crates/provenance"), ("cedar-policy", "crates/policy")];
 
