@@ -1,8 +1,8 @@
 //! Reading and writing the files given on the command line.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
@@ -61,6 +61,11 @@ pub fn absolute(path: &Path) -> Result<PathBuf, CommandError> {
 
 /// Writes a file that only its owner can read, for sensitive content.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
+    // The mode given to `open` applies only to a new file.
+    if path.is_file() {
+        let private = Permissions::from_mode(0o600);
+        std::fs::set_permissions(path, private).map_err(|source| CommandError::file(path, source))?;
+    }
     write_as(path, bytes, 0o600)
 }
 
@@ -82,6 +87,14 @@ pub fn refused(path: &Path, error: &IntakeError) -> CommandError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_overwritten_file_becomes_private() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
+        write_private(file.path(), b"secret").unwrap();
+        assert_eq!(file.path().metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
 
     #[test]
     fn a_list_is_read_as_windows_saves_it_and_an_archive_is_refused() {
