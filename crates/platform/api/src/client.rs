@@ -205,7 +205,7 @@ pub enum ClientError {
     #[error("cannot encode the request as JSON")]
     Json(#[source] serde_json::Error),
     /// The async runtime could not be created.
-    #[error("the hub's runtime failed")]
+    #[error("cannot start the command's async runtime")]
     Runtime(#[source] io::Error),
     /// The daemon returned an error.
     #[error("{}", .0.error)]
